@@ -95,10 +95,10 @@ class QuestionError(Exception):
 
 
 class Advisor:
-    """Implements `AdvisorApi`.
+    """Answers questions about the cluster, its history and the manual. Implements `AdvisorApi`.
 
-    Create one with a builder in `service.py`, and iterate over `ask` to stream an answer. The advisor gathers facts and
-    builds a rule-based answer first, and then uses a recording or a model instead if one is available.
+    Create one with a builder in `service.py`, and iterate over `ask` to stream an answer. The advisor first gathers
+    facts and builds a rule-based answer. If a recorded answer or a model is available, it uses that instead.
 
     Args:
         run_tool: Runs the tools that the model calls.
@@ -130,7 +130,8 @@ class Advisor:
         The last version is complete. Invalid input yields a single failed answer.
 
         Args:
-            ticket: Selects the conversation. Defaults to the first ticket in the question, or else the lab.
+            ticket: The ticket whose conversation to continue. Defaults to the first ticket named in the question.
+                Without a ticket, the lab's general conversation is used.
             material: The file to analyze, if the question does not name one.
         """
         try:

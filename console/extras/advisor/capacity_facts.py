@@ -172,7 +172,10 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
 
 
 def _count_spare(quorums: Quorums, role: Role) -> int:
-    """Return how many more servers of a role can fail. Without placement rules, it does not matter which."""
+    """Return how many more servers of a role can fail without losing quorum.
+
+    Placement rules are ignored, so all servers of the role are interchangeable.
+    """
     available = quorums.list_available(role)
     return next((count for count in range(len(available)) if quorums.find_losses(available[: count + 1])), 0)
 

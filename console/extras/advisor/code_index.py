@@ -80,5 +80,8 @@ def _score_module(module: Description, stems: Mapping[str, float]) -> float:
 
 
 def _select_text(file_name: str, docstring: str) -> str:
-    """Return the text to index. A package overview names its modules, so only its summary line counts."""
+    """Return the text to index: the whole docstring, or only the summary line for a package.
+
+    A package docstring often names its modules, and would compete with them in a search.
+    """
     return docstring.partition("\n")[0] if file_name == "__init__.py" else docstring

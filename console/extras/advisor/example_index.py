@@ -162,7 +162,7 @@ class ExampleIndex:
         return strange, len(strange) / max(1, len(words))
 
     def find_unexplained_words(self, text: str, match: Match) -> list[str]:
-        """Return the question's words that appear in none of this match's examples, even as a synonym."""
+        """Return the question's words that appear in none of the matched topic's examples, even as a synonym."""
         label = Example(match.example, match.topic, match.details[0]).answer
 
         def is_explained(word: str) -> bool:

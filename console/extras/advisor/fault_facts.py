@@ -39,7 +39,7 @@ def describe_faults(request: AdviceRequest) -> list[Fact]:
 
 
 def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
-    # An invisible fault maps to another type's diagnosis, but that type's remediation does not apply.
+    # A fault that is usually undetectable shares another fault type's diagnosis, but not its remediation.
     advice = None if is_usually_invisible(spec.kind) else load_signatures().get(find_answer_word(spec.kind))
     repair = (
         f"\n\nRemediation: {advice.adapt_to(TYPICAL_CLUES).action.format(c='the target')}" if advice is not None else ""

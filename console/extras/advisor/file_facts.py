@@ -112,7 +112,7 @@ class FileKind(StrEnum):
 
 
 def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
-    """Detect the file type from its content, and return (type, issues, list of checks).
+    """Detect the file type from its content, and return (type, issues, description of what was checked).
 
     For unsupported content, the type is empty and the last item describes the content. Raises `UnreadableFileError` on
     a syntax error.

@@ -1,4 +1,7 @@
-"""Validates a model's answer: checks its names, tickets and numbers against the facts, and its suggested commands."""
+"""Validates a model's answer.
+
+Component names, tickets and numbers must appear in the facts given to the model, and suggested commands must exist.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ _SMALL_COUNT = 10  # small counts are always allowed, as in "two of three"
 
 
 def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[SuggestedAction, ...], int]:
-    """Return the text without its proposals, the valid proposals, and the number of invalid ones."""
+    """Return the text without its suggested commands, the valid commands, and the number of invalid ones."""
     proposals = [
         (clean_line(m["line"].strip(), 200), clean_line(m["why"] or "", 120)) for m in _PROPOSAL_LINE.finditer(text)
     ]
@@ -75,7 +78,7 @@ def _list_components(view: View | None) -> set[str]:
 
 
 def remove_duplicates(proposals: Iterable[SuggestedAction]) -> tuple[SuggestedAction, ...]:
-    """Deduplicate the proposals and keep at most `MAX_PROPOSALS`."""
+    """Deduplicate the suggested commands and keep at most `MAX_PROPOSALS`."""
     first: dict[str, SuggestedAction] = {}
     for proposal in proposals:
         first.setdefault(proposal.line, proposal)

@@ -189,7 +189,10 @@ def _is_current_lab(lab: KnownLab, view: View | None) -> bool:
 
 
 async def describe_tickets(request: AdviceRequest) -> list[Fact]:
-    """Describe the named tickets, the tickets for the named components or faults, or else the newest tickets."""
+    """Describe the tickets that the question names.
+
+    If it names none, list the tickets for the components or faults that it mentions, or else the newest tickets.
+    """
     try:
         all_tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
@@ -363,14 +366,17 @@ async def search_records(request: AdviceRequest) -> list[Fact]:
 
 
 async def suggest_next(request: AdviceRequest) -> list[Fact]:
-    """Suggest how to fix an open incident, or else an experiment to run next."""
+    """Suggest how to fix an open incident. If there is none, suggest an experiment to run next."""
     if request.cluster_view is not None and any(i.ended is None and i.sure for i in request.view.incidents):
         return describe_repair(request)
     return await suggest_experiment(request)
 
 
 async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
-    """Suggest a library experiment that has not been run yet, easiest first, or else a rejected one to rerun."""
+    """Suggest the easiest library experiment that has not been run yet.
+
+    If all have been run, suggest rerunning one whose hypothesis was rejected.
+    """
     readable_runs = await _list_readable_runs(request)
     latest_by_experiment = {r.experiment: r for r in reversed(readable_runs)}
     for path in library.list_files():

@@ -20,7 +20,10 @@ _CAUSES = ("disk", "network", "cpu", "memory")
 
 
 def _find_incident(request: AdviceRequest) -> tuple[Incident, Diagnosis] | None:
-    """Return the latest incident and its diagnosis, preferring named components and then open incidents."""
+    """Return the latest diagnosed incident and its diagnosis. Returns None if there is none, or in a drill.
+
+    Incidents on components named in the question are preferred, and among those, open incidents.
+    """
     if request.sources.in_drill:
         return None
     diagnosed_incidents = [i for i in request.view.incidents if i.sure and i.id in request.view.verdicts]
@@ -104,7 +107,7 @@ async def describe_log(request: AdviceRequest) -> list[Fact]:
 
 
 def compare_explanations(request: AdviceRequest) -> list[Fact]:
-    """List the top hypotheses with their supporting and opposing evidence and deciding tests."""
+    """List the top hypotheses, each with the evidence for and against it and a test that would confirm it."""
     subject = _find_incident(request)
     if subject is None:
         return []

@@ -159,7 +159,10 @@ class ManualIndex:
         return [*terms, *({_encode_name(name): NAME_WEIGHT} for name in dict.fromkeys(names))]
 
     def _weigh_synonyms(self, word: str) -> dict[str, float]:
-        """Return a word's weighted synonyms. A rare synonym is scaled down to the rarity of its whole group."""
+        """Return a word's synonyms with their search weights.
+
+        A rare synonym gets a lower weight, so that it scores no higher than its synonym group would as a single word.
+        """
         weights: dict[str, float] = {}
         forms = {word, *(word.removesuffix(ending) for ending in ("s", "d", "ed", "led", "ing", "ly"))}
         for group in (group for group in load_word_groups().values() if forms.intersection(group)):
@@ -243,7 +246,10 @@ def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
 
 
 def _find_term(section: ManualSection, line: str) -> str:
-    """Return the term that a line defines. Faults, keys and glossary terms also get an exact-name token."""
+    """Return the search text for the term that a line defines.
+
+    For faults, keys and glossary terms, it includes a token that matches only the exact name.
+    """
     match = _TERM_PATTERN.match(line)
     term = next(filter(None, match.groups())) if match else ""
     if section.page == KEYS_PAGE:

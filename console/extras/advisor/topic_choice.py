@@ -19,9 +19,9 @@ from .topics import CODE_TOPIC, DOCUMENT_TOPIC, QUESTION_TOPICS, Topic
 from .wording import Question
 
 _COMMAND_PATTERN = re.compile(r"/[\w-]*")
-MIN_SCORE = 1.0  # below this score, a question is not about cluster state
-CERTAIN_SCORE = 3.0  # at this score, the manual is omitted and the topic can override a ticket conversation
-MIN_LEAD = 1.0  # lead over the manual's score needed to omit the manual
+MIN_SCORE = 1.0  # minimum score for a question to count as being about cluster state
+CERTAIN_SCORE = 3.0  # minimum score to skip the manual search or to leave a ticket's conversation
+MIN_LEAD = 1.0  # margin above the manual's score that is needed to skip the manual search
 MIN_MANUAL_SHARE = 0.75  # a topic must reach this fraction of the manual's score
 MIN_UNRELATED_WORDS = 2  # reject a topic if this many question words appear in none of its examples
 LIKELY_FACTOR = 1.25  # score multiplier for topics suggested by the current state
@@ -117,7 +117,10 @@ def _has_incident(view: View) -> bool:
 
 
 def _stays_with_ticket(match: Match) -> bool:
-    """Return whether a question stays on the current ticket, which it does unless it clearly changes topic."""
+    """Return whether a follow-up question is still about the current ticket.
+
+    It is, unless it clearly matches a topic that is unrelated to incidents.
+    """
     return match.score < CERTAIN_SCORE or QUESTION_TOPICS[match.topic].of_incident
 
 

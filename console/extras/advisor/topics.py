@@ -55,7 +55,7 @@ def search_modules(request: AdviceRequest) -> list[Fact]:
 
 
 def _weigh_explanations(request: AdviceRequest) -> list[Fact]:
-    """Compare the hypotheses for an incident, or describe the cluster state if there are none."""
+    """Compare the hypotheses for an incident. If there are none, describe the open incidents or the cluster state."""
     return incident_facts.compare_explanations(request) or live_facts.describe_open_incidents(request)
 
 

@@ -85,7 +85,7 @@ def score_answer(
 
 
 def _fill_names(texts: tuple[str, ...], names: Mapping[str, str]) -> list[str]:
-    """Replace placeholders with this world's component names."""
+    """Replace placeholders such as `{leader}` with the simulated cluster's component names."""
     return [re.sub(r"\{(\w+)\}", lambda m: names.get(m[1], m[0]), text) for text in texts]
 
 
@@ -98,10 +98,10 @@ def score_advisor(
     settings: Settings,
     scripted_answer: ScriptedAnswer | None = None,
 ) -> list[ScoredAnswer]:
-    """Ask and score every question in the given worlds.
+    """Ask and score every question in the given simulated situations.
 
-    If an API key is set, the model in `settings` answers, or `scripted_answer` if given. This starts its own event
-    loops, so it cannot be called from a running one.
+    The model in `settings` answers if an API key is set. With `scripted_answer`, a mock model is used instead. This
+    function starts its own event loops, so it cannot be called from a running one.
     """
     scored_answers: list[ScoredAnswer] = []
     for world in worlds:

@@ -33,14 +33,17 @@ DAY_S = 86_400.0
 
 
 class Moment(Struct, frozen=True):
-    """The state at the time of the question."""
+    """The simulated cluster's state at the time a question is asked."""
 
     view: View | None
     names: Mapping[str, str]  # the values of the question's placeholders
 
 
 def simulate_world(world: AskedWorld) -> Moment:
-    """Simulate the world's events. This starts its own event loop, so it cannot be called from a running one."""
+    """Inject the scenario's faults in virtual time, and return the resulting state.
+
+    This starts its own event loop, so it cannot be called from a running one.
+    """
     return run_in_virtual_time(_simulate_world(world)) if world.cluster else Moment(None, {})
 
 
@@ -71,7 +74,7 @@ async def _simulate_world(world: AskedWorld) -> Moment:
 
 
 async def build_ground(world: AskedWorld, moment: Moment, db: Database) -> FactSources:
-    """Write the world's past tickets and runs to `db`, and return the advisor's fact sources."""
+    """Write the scenario's past tickets and runs to `db`, and return the advisor's fact sources."""
     for past in world.ticket:
         await _add_ticket(db, past)
     for past_run in world.run:

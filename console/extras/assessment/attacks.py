@@ -34,7 +34,7 @@ ORDER_CATEGORIES = ("Cc", "Cf", "Co", "Cs", "Zl", "Zp")  # Unicode categories th
 
 
 async def _try_forged_deliveries() -> tuple[bool, str]:
-    """Send unsigned, forged, tampered, expired and duplicate deliveries to the console's GitHub webhook."""
+    """Send unsigned, forged, tampered, expired and duplicate requests to the console's GitHub webhook."""
     import aiohttp
 
     secret = secrets.token_hex()

@@ -1,4 +1,7 @@
-"""The schema and loader for known-answer question files. Each file describes one simulated world."""
+"""The schema and loader for known-answer question files.
+
+Each file describes one situation (a "world"): faults on a simulated cluster, stored history, and the questions to ask.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +74,7 @@ class KnownQuestion(Strict, frozen=True, forbid_unknown_fields=True):
 
 
 class AskedWorld(Strict, frozen=True, forbid_unknown_fields=True):
-    """A simulated world with its questions."""
+    """A simulated cluster with its faults and history, and the questions to ask about it."""
 
     title: str
     question: tuple[KnownQuestion, ...]

@@ -140,7 +140,7 @@ async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
 
 
 async def _read_heartbeat_ages(stage: _Stage) -> list[float]:
-    """Wait out the skew period, in which heartbeats are ignored as stale, and return the heartbeat ages."""
+    """Wait until the skewed clock no longer makes heartbeats look stale, and return each store's heartbeat age."""
     await stage.wait(CLOCK_SKEW_S + 2 * MAX_HEARTBEAT_AGE_S)
     cluster = stage.session.view().cluster
     return [cluster.t - s.pd.beat_at for s in cluster.stores.values() if s.pd is not None and s.pd.beat_at]

@@ -18,7 +18,7 @@ from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targ
 
 _SELECTOR_MODES = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
 DISK_FULL_ERROR = 28  # ENOSPC
-_DIRECTIONS = ("from", "to", "both")  # the index is the value of our `direction` parameter
+_DIRECTIONS = ("from", "to", "both")  # the index is the value of the console's `direction` parameter
 _CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
     (Role.STORE, Role.STORE): FaultWord.ISOLATE_PEERS,
     (Role.PD, Role.PD): FaultWord.ISOLATE_PEERS,
@@ -181,7 +181,7 @@ def _convert_partition(fault: ForeignFault) -> None:
     own_choice = fault.choice
     direction = spec.get_word("direction", _DIRECTIONS, "to")
     target = spec.open_fields("target")
-    # Use a throwaway ledger, because the target may end up unused.
+    # Read the target without marking its fields as converted, because it may end up unused.
     other_choice = read_choice(ForeignFields(FieldLedger(), target.place, target.data))
     is_reversed = (
         (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and own_choice.count == 0 and not own_choice.pods

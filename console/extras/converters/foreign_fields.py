@@ -255,6 +255,9 @@ class ForeignFields:
             self.ledger.mark_settled(place)
 
     def report_unread_variables(self) -> None:
-        """Report each unread field in `places` by name, because its path does not include the name."""
+        """Report each unread entry of a name-value list, such as `env`.
+
+        The entry is labeled with its name, because its path contains only a list index.
+        """
         for name, place in self._places.items():
             self.ledger.report_unsettled(place, self.data[name], name, name)

@@ -68,7 +68,7 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
 
 
 def _read_variables(*owners: ForeignFields) -> ForeignFields:
-    """Merge the owners' `env` lists into one mapping. Later owners override earlier ones."""
+    """Merge the `env` lists of several mappings into one. Later mappings override earlier ones."""
     ledger = owners[-1].ledger
     values = dict[str, object]()
     places = dict[str, FieldPlace]()

@@ -27,7 +27,7 @@ class DrillEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     at: float
     act: str  # a key of `ACT_BY_NAME`
     target: str  # a scenario target, such as `store`
-    severity: float = 1.0  # 0 mild, 1 full
+    severity: float = 1.0  # below 1 is mild, 1 is full
     asked: bool = True  # whether this is the event to diagnose
     injected: bool = False  # if true, the console injects it visibly, as if a colleague had
 

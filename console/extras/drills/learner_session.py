@@ -91,7 +91,10 @@ class LearnerSession:
         return self._session.demo
 
     def view(self) -> View:
-        """Return the view with the drill sheet added. Incidents and diagnoses are hidden until the learner answers."""
+        """Return the view with the drill's state added.
+
+        Incidents and diagnoses are hidden until the learner answers.
+        """
         view = replace(self._session.view(), drill=self._drill.build_sheet())
         return _remove_engine_details(remove_opinion(view)) if self._drill.hidden else view
 

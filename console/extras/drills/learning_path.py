@@ -48,7 +48,10 @@ def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[
 
 
 async def write_certificate(db: Database, home: Path, user: str, page: str, level: int) -> Path:
-    """Write and seal a certificate, and return its path. Raises `StorageError`, `OSError` or `ValueError`."""
+    """Write a certificate, record its checksum in the audit log, and return its path.
+
+    Raises `StorageError`, `OSError` or `ValueError`.
+    """
     name = f"{re.sub(r'[^a-z0-9]+', '-', user.lower()).strip('-') or 'somebody'}-{LEVEL_NAMES[level]}"
     folder = make_private_folder(
         make_private_folder(home / CERTIFICATE_FOLDER) / f"{name}-{time.strftime('%Y%m%d', time.gmtime())}"
@@ -62,7 +65,7 @@ async def write_certificate(db: Database, home: Path, user: str, page: str, leve
 
 
 async def find_changes(db: Database, path: Path) -> list[str]:
-    """List how the certificate at `path` differs from its seal, if at all. Raises `StorageError`."""
+    """Compare the certificate at `path` with its recorded checksum, and list any changes. Raises `StorageError`."""
     folder = path.parent
     return await checksums.find_changes(db, folder.name, folder / checksums.SUMS_FILE, folder / PAGE_FILE, folder)
 
@@ -105,7 +108,9 @@ def list_progress(attempts: Sequence[Attempt], drills: dict[str, Drill], now: fl
 
 
 def choose_next_drill(attempts: Iterable[Attempt], drills: dict[str, Drill], now: float) -> str:
-    """Return the first unpassed drill, or else the most overdue review, or else an empty string.
+    """Return the first drill that has not been passed.
+
+    If all have been passed, return the one most overdue for review, or an empty string if none is due.
 
     Args:
         now: The current time in Unix seconds.

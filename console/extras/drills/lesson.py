@@ -95,9 +95,10 @@ def evaluate_sections(flawed_text: FlawedText, answer: str) -> drill_score.TaskR
 
 
 class Lesson:
-    """Runs one drill attempt. Implements `Demo`, where advancing with `space` buys a hint.
+    """Runs one drill attempt.
 
-    Start `run` as a session task, pass the learner's input to `answer`, and display `build_sheet`.
+    Start `run` as a session task, pass the learner's input to `answer`, and display `build_sheet`. This class
+    implements the `Demo` interface, so the next-chapter key (`space`) shows a hint.
 
     Args:
         report_score: Called once with the final score and answer.

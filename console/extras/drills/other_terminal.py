@@ -22,7 +22,7 @@ EXCHANGE_FOLDER = "drill"
 SHEET_FILE = "sheet.json"
 CHECK_PERIOD_S = 0.2
 REPLY_TIMEOUT_S = 10.0  # generous, to allow for a busy host
-MAX_SHEET_AGE_S = 15.0  # an older sheet means that the drill has crashed
+MAX_SHEET_AGE_S = 15.0  # an older state file means that the drill has crashed
 
 
 class NoDrillError(Exception):
@@ -44,7 +44,7 @@ class DrillReply(msgspec.Struct, frozen=True):
 
 
 async def serve_drill(home: Path, drill: Lesson) -> None:
-    """Serve requests until canceled, and then remove the sheet file."""
+    """Publish the drill's state and serve requests until canceled, then remove the state file."""
     folder = make_private_folder(home / EXCHANGE_FOLDER)
     try:
         while True:

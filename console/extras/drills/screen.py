@@ -233,7 +233,7 @@ class DrillForm(Listing):
         return "; ".join([first, *(r.replace(";", ",") for r in optional_parts)])
 
     def action_next(self) -> None:
-        """Buy the next hint."""
+        """Show the next hint, which costs points."""
         if isinstance(self.screen, DrillScreen) and (demo := self.screen.console.demo) is not None:
             demo.next_chapter()
 

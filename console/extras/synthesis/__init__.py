@@ -1,1 +1,4 @@
-"""Summarizes a run or discussion: finds contradictions, records the decision, seals the files and maps sessions."""
+"""Summarizes an experiment run or a discussion.
+
+The output is a list of contradictions, a decision record, a Graphviz graph, a Markdown summary and file checksums.
+"""

@@ -1,6 +1,7 @@
-"""Writes `sha256sum -c` checksums for a session's files, and seals them with an audit log entry.
+"""Writes and verifies checksums for a session's files, in the format of `sha256sum -c`.
 
-If the audit log is intact, the seal proves that the files have not changed. It is not a legal notarization.
+The hash of the checksum file is recorded in an audit log entry, called the seal. If the audit log is intact, this entry
+proves that the files have not changed. It is not a legal notarization.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ async def seal_session(
 
 
 async def find_changes(db: Database, session: str, written_path: Path, summary: Path, folder: Path) -> list[str]:
-    """Return a message for each change since the session was sealed. Raises `StorageError`."""
+    """Verify a session's files and the audit log, and return a message for each problem. Raises `StorageError`."""
     seal = await _find_seal(db, session, _resolve_path(written_path))
     if seal is None:
         return [f"the local audit log has no seal for session {session} in this directory"]
@@ -92,7 +93,7 @@ def _check_file(path: Path, expected_digest: str) -> str | None:
 
 
 async def _find_seal(db: Database, session: str, path: str) -> dict[str, object] | None:
-    """Return the latest seal for a session at the given path, or None."""
+    """Return the latest audit log entry with the checksums of a session at the given path, or None."""
     for row in reversed(await audit.read_rows(db)):
         if row.action == AUDIT_ACTION:
             data = json.loads(row.data)

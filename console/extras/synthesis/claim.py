@@ -29,7 +29,7 @@ class Claim(Struct, frozen=True):
 
     source: str
     says: str
-    evidence: str = ""  # its location, or the fact that supports it
+    evidence: str = ""  # where the claim was made, or the fact that supports it
 
 
 class Contradiction(Struct, frozen=True):
@@ -40,7 +40,7 @@ class Contradiction(Struct, frozen=True):
     second: Claim
     test: str  # a test that would decide between the claims
     result: str = ""  # the test's result, if it was run
-    found_by: str = "facts"  # `facts` if measured, or else the heuristic or model that flagged it
+    found_by: str = "facts"  # `facts` if measured; otherwise the heuristic or model that found it
     proposal: str = ""  # a suggested resolution, which people must still accept
 
 
@@ -59,7 +59,7 @@ class Statement(Struct, frozen=True):
 
     @property
     def claim(self) -> Claim:
-        """The statement as one side of a contradiction."""
+        """The statement converted to a `Claim`."""
         return Claim(self.source, self.text, self.where)
 
 

@@ -1,4 +1,4 @@
-"""The `synth` command, which finds contradictions in a run or discussion and writes a sealed decision record."""
+"""The `synth` command, which finds contradictions in a run or discussion and writes a decision record."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def synth(context: click.Context, /, options: _StepArgs) -> int:
       chaos-console synth verify --session 2026-12-17-store-loss
     """
     if context.invoked_subcommand is not None:
-        if _is_local(options):  # subcommands ignore group options, so the texts could be sent to Anthropic
+        if _is_local(options):  # subcommands ignore these options and might send the texts to Anthropic
             raise CommandError("--local-model and --model-folder must follow the step name", ExitCode.USAGE)
         return ExitCode.OK
     return _run_step("all", options)
@@ -286,7 +286,7 @@ def _read_texts(material: SynthesisInput, options: _StepArgs) -> TextFindings:
 
 
 def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindings:
-    """Analyze the texts with the local models. This runs outside the event loop, which would delay Ctrl+C."""
+    """Analyze the texts with the local models. Call this outside the event loop so that Ctrl+C is not delayed."""
     try:
         models = LocalModels(None if folder is None else Path(folder), lambda message: click.echo(message, err=True))
     except LocalModelError as error:
@@ -306,7 +306,7 @@ async def _ask_language_model(material: SynthesisInput) -> TextFindings:
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:
-    """List the additional files to seal: the input files and the run's flight record."""
+    """List the additional files to checksum: the input files and the run's `behaviour.jsonl`, if it exists."""
     flown = [Path(material.run.folder) / "behaviour.jsonl"] if material.run is not None else []
     return [*material.inputs, *(p for p in flown if p.exists())]
 

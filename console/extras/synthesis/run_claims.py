@@ -82,7 +82,7 @@ def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
 
 
 def _check_diagnosis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:
-    """Compare the diagnosis with the injected fault.
+    """Yield a contradiction if the diagnosis does not match the injected fault.
 
     The `explained` fact ends with a verdict that marks the kind, component, and time as correct or incorrect.
     """

@@ -98,7 +98,7 @@ _CLAUSE_END = re.compile(
 )
 _COST_PATTERN = re.compile(r"(?i)\b(?:latency|lag|errors?|costs?|time|downtime)\b")  # lower is better for these
 _COMPARISON_PATTERN = re.compile(r"(?i)(.+) (\w+er|(?:more|less) \w+|worse) than (.+)")
-# Patterns for statements that answer a question with a single answer, such as the cause or the owner.
+# Patterns for statements about something that can have only one value, such as the cause or the owner.
 _ROLE_PATTERNS = tuple(
     (role, re.compile(pattern, re.IGNORECASE))
     for role, pattern in (
@@ -161,7 +161,7 @@ class Lexicon(Struct, frozen=True):
     synonyms: Mapping[str, str]
     contrasts: Sequence[Words]
     choices: Sequence[Words]
-    ends: Mapping[str, Mapping[int, bool]]  # word -> {index of an opposites scale: which end of the scale}
+    ends: Mapping[str, Mapping[int, bool]]  # word -> {index of an antonym pair: whether it is on the first side}
 
     def split_terms(self, text: str) -> Iterator[str]:
         """Yield the words and known phrases in a text, replacing synonyms with their canonical term."""
@@ -187,7 +187,7 @@ class Meaning(Struct, frozen=True):
     content: Words
     subject: Words  # content words that have no opposite in the lexicon
     is_negated: bool
-    ends: Mapping[int, bool]  # index of an opposites scale -> which end of the scale
+    ends: Mapping[int, bool]  # index of an antonym pair -> whether the statement uses its first side
     names: Mapping[str, Words]  # identifiers by kind, such as {"tikv": {"1"}}
     figures: Sequence[tuple[float, str, str]]
     absent: Sequence[str]  # terms for something that the statement says does not exist
@@ -243,7 +243,10 @@ def read_meaning(statement: Statement) -> Meaning:
 
 
 def _find_main_clause(text: str) -> str:
-    """Return the main clause of a text, removing links and trailing clauses."""
+    """Return the main clause of a text, without links or an opening word such as `Well,`.
+
+    If the first clause is very short or introductory, the later clauses are kept.
+    """
     text = _REPLY_START.sub("", _LINK_PATTERN.sub("", text))
     first = _CLAUSE_END.split(text)[0]
     is_introduction = len(first.split()) < 4 or re.match(r"(?i)(?:if|when|after|before|during|as|in|on) ", first)

@@ -183,7 +183,7 @@ def write_map(
 
 
 def list_notarized_inputs(files: SessionFiles) -> list[Path]:
-    """Return the external files in the existing checksum file, such as inputs and the flight record."""
+    """Return the files in the checksum list that are outside the output directory, such as the input files."""
     try:
         rows = files.sums.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
@@ -253,7 +253,7 @@ def _format_contradiction(c: Contradiction) -> list[str]:
 async def seal_files(
     db: Database, actor: str, files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction]
 ) -> None:
-    """Seal the files in the audit log with a searchable abstract. Raises StorageError or OSError on failure."""
+    """Record the checksums and a searchable abstract in the audit log. Raises StorageError or OSError on failure."""
     counts = {
         CONTRADICTIONS_FOUND: len(contradictions),
         CONTRADICTIONS_SETTLED: sum(bool(c.result) for c in contradictions),

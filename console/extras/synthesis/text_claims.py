@@ -250,7 +250,7 @@ def _is_objection(claim: Meaning, reply: Meaning) -> bool:
 
 
 def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
-    """Return whether one speaker rejects the amount that another speaker proposes as too small or too large."""
+    """Return whether one speaker says that an amount proposed by another speaker is too small or too large."""
     texts = rejection.statement.text, proposal.statement.text
     if rejection.statement.source == proposal.statement.source or proposal.is_negated:
         return False

@@ -38,7 +38,7 @@ WEEK_S = 7 * 86400.0
 
 
 def list_topics() -> Mapping[str, str]:
-    """Return the advisor's chat topics: each mode that needs no file, and each design tension."""
+    """Return the advisor's chat topics: the modes that need no file, and the design trade-offs it can discuss."""
     modes = {m.name: m.title for m in load_modes().values() if m.takes != "file" and m.name != DEFAULT_MODE}
     tensions = {f"{RESOLVE_PREFIX}{n}": f"{t.title}, with metrics" for n, t in load_tensions().items()}
     return modes | tensions

@@ -131,6 +131,7 @@ class Endpoints:
         handlers: Request handlers, keyed by URL path. A handler raises ForbiddenError for an invalid signature and
             ValueError for a malformed body.
         larger: Size limits for paths that accept bodies larger than `WEBHOOK_BODY`.
+        on_forged: Called with the path and client address of each request that fails verification.
     """
 
     def __init__(

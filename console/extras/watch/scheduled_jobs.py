@@ -71,7 +71,7 @@ async def run_schedule(db: Database, settings: ScheduleSettings, print_line: Cal
             await run_due_jobs(db, settings, time.time(), print_line)
         except StorageError as error:
             LOG.warning("failed to read or write the schedule: %s", error)
-            await asyncio.sleep(RETRY_S)  # back off, or an unrecorded report would be resent on every check
+            await asyncio.sleep(RETRY_S)  # wait longer; otherwise an unrecorded report is resent on every check
         await asyncio.sleep(CHECK_PERIOD_S)
 
 

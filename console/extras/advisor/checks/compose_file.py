@@ -1,6 +1,6 @@
 """Checks a Compose file for open ports, host privileges, plaintext secrets and error-prone settings.
 
-Unknown fields, and values that are defined outside the file, are reported as not read.
+Unknown fields, and values that are defined outside the file, cannot be checked and are reported as `UNREAD`.
 """
 
 from __future__ import annotations

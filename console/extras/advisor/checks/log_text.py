@@ -332,7 +332,11 @@ class LogSummary:
 
 
 def _was_running(writer: str, lines: list[str], index: int) -> bool:
-    """Return whether a writer has log lines that predate the startup of its first logged start."""
+    """Return whether a process was already running before the start logged at `index`.
+
+    It was if an earlier line from the same container, pod or unit is more than `START_UP_S` seconds away from that
+    start.
+    """
     started = _read_day_seconds(lines[index])
     if started is not None:
         for line in lines[max(0, index - MAX_EARLIER_LINES) : index]:
@@ -357,7 +361,10 @@ def _read_day_seconds(line: str) -> int | None:
 
 
 def _spell_levels(block: bytes) -> bytes:
-    """Strip color codes, and rewrite numeric levels so that different levels differ in more than digits."""
+    """Strip color codes, and rewrite numeric log levels.
+
+    `add_block` groups lines that differ only in digits, which would otherwise merge lines with different levels.
+    """
     if b"\x1b" in block or b"\\u001b" in block or b"#033" in block:
         block = _COLOUR_CODE.sub(b"", block)
     block = _NUMBERED_LEVEL.sub(lambda m: b"level%b:%b%b%b" % (m[1], m[1], _WORD_BY_NUMBER[m[2][0]], m[1]), block)

@@ -20,7 +20,7 @@ from .register import AlertRegister, LastAlert
 
 MIN_DURATION_S = 5.0  # minimum incident duration before alerting; critical incidents are reported immediately
 RETURN_CONFIRMED_S = 30.0  # how long a recurring incident must last before it is reported again
-PRESENT_AT_START_S = 10.0  # an incident that begins within this time of startup may continue one from a previous watch
+PRESENT_AT_START_S = 10.0  # incidents that begin this soon after startup can reuse a previous watch's alert
 HEALTHY_CONFIRMED_S = 30.0  # an incident from a previous watch is closed if it is not seen for this long
 INCIDENT_SOURCE = "incidents"  # alert source for detected incidents; the other sources are defined in the settings
 
@@ -64,8 +64,8 @@ class IncidentAlerts:
     def __init__(self, session: str, register: AlertRegister | None = None) -> None:
         self._session = session
         self._register = register if register is not None else AlertRegister()
-        # Alerts from a previous watch, kept until their incidents are seen again or end. Escalations have no fault and
-        # are excluded, because their tickets determine when they end.
+        # Alerts from a previous watch, kept until their incidents are seen again or end. Escalations, which are
+        # recorded without a fault, are excluded because they are closed when their tickets end.
         self._earlier_alerts = {key: earlier_alert for key, earlier_alert in self._register if earlier_alert.fault}
         cluster = session.rpartition("/")[0]
         self._place = f"{cluster}: " if cluster else ""  # several consoles may share one chat channel

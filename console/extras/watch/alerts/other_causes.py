@@ -72,7 +72,7 @@ class Escalation:
             await asyncio.sleep(CHECK_PERIOD_S)
 
     async def escalate_due(self) -> None:
-        """Escalate overdue tickets, and close the alerts for tickets that have ended.
+        """Escalate overdue tickets, and close the alerts for tickets whose incidents have ended.
 
         Raises StorageError if the database is unavailable.
         """
@@ -138,8 +138,8 @@ def _build_alert(ticket: Ticket, phase: Phase, title: str, text: str, at: float,
 class AuditAlerts:
     """Generates alerts from new audit log entries.
 
-    Experiment escalations are reported only for `lab`. Refused injections in production and failed scheduled jobs are
-    reported for any lab.
+    Escalations from experiments are reported only for `lab`. Injections that were refused in production and scheduled
+    jobs that failed are reported for all labs.
     """
 
     def __init__(self, db: Database, lab: str, project: str) -> None:

@@ -15,7 +15,7 @@ MAX_IMMEDIATE_S = 2.0
 
 
 class ChatAdvisorApi(Protocol):
-    """A read-only advisor for chat questions. Its output is untrusted, so it is sanitized and truncated."""
+    """A read-only advisor for chat questions. Its output is untrusted, so the caller sanitizes and truncates it."""
 
     @property
     def topics(self) -> Mapping[str, str]:
