@@ -123,7 +123,11 @@ async def open_on_lab(
 
 
 def _build_with_application(resources: SessionResources, options: Options) -> Session:
-    """Build the session. Probes do real work, so read-only sessions skip an app that comes from the settings."""
+    """Build the session with the user's app.
+
+    App probes write data, so an app that comes from the settings is skipped if the session is read-only, or if the
+    cluster is simulated and the app is not.
+    """
     application = options.application
     unused_reason = ""
     if application is not None and options.is_application_default:

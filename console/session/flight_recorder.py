@@ -35,8 +35,7 @@ _UNSAFE_CHARACTERS = re.compile(r"[^\w-]+", re.ASCII)  # project names come from
 def remove_old_records(folder: Path, settings: RecordSettings, needed: Collection[str]) -> None:
     """Delete recordings that exceed the count, age or size limits, oldest first, with all their parts.
 
-    Recordings that are being written are kept. The writer holds a lock on the first part, so on file systems without
-    locks, nothing is deleted.
+    A recording that is still being written is locked and is kept. On file systems without locks, nothing is deleted.
 
     Args:
         needed: Recordings that a ticket, run or report refers to. These are also kept.

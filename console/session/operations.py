@@ -240,7 +240,10 @@ class Operations:
     # -- reverting -----------------------------------------------------------------------------------------------------
 
     async def revert(self, injection: str) -> Revert:
-        """Revert one injection, or its whole host or zone, and return the worst result. Its ID must be known."""
+        """Revert an injection by ID, and return the worst result.
+
+        If it is part of a host or zone fault, all injections of that fault are reverted. The ID must exist.
+        """
         assert self.actor is not None, "a session without an actor has no injections"
         fault = select_fault(self.actor.live, injection)
         results = await self.revert_injections([each.id for each in fault] or [injection])
@@ -469,7 +472,7 @@ class Operations:
         return f"load off: {load.state.error if load.state and load.state.error else 'records deleted'}"
 
     def _offer_load_faults(self, state: OwnLoadState) -> None:
-        """If the platform lacks client faults, make them available while the built-in workload is running."""
+        """Enable the client faults while the built-in workload runs, on platforms that otherwise lack them."""
         if self.actor is None:
             return
         missing = get_platform(self.actor.lab).missing

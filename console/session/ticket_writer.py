@@ -209,7 +209,8 @@ class TicketWriter:
     def _has_settled(self, diagnosed: DiagnosedIncident) -> bool:
         """Return whether an incident's cause is stable enough to record.
 
-        A lowered memory limit with no effect yet may still lead to an exit, and only an exit ticket counts as downtime.
+        An incident whose only symptom is a lowered memory limit is not, because the process may still exit. Only a
+        ticket for the exit counts as downtime.
         """
         incident = diagnosed.incident
         if incident.ended is not None:
@@ -340,7 +341,7 @@ class TicketWriter:
     async def describe_earlier_tickets(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
         """Describe earlier tickets that resemble an incident, as evidence for a diagnosis.
 
-        Injected faults are omitted, as are notes, which might mention them.
+        The descriptions omit which fault was injected, and the ticket notes, which might mention it.
         """
         if self._resources.db is None:
             return ()

@@ -144,7 +144,7 @@ class Timeline:
                 self._log_event(event)
 
     def observe(self, obs: Observation, cluster: Cluster) -> None:
-        """Log what an observation reports about the platform, PD, the sources and the app."""
+        """Add timeline events for any platform, PD leader, source, app or load tool change in an observation."""
         if obs.src == APPLICATION and cluster.application is not None:
             self._add_application_changes(cluster, cluster.application)
         if obs.src == LOAD_TOOL and obs.kind == STATE_KIND and cluster.load_tool is not None:

@@ -1,4 +1,4 @@
-"""Brings data stored by a watch into a session: repository events and undelivered critical alerts."""
+"""Loads repository events and undelivered critical alerts saved by `watch` into a session."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ RECENT_CHANGES_S = 6 * 3600.0
 
 
 class RepositoryFeed:
-    """Adds the repository events that a watch has stored to the timeline.
+    """Adds the repository events that `watch` has saved to the timeline.
 
     Args:
         emit: Sends an event to every sink.
@@ -63,7 +63,8 @@ class RepositoryFeed:
     async def list_changes_before(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
         """Return the repository changes before an incident, as evidence.
 
-        There are none in a blind session or while a fault is secret: a commit that names the drill would reveal it.
+        The result is empty in a blind session or while a fault is secret, because a commit message could reveal the
+        fault.
         """
         if self._resources.db is None or self._resources.embedded or self._has_secret():
             return ()
@@ -77,10 +78,10 @@ class RepositoryFeed:
 
 
 class UnsentAlertFeed:
-    """Reports the alerts that a watch failed to deliver.
+    """Reports the alerts that `watch` failed to deliver.
 
     Args:
-        lab: The lab name that the watch uses.
+        lab: The lab name that `watch` uses.
         emit: Sends an event to every sink.
         has_secret: Returns whether participants must find the fault without hints.
     """

@@ -107,7 +107,7 @@ def _find_slowest_pd_answer(cluster: Cluster) -> float | None:
 
 
 def _read_sizes(cluster: Cluster) -> dict[str, tuple[float, float]]:
-    """Return capacity and available space in bytes, for the stores of which PD reports both."""
+    """Return the capacity and available space of each store, in bytes. Stores that lack either value are omitted."""
     sizes = {
         n: (parse_size(s.pd.capacity), parse_size(s.pd.available))
         for n, s in cluster.stores.items()

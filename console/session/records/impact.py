@@ -26,7 +26,7 @@ from .attribution import ONSET_TOLERANCE_S
 
 
 def build_spans(records: Sequence[FaultRecord]) -> dict[str, FaultSpan]:
-    """Return the span of each record by its key. An injected fault outranks one that was only observed."""
+    """Return the `FaultSpan` of each record, by key. Injected faults rank above those that were only observed."""
     spans = dict[str, FaultSpan]()
     for record in records:
         is_injected = bool(record.injections)
@@ -87,7 +87,7 @@ def _merge_client_lane(
 
 
 def reword_diagnoses(record: FaultRecord, cluster: Cluster) -> FaultRecord:
-    """Rewrite a record's narratives with its own durations and client impact. Causes and confidence are unchanged."""
+    """Regenerate the diagnosis text from the record's times and client impact. Causes and confidence are unchanged."""
 
     def reword(recorded: RecordedIncident, incident: Incident, impact: ImpactSummary) -> RecordedIncident:
         blind = recorded.diagnosis

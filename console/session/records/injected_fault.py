@@ -1,4 +1,4 @@
-"""The injector's view of a fault: its injections and their revert times."""
+"""Groups the injections of one request with their revert times."""
 
 from __future__ import annotations
 

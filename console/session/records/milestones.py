@@ -49,7 +49,10 @@ def build_observed_record(diagnosed: DiagnosedIncident) -> FaultRecord:
 
 
 def _date_revert(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> float | None:
-    """Return when the revert took effect. A slow platform call returns after the cause has visibly ended."""
+    """Return when the revert took effect.
+
+    If the cause was seen to end before a slow platform call returned, that earlier time is used.
+    """
     removed = fault.removed
     cause_ends = [each.incident.cause_ended for each in own]
     if removed is None or fault.revert_began is None or not cause_ends:
@@ -85,7 +88,7 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
 
 
 def _rank_incident(diagnosed: DiagnosedIncident, kind: str) -> tuple[bool, bool, bool, bool, float]:
-    """Return a sort key under which a known cause outranks a vague one."""
+    """Return a sort key that ranks confirmed and correctly diagnosed incidents highest."""
     incident = diagnosed.incident
     diagnosis = diagnosed.diagnosis
     has_cause = diagnosis.fault != FaultWord.UNKNOWN
@@ -131,7 +134,7 @@ def add_diagnosis_time(
 
 
 def _add_model_answer(record: FaultRecord, run: DiagnosisRun) -> FaultRecord:
-    """Store the model's result in the record, because the next run of any incident replaces this run."""
+    """Copy the model's result into the record, because the next diagnosis run replaces this one."""
     if record.first_token is None:
         record = replace(record, first_token=run.first_text)
     if record.model_diagnosis is None and run.diagnosis is not None and is_named(run.diagnosis, record.kind):

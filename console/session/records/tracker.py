@@ -112,7 +112,7 @@ class FaultTracker:
         diagnosed: Sequence[DiagnosedIncident],
         cluster: Cluster,
     ) -> dict[str, ImpactSummary]:
-        """Return the client impact of each record. Closed records still compete for periods."""
+        """Return the client impact of each open record. Periods can still be assigned to closed records."""
         all_records = [*closed, *records]
         fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(all_records))
         impact = measure_impact(cluster, fault_times)
@@ -236,10 +236,10 @@ def _keep_shown_incidents(
     diagnosed: Sequence[DiagnosedIncident],
     taken_over: set[str],
 ) -> list[DiagnosedIncident]:
-    """Return a fault's incidents, keeping any that have already been displayed.
+    """Return a fault's incidents, including any that were already displayed for it.
 
-    An incident that ended unconfirmed still counts as a detection. An incident that a later fault took over keeps its
-    earlier state.
+    An incident that ended unconfirmed still counts as a detection. An incident in `taken_over`, which now belongs to a
+    later fault, keeps the state in which it was last displayed.
     """
     shown = {} if before is None else {each.incident.id: each for each in before.incidents}
     flickers = [each for each in diagnosed if each.incident.flicker and each.incident.id in shown]

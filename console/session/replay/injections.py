@@ -54,10 +54,11 @@ class InjectionHistory(Struct, frozen=True):
 
 
 def read_histories(observations: Iterable[Observation], started_wall: float, *, reveal: bool) -> list[InjectionHistory]:
-    """Return the injections that the session displayed. `reveal` adds secrets and other injectors' faults.
+    """Return the injections that the recorded session displayed.
 
     Args:
         started_wall: The Unix time at which the recording began, or 0 if unknown.
+        reveal: Also show secret faults and faults from other injectors.
     """
     lines = sorted(observations, key=lambda obs: obs.t)  # an injection is written only after it completes
     lines = [Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs for obs in lines]

@@ -178,7 +178,7 @@ class ReplaySession(ShownSession):
         self._add_frame(self._record.duration)
 
     def _follow_injections(self, until: float) -> None:
-        """Add a frame for each change of an injection up to a time."""
+        """Add a frame for each injection state change up to time `until`."""
         while self._change_times and self._change_times[0] <= until:
             t = self._change_times.popleft()
             histories = [history for history in self._histories if history.planned <= t]
