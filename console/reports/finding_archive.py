@@ -1,4 +1,7 @@
-"""Packs a rejected run into a redacted archive for a TiKV bug report. The archive is saved locally, never uploaded."""
+"""Packs a run whose hypothesis was rejected into a redacted archive for a TiKV bug report.
+
+The archive is saved locally and never uploaded.
+"""
 
 from __future__ import annotations
 

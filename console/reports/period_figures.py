@@ -213,7 +213,7 @@ class PeriodFigures(Struct, frozen=True):
         return [o for o in outages if o.began < until and o.ended > since]
 
     def list_trends(self, parts: int) -> list[Kpi]:
-        """Return the KPIs with their values for each of `parts` equal subperiods."""
+        """Return the KPIs with a trend, which is their value in each of `parts` equal slices of the period."""
         step = (self.until - self.since) / parts
         of_parts: list[dict[str, float | None]] = []
         for n in range(parts):

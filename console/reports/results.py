@@ -58,7 +58,7 @@ class Results(Struct):
         self.runs.append((self._number_name(name or run.experiment), run))
 
     def add_campaign(self, record: CampaignRecord) -> None:
-        """Add the last attempt at each item, and earlier attempts whose rollback is not COMPLETE."""
+        """Add each campaign item's last attempt, and any earlier attempt whose rollback is not COMPLETE."""
         campaign = record.campaign
         latest = record.latest
         self.title = campaign.title

@@ -73,7 +73,7 @@ def draw_chart(facts: RunFacts) -> Element:
 
 
 def draw_fault_chart(samples: Sequence[tuple[float, float]], reverted_s: float, baseline_ops: float | None) -> Element:
-    """Return a small throughput chart with the fault shaded. Samples are seconds since the injection, and ops/s."""
+    """Return a small throughput chart with the fault shaded. Each sample is (seconds since injection, ops/s)."""
     if len(samples) < 2:
         return tag("svg", tag("text", "No data.", y=24, fill=_GREY), width="100%", height=40)
     start = min(samples[0][0], 0.0)

@@ -147,7 +147,10 @@ def _build_consistency(run: Run) -> list[str]:
 
 
 def _build_crashes(run: Run) -> list[str]:
-    """List each crash with its log excerpt. The excerpt is indented, because untrusted text could close a fence."""
+    """List each crash with its log excerpt.
+
+    The excerpt is indented, because untrusted text could break out of a fenced code block.
+    """
     if not run.crashes:
         return []
     lines = ["## Crashes", ""]

@@ -64,7 +64,10 @@ class TuningReport(Struct, frozen=True):
 
 
 def build_report(baseline: TuningSide, candidate: TuningSide) -> TuningReport:
-    """Compare the sides. If an unsafe candidate ended the comparison before both had run, the report has no rows."""
+    """Compare the baseline with the candidate.
+
+    If an unsafe candidate ended the comparison before both had run, the report has no rows.
+    """
     evaluation = evaluate_candidate(baseline, candidate)
     sides = (baseline, candidate)
     rows = list[ComparisonRow]()
@@ -137,7 +140,7 @@ def _convert_side(side: TuningSide) -> dict[str, Any]:
 
 
 def format_snippet(settings: Sequence[str]) -> str:
-    """Return settings as TOML, with a comment that names each config file. The last value of a key applies."""
+    """Return settings as TOML, with a comment that names each config file. For a repeated key, the last value wins."""
     values = {(each.servers, *each.key.rpartition(".")[::2]): each.value for each in map(parse_setting, settings)}
     lines = list[str]()
     for servers, of_servers in groupby(sorted(values), key=lambda key: key[0]):

@@ -54,7 +54,7 @@ class TuningVerdict(LabeledEnum):
 class TuningSide(Struct, frozen=True):
     """The runs of the baseline or the candidate, each with the cost measured in its lab.
 
-    An unsafe candidate ends the comparison early, so a side can have no runs, or a last cost without its run.
+    An unsafe candidate ends the comparison early, so `runs` can be empty, or one shorter than `costs`.
     """
 
     name: str
@@ -84,7 +84,7 @@ class Evaluation(Struct, frozen=True):
 
 
 def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluation:
-    """Return the verdict on the runs so far. Safety comes first, then regressions, then gains."""
+    """Return the verdict on the runs so far. Safety is checked first, then regressions, then improvements."""
     if danger := find_danger(candidate):
         return Evaluation(TuningVerdict.UNSAFE, danger)
     if obstacle := _find_missing_evidence(baseline, candidate):
