@@ -44,7 +44,7 @@ def uses_sql_endpoint(text: str) -> bool:
 
 
 def build_sql_variables(address: str) -> dict[str, str]:
-    """Return the variables for a SQL endpoint, or none if the address is empty."""
+    """Return the variables for a SQL endpoint, or an empty dict if the address is empty."""
     if not address:
         return {}
     host, port = split_address(address)
@@ -57,9 +57,10 @@ def build_command(words: Sequence[str], variables: Mapping[str, str]) -> list[st
 
 
 def find_shell_mistake(command: str) -> str:
-    """Return why a command line needs a shell, with the fix, or an empty string.
+    """Return why a command line needs a shell and how to fix it, or an empty string if it does not need one.
 
-    Without a shell, `order | grep saved` would pass its pipe to `order` as an argument, and could succeed by accident.
+    Without a shell, `order | grep saved` would pass `| grep saved` to `order` as arguments, and could succeed by
+    accident.
     """
     match = _SHELL_SYNTAX.search(_QUOTED.sub("_", _PLACEHOLDER.sub("_", command.strip())))
     if match is None:

@@ -9,7 +9,7 @@ from typing import Any
 from console.model.application import ProbeResult
 from console.observe.clock import Clock
 
-MAX_HUNG_REQUESTS = 3  # each holds a connection, or one of the ten slots for checks
+MAX_HUNG_REQUESTS = 3  # each holds a connection or one of the `MAX_CHECKS` slots
 
 
 class HungRequests:

@@ -107,7 +107,10 @@ class ApplicationLogs:
         self.probes = ProbeLog()
 
     async def save(self, folder: Path) -> list[Path]:
-        """Move everything logged since the last call to redacted files, and return their paths. Raises OSError."""
+        """Write everything logged since the last call to files, with secrets redacted, and return their paths.
+
+        Raises OSError.
+        """
         logs = {OUTPUT_FILE: self.output, PROBE_ERRORS_FILE: self.probes.errors, VERIFY_FILE: self.verify}
         return await asyncio.to_thread(_write_logs, folder, [(name, log.take_lines()) for name, log in logs.items()])
 

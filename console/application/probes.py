@@ -83,7 +83,7 @@ class _Tally:
 async def send_probe(
     application: Application, log: ProbeLog, timeout_s: float, hung_requests: HungRequests | None = None
 ) -> ProbeResult:
-    """Send one probe with a new ID, and log its outcome. A canceled probe remains unknown."""
+    """Send one probe with a new ID, and log its outcome. The outcome of a canceled probe stays `UNKNOWN`."""
     number = log.add_probe()
     try:
         async with asyncio.timeout(timeout_s):

@@ -114,7 +114,7 @@ async def start_program(
 
 
 def give_to_user(descriptor: int) -> None:
-    """Under `sudo`, transfer an open file to the user who runs the programs. Raises OSError and ProgramError."""
+    """Under `sudo`, make the invoking user the owner of an open file. Raises OSError and ProgramError."""
     if user := choose_user(os.environ)[0]:
         uid, gid, _ = user.split(":")
         os.fchown(descriptor, int(uid), int(gid))

@@ -1,4 +1,4 @@
-"""Measures whether SQL is available to a well-behaved client, as the reference for the app's own recovery.
+"""Measures whether SQL is available to a well-behaved client, so that the app's recovery can be compared with it.
 
 Each round opens a new connection through the app's endpoint, which shows the proxy's failover, and one to each TiDB
 server, which shows how fast that server recovers from a TiKV or PD fault. Every connection reads one row. Nothing is
@@ -103,7 +103,7 @@ class SqlProbe:
             self.table = table
 
     async def run(self, clock: Clock, emit: Callable[[Observation], None]) -> None:
-        """Emit one round per second until canceled."""
+        """Run one round of probes per second and emit its result, until canceled."""
 
         async def emit_round() -> None:
             began = clock.now()

@@ -1,4 +1,4 @@
-"""Runs the `--verify` command once, with the file that lists the outcome of every probe."""
+"""Runs the `--verify` command once, and gives it a file that lists the outcome of every probe."""
 
 from __future__ import annotations
 
