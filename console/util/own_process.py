@@ -25,11 +25,10 @@ POLL_PERIOD_S = 2 * BEAT_S  # interval between the times at which polls can star
 
 
 def calculate_beat_delay(seconds: float) -> float:
-    """Return the number of seconds until the next beat for work with the given period.
+    """Return the seconds to sleep until the next beat, for work that repeats every `seconds`.
 
-    The result is always positive.
-
-    Work with a period below `POLL_PERIOD_S` runs on every beat. All other work runs between polls.
+    The result is always positive. Work with a period below `POLL_PERIOD_S` runs on every beat. All other work runs
+    between polls.
     """
     step = max(BEAT_S, seconds)
     now = time.monotonic() - BEAT_S
@@ -50,7 +49,7 @@ def allow_files_for(stores: int) -> None:
 
 @contextmanager
 def pause_garbage_collection() -> Iterator[None]:
-    """Disable garbage collection during the imports in a block, and exclude the imported objects from later runs.
+    """Disable garbage collection while a block imports modules, and exclude their objects from later collections.
 
     Classes and functions live as long as the process. The collector would otherwise scan them several times at startup,
     again at exit, and periodically in between, which delays probe responses.
