@@ -10,7 +10,7 @@ TIME_SLICE_S = 0.002  # CPU time after which other tasks get to run
 
 
 class CpuBudget:
-    """Charges the CPU time of each `async with` block, and pauses after it if the budget is exceeded.
+    """An async context manager that measures a block's CPU time, and sleeps afterward if it is over budget.
 
     The block must not await. Several readers may share one budget.
 

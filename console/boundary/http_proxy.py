@@ -36,8 +36,8 @@ class HttpProxyPool(HttpPool):
     """A pool that connects through an HTTP proxy. Plain requests are forwarded, and TLS uses a CONNECT tunnel.
 
     Args:
-        context: The TLS context for an `https` proxy if the server uses plain HTTP. Otherwise the server's context is
-            used, as in Go.
+        context: The TLS context for connecting to an `https` proxy when the server uses plain HTTP. If the server uses
+            TLS, its context is also used for the proxy, as in Go.
     """
 
     def __init__(self, proxy: str, context: ssl.SSLContext | None) -> None:

@@ -1,8 +1,8 @@
-"""The executor behind `asyncio.to_thread`, in which hung calls cannot block a revert or the exit.
+"""An executor for `asyncio.to_thread` that keeps hung calls from blocking a revert or process exit.
 
 The default executor has one queue and as few as five threads, and Python joins them at exit. A few reads from a dead
-mount would block every other call. Here each function has its own queue and thread limit (the bulkhead pattern), and a
-second set for reverts.
+mount would block every other call. Here each function has its own queue and thread limit (the bulkhead pattern). Calls
+made during a revert use separate queues and threads.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Any, ParamSpec, TypeVar
 from .revert_priority import is_reverting
 
 MAX_THREADS_PER_FUNCTION = 8
-SHUTDOWN_TIMEOUT_S = 10.0  # for calls that are still running at exit, although their callers were canceled
+SHUTDOWN_TIMEOUT_S = 10.0  # how long to wait at exit for calls whose callers were canceled
 P = ParamSpec("P")
 T = TypeVar("T")
 _QueueKey = tuple[str, bool]  # the function name, and whether the call is part of a revert

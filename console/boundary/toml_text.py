@@ -19,7 +19,7 @@ from .text_file import decode_text
 
 
 def find_unknown_word(value: Any, kind: Any, place: str = "") -> str:
-    """Return a one-line error with the location of the first unknown field or choice, or an empty string."""
+    """Return an error that locates the first unknown field name or enum value, or an empty string if all are known."""
     if isinstance(value, dict) and isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         return _check_table(value, kind, place)
     if isinstance(value, list):
