@@ -78,7 +78,7 @@ def _identify_workload(history: list[Operation], default: Workload) -> Workload:
 
 
 def _find_violation(histories: list[_KeyHistory], budget: int, *, may_overdraw: bool) -> tuple[Violation | None, int]:
-    """Return the first violation, and the number of keys that the budget left undecided."""
+    """Return the first violation found, and the number of keys whose search ran out of budget."""
     undecided = histories
     for _ in range(SEARCH_PASSES):
         pending, undecided = undecided, []
@@ -103,9 +103,10 @@ def _describe_untested(histories: list[_KeyHistory]) -> str | None:
 
 
 def _describe_unread_writes(succeeded: list[Operation]) -> str | None:
-    """Return a reason if most writes came after the last read.
+    """Return why the history is inconclusive if most writes began after the last read, or else None.
 
-    A few such writes are normal: many histories end without a final read, and each write hides the previous one.
+    A few such writes are normal, because many histories end without a final read and each write overwrites the previous
+    one.
     """
     blind_writes = {function for workload in WORKLOADS.values() for function in workload.blind_writes}
     # A write before time 0 represents the initial value of an imported history.

@@ -152,7 +152,7 @@ def start_check_process(config: CheckConfig) -> ClientProcess[CheckState]:
 
 
 def remove_old_histories(database: Path, settings: RecordSettings) -> None:
-    """Remove histories that exceed the age or total size limits for recordings. Raises OSError."""
+    """Delete old history directories, using the same age and total size limits as for recordings. Raises OSError."""
     kept_bytes = 0
     for folder in sorted((database.parent / HISTORY_FOLDER).glob("*/"), reverse=True):
         files = [path.stat() for path in folder.iterdir()]
@@ -167,7 +167,7 @@ def remove_old_histories(database: Path, settings: RecordSettings) -> None:
 async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[tuple[str, bool]]:
     """Remove the keys of checks and workloads whose process has died.
 
-    Returns a message for each, and whether its keys may remain. Raises StorageError or OSError.
+    Returns one pair per run: a message, and whether its keys may still exist. Raises StorageError or OSError.
     """
     messages = []
     for run_id, parts, cluster_id in await list_abandoned_keys(db, lab.id):

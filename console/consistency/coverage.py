@@ -12,7 +12,10 @@ _IN_FORCE = (InjectionState.INTENT, InjectionState.APPLYING, InjectionState.APPL
 
 
 class FaultCoverage:
-    """Compares the faults in the journal with the stores that served the check, sampled about once per second."""
+    """Finds faults that did not affect a check, because their target stores served none of its operations.
+
+    Call `add_look` about once per second, and `finish` when recording ends.
+    """
 
     def __init__(self, earlier_injections: Iterable[Injection]) -> None:
         """Start tracking, ignoring faults that ended before the check.
@@ -58,7 +61,7 @@ class FaultCoverage:
         self._unmatched_faults = []
 
     def describe_unmet(self) -> str | None:
-        """Describe the faults that the check did not cover, or return None if it covered all of them."""
+        """Describe the first fault that affected no operations and count the rest. Returns None if there are none."""
         if not self.unmet:
             return None
         overflow_text = f" (likewise for {len(self.unmet) - 1} more)" if len(self.unmet) > 1 else ""

@@ -164,7 +164,7 @@ class History:
     def _check(
         self, operations: list[Operation], initial: Any, budget: int = DEFAULT_BUDGET, *, may_overdraw: bool = False
     ) -> Analysis:
-        """Check operations, modeling `initial` as a write to each register before the first event."""
+        """Check the operations. An `initial` value is treated as a write to each register before the first event."""
         starts = []
         if initial is not None:
             keys = {operation.key for operation in operations} - {
@@ -407,7 +407,10 @@ class History:
         return HistoryError(f"{self.name_place(write.began)}: {problem}; use --model {right_model}")
 
     def _check_reads(self, workload_by_key: dict[int | str | None, Workload]) -> None:
-        """Raise HistoryError if all reads of a workload have the wrong shape. Isolated ones count as violations."""
+        """Raise HistoryError if all reads of a workload are malformed.
+
+        If only some are malformed, the checker reports them as violations instead.
+        """
         reads_by_workload: dict[Workload, list[Operation]] = {}
         for operation in self.operations:
             if operation.function != READ or operation.outcome is not OperationOutcome.DONE:

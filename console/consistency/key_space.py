@@ -31,7 +31,7 @@ LIST_PERIOD_S = 1.0  # how long the platform's instance list is cached
 REACH_TIMEOUT_S = 10.0
 SPREAD_TIMEOUT_S = 10.0
 SPREAD_STEP_S = 0.5  # interval between leader transfers during setup
-SQL_SPREAD_STEP_S = 1.0  # more frequent statements would pass for a user's steady traffic in TiDB's metrics
+SQL_SPREAD_STEP_S = 1.0  # any faster, and TiDB's metrics would look like steady user traffic
 SPREAD_PERIOD_S = 2.0  # interval between leader checks during the run
 
 
@@ -112,11 +112,11 @@ class KeySpace:
                     await asyncio.sleep(SQL_SPREAD_STEP_S if self.sql else SPREAD_STEP_S)
 
     async def keep_spreading(self) -> None:
-        """Keep a leader on every store until canceled.
+        """Keep transferring leaders until canceled, so that every store leads some of the keys.
 
-        PD moves leaders on its own, and gives none to a store that has just returned. Balancing pauses during faults so
-        as not to counteract them. Background faults are the exception, because the faults injected on top of them must
-        still affect operations.
+        This is needed because PD moves leaders itself, and assigns none to a store that has just restarted. Transfers
+        pause while a fault is active, so that they do not counteract it. They continue during background faults, so
+        that other faults injected at the same time still affect operations.
         """
         journal = Journal(self._db, self._config.lab)
         while True:
@@ -218,7 +218,7 @@ class KeySpace:
         return bool(self.unled)
 
     async def _spread_leaders(self) -> None:
-        """Request the next round of operators toward having a leader on each store."""
+        """Ask PD for one round of region changes, with the goal of placing a leader on each store."""
         stores = await self._list_serving()
         if self.sql:
             await keys.spread_regions(self.cluster, list(self._sql_leaders), stores)

@@ -74,7 +74,11 @@ async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
 
 
 async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, stores: Sequence[int]) -> None:
-    """Request the next operator for each range, toward having a leader on each store."""
+    """Submit one PD operator for each range whose leader is not yet on its assigned store.
+
+    Ranges are assigned to `stores` round-robin. Call this repeatedly, because moving a leader can take several
+    operators.
+    """
     labels = await read_store_labels(pd)
     if labels is None:
         return
@@ -121,7 +125,11 @@ async def remove_keys(
 
 
 async def _remove_some(client: RawClient, prefix: bytes) -> str:
-    """Delete all keys with a prefix. Returns an empty string if there were none, or else a failure reason."""
+    """Delete all keys with a prefix.
+
+    Returns an empty string if no keys were found. Otherwise, returns the request error, or a message that keys were
+    still present.
+    """
     outcome = ""
     while (scan_result := await client.scan(prefix, SCAN_LIMIT)).outcome is OperationOutcome.DONE and scan_result.found[
         0

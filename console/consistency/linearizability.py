@@ -26,7 +26,7 @@ _GET_BEGAN = attrgetter("began")
 
 
 class _Zone(NamedTuple):
-    """The time span of a chain. It starts to take effect by `first_end`, and lasts at least until `last_beginning`."""
+    """The time span of a chain: the earliest end time and the latest start time of its operations."""
 
     first_end: float
     last_beginning: float
@@ -168,8 +168,9 @@ class _Chains:
         self._zones.sort(key=attrgetter("first_end"))
         widest: list[_Zone] = []  # running maximum of the zones by `last_beginning`
         for index, zone in enumerate(self._zones):
-            # These zones have an end before this zone's last beginning, so their chains must come first. It is enough
-            # to check the widest: if this chain must precede any of them, it must precede that one.
+            # Each of these chains has an operation that ended before this chain's last one began, so it must come
+            # first. Checking the chain with the latest start is enough: if this chain must precede any of them, it must
+            # precede that one.
             count = bisect_left(self._zones, zone.last_beginning, 0, index, key=attrgetter("first_end"))
             rival = widest[count - 1] if count else None
             if rival is not None and rival.last_beginning > zone.first_end:
@@ -182,7 +183,7 @@ class _Chains:
 
 
 def _blame_order(earlier_operation: Operation, later_operation: Operation, writers: dict[Any, Operation]) -> Violation:
-    """Build the violation for a chain in which the later operation ended before the earlier one began."""
+    """Build the violation for two operations whose real-time order contradicts their order in the chain."""
     saw, left = find_effect(earlier_operation)
     if saw is NO_VALUE or left == find_effect(later_operation).saw:
         return blame_source(later_operation, earlier_operation)

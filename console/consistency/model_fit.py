@@ -71,7 +71,11 @@ def _are_steps(value: Any) -> bool:
 
 
 def find_shape_mismatch(operations: Sequence[Operation]) -> Mismatch | None:
-    """Return a mismatch if every read has a different shape than the writes. Isolated ones indicate corruption."""
+    """Return a mismatch if the value types (map, list or scalar) do not fit the model, or else None.
+
+    That is the case if no read returns a type that was written, or if the writes are maps with different keys. If only
+    some reads have the wrong type, the checker reports them as violations instead.
+    """
     set_keys = {operation.key for operation in operations if operation.function == "add"}
     writes = [operation for operation in operations if operation.function != "read"]
     written_values = [operation.value[1] if operation.function == "cas" else operation.value for operation in writes]

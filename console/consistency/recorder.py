@@ -37,7 +37,7 @@ from .workloads.base import READ, Context, Key, KeyValueClient, Request, Respons
 CLIENT_GROUPS = 3  # each group uses every third range
 MAX_JITTER_S = 0.004
 MAX_OPERATIONS = 500_000  # per check, because all operations are kept in memory
-EARLIER_KEY_WEIGHT = 10  # weight of reading any past key of a range, relative to `Workload.weights`
+EARLIER_KEY_WEIGHT = 10  # relative weight of reads that pick a random earlier key; see `Workload.weights`
 FORMER_LEADER_PERIOD_S = 1.0  # between reads from a former leader, per range
 
 

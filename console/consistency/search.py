@@ -108,7 +108,10 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
 def _shrink_history(
     certain: list[Operation], stuck_index: int, unknown_writes: list[Operation], can_repeat: bool, budget: StepBudget
 ) -> list[Operation]:
-    """Minimize the evidence to operations that conflict whether or not the other writes took effect."""
+    """Return a small subset of `certain` that still cannot be linearized, with the culprit first.
+
+    The subset conflicts whether or not the remaining writes took effect. It has at most `MAX_EVIDENCE` operations.
+    """
     certain = [operation for operation in certain if operation.began <= certain[stuck_index].ended]
     needed_indexes = list(range(len(certain)))
     size = len(certain)
@@ -223,7 +226,7 @@ class _Search:
         return _State(first_index, placed_mask, value, used_mask, is_unseen)
 
     def _open_next(self) -> None:
-        """Record the operations in flight when the next one ends. Only these can take effect before it."""
+        """Record which operations are in flight when the next operation ends. Only those can be ordered before it."""
         first = len(self._open_operations)
         indexes = self._open_operations[-1][1:] if first else []
         while self._unbegun and self._certain[self._unbegun[-1]].began <= self._certain[first].ended:

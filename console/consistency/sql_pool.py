@@ -45,7 +45,7 @@ _SESSION_SETUP = (
 
 @dataclass
 class SqlSession:
-    """One slot of the pool. It connects on first use, and again after an error or the end of its lifetime."""
+    """One connection slot in the pool. It connects on first use, and reconnects after an error or expiry."""
 
     host: str = ""  # the endpoint or the name of the TiDB server that it last tried
     connection: Any = None
@@ -97,7 +97,10 @@ class SqlPool:
             self._idle.append(session)
 
     async def connect(self, session: SqlSession) -> None:
-        """Connect the session, unless its connection has not expired yet. Raises the last host's error."""
+        """Connect the session, unless it already has an unexpired connection.
+
+        If all hosts fail, raise the last error.
+        """
         if session.connection is not None and read_loop_time() < session.expires_at:
             return
         await _retire(session)

@@ -123,7 +123,7 @@ class ReplicaChecker(Checker):
         return comparison
 
     async def _read_agreed(self, start: bytes, end: bytes) -> dict[str, Checksum] | None:
-        """Return each store's checksum of a range once the result is reliable, or None if it never is.
+        """Return each store's checksum of a key range, or None if there is no stable result within `MAX_READINGS`.
 
         Equal checksums are accepted immediately. A concurrent write can make them differ, but it also changes the next
         reading. A difference is therefore accepted only if `CONFIRMING_READINGS` consecutive readings are identical.

@@ -31,7 +31,7 @@ class _Response(NamedTuple):
 
 
 class TimestampChecker(Checker):
-    """Requests timestamps from all members concurrently, and compares each with the highest earlier one."""
+    """Polls all PD members concurrently, and checks that each timestamp exceeds all those received earlier."""
 
     oracle = Oracle.TIMESTAMPS
 

@@ -57,7 +57,7 @@ class BankWorkload(Workload):
         return Response(result, result.found[0] if result.found else None)
 
     def check(self, operations: list[Operation], options: CheckOptions) -> Violation | None:
-        """Compare the accounts and the total of every read with those of the first read."""
+        """Check that every read has valid balances, and the same accounts and total as the first read."""
         reads = sorted(_list_successful_reads(operations), key=lambda read: read.ended)
         expected: dict[Any, int] | None = None
         for read in reads:
@@ -99,7 +99,10 @@ async def _read_balances(table: str, session: SqlSession) -> tuple[Any, ...]:
 
 
 async def _transfer(table: str, transfer: dict[str, int], session: SqlSession) -> None:
-    """Move an amount if the source has it. The client computes the new balances, so a lost update changes the total."""
+    """Transfer an amount, or roll back if the source balance is too low.
+
+    The client computes the new balances, so a lost update changes the total.
+    """
     source, target = transfer["from"], transfer["to"]
     balances = {}
     for account in sorted((source, target)):  # a fixed lock order prevents deadlocks

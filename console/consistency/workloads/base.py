@@ -121,7 +121,7 @@ class Workload(ABC):
 
     @property
     def writes(self) -> list[str]:
-        """The functions other than `read`. No two workloads may share one."""
+        """The names of the write operations. Each name must be unique across all workloads."""
         return [function for function in self.weights if function != READ]
 
     # -- generator --------------------------------------------------------------------------------------------------
@@ -153,7 +153,7 @@ class Workload(ABC):
         """Return the first violation in the history of one key. Raises OutOfBudgetError."""
 
     def compact(self, operations: list[Operation]) -> list[Operation]:
-        """Return the operations of a checked history that later checks still need."""
+        """Return the operations to keep after a key has been checked, dropping any that later checks do not need."""
         return operations
 
     def describe_untested(self, histories: Sequence[list[Operation]]) -> str | None:
@@ -162,13 +162,16 @@ class Workload(ABC):
         return None
 
     def find_malformed_reads(self, reads: Sequence[Operation]) -> Mismatch | None:
-        """Return a mismatch if none of the successful reads in an imported history has this workload's shape."""
+        """Return a mismatch if all successful reads in an imported history are malformed for this workload."""
         del reads
         return None
 
 
 def decode_value(stored_value: bytes | None) -> int | str | None:
-    """Return the number that a client wrote. Any other value becomes a string, which the checker reports."""
+    """Parse a stored value as a positive integer, or return None if it is missing.
+
+    A value that no client could have written is returned as a string, so the checker reports it as a violation.
+    """
     if stored_value is None:
         return None
     if re.fullmatch(rb"[1-9][0-9]{0,17}", stored_value):

@@ -107,7 +107,7 @@ class _SetChecker:
         return Violation(read, [self._proof_by_element[lost[0]]], act=act)
 
     def _record_elements(self, operation: Operation, elements: Collection[Any]) -> Violation | None:
-        """Record that these elements are in the set. Return a violation if no add can explain one."""
+        """Record that these elements are in the set. Return a violation if one has no matching add."""
         for element in elements:
             if element in self._proof_by_element:
                 continue
@@ -132,7 +132,10 @@ class _SetChecker:
 
 
 def _count_unread_elements(operations: list[Operation]) -> int:
-    """Count the acknowledged adds that no read returned. Without a violation, no read started after them."""
+    """Count the acknowledged elements that no read returned.
+
+    In a valid history, these are the elements that were acknowledged after the last read began.
+    """
     successful = [operation for operation in operations if operation.outcome is OperationOutcome.DONE]
     unread = {operation.value for operation in successful if operation.function == "add"}
     for operation in reversed(successful):

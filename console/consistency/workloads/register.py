@@ -16,7 +16,7 @@ MAX_UNKNOWN_WRITES = 3  # per key
 
 
 class RegisterWorkload(Workload):
-    """Writes unique values, so that the check needs no search."""
+    """Writes unique values, so that linearizability can be checked without a backtracking search."""
 
     model = Model.REGISTER
     promise = "read, write and cas are linearizable"
@@ -49,7 +49,11 @@ class RegisterWorkload(Workload):
         return Response(result, found=tuple(map(decode_value, result.found)))
 
     async def _read(self, request: Request, context: Context) -> Response:
-        """Read from the leader, from any replica if reads are stale, or from a former leader, which must refuse."""
+        """Read a register, normally from the leader.
+
+        A stale read goes to a random replica. If the request allows it, the read goes to a former leader, which is
+        expected to reject it.
+        """
         client = context.key_value
         key = request.key
         is_stale = context.stale_reads and not request.is_final
