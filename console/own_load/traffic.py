@@ -67,7 +67,7 @@ class Traffic:
 
     @property
     def counted_s(self) -> float:
-        """The elapsed seconds of the current tick."""
+        """The number of seconds since the metrics were last reset."""
         return self._now() - self._counted_since
 
     def pause(self) -> None:
