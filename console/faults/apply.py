@@ -138,7 +138,10 @@ class Applier:
 
 
 def has_answered(call: asyncio.Task[None]) -> bool:
-    """Return whether the engine has responded, even with an error, so that the call cannot take effect later."""
+    """Return whether the platform call has ended with a definite result, so that it cannot take effect later.
+
+    A timeout or a retryable error is not a definite result.
+    """
     if not call.done() or call.cancelled():
         return call.done()  # only multi-step faults are canceled, and only between calls
     error = call.exception()

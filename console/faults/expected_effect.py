@@ -19,8 +19,8 @@ from console.util.formatting import format_quantity
 from console.util.quantity import format_size, parse_size
 from console.util.structs import replace
 
-OFFERED_SHARE = 0.25  # fraction of current usage; batching lets a process absorb a milder limit
-MIN_LOOPS_A_CORE = 2  # per core of the CPU limit, which exhausts the quota in half of each period
+OFFERED_SHARE = 0.25  # suggested limit as a fraction of current usage; batching hides milder limits
+MIN_LOOPS_A_CORE = 2  # workers per core of the CPU limit; this uses up the quota halfway through each period
 # Measured on TiKV 8.5.7: 400ms appends on a store that led half of the regions did not change client latency.
 HIDDEN_DISK = "One slow disk may have no client impact, because the other replicas commit without it"
 BYTES_PER_MIB = 1 << 20

@@ -63,14 +63,14 @@ def find_refusal(situation: GuardInput) -> Refusal | None:
     """Return the refusal of the first rule that fails, or None."""
     for code, rule in GUARD_RULES:
         if code is RefusalCode.BLAST_RADIUS and is_over_limit(situation) and _check_quorum(situation):
-            continue  # Do not ask for a confirmation that the quorum rule would make pointless.
+            continue  # Report the quorum loss instead, since confirming the limit would not help.
         if message := rule(situation):
             return Refusal(code, message)
     return None
 
 
 def is_refused_only_for_replicas(situation: GuardInput) -> bool:
-    """Return whether the request would pass once all replicas are up to date and placed as the rules require."""
+    """Return whether the request is refused only because of lagging or misplaced replicas."""
     return find_refusal(situation) is not None and find_refusal(replace(situation, peers=RegionPeers())) is None
 
 
@@ -266,7 +266,7 @@ def _check_blast_radius(situation: GuardInput) -> str | None:
 
 
 def is_over_limit(situation: GuardInput) -> bool:
-    """Return whether the request needs the user's confirmation to pass the blast radius limit."""
+    """Return whether the request exceeds the blast radius limit, but would be allowed with `--exceed-limit`."""
     is_refused = _check_blast_radius(replace(situation, exceed_limit=False)) is not None
     return is_refused and _check_blast_radius(replace(situation, exceed_limit=True)) is None
 
@@ -331,7 +331,10 @@ def _describe_domain_loss(situation: GuardInput, loss: QuorumLoss) -> str:
 
 
 def _describe_reliance_on_unlisted(situation: GuardInput, targets: Sequence[str]) -> str:
-    """Return a reason if quorum would depend on stores that only PD sees, because PD reports their failure late."""
+    """Return a refusal reason if quorum would depend on stores that PD lists but the platform does not.
+
+    The console cannot monitor such stores directly, and PD is slow to report their failure.
+    """
     unlisted = list_unlisted(situation.cluster, Role.STORE)
     if not unlisted:
         return ""

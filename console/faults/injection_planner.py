@@ -352,8 +352,8 @@ class InjectionPlanner:
 def _choose_lifetime_s(situation: GuardInput) -> float:
     """Return the number of seconds until an injection expires.
 
-    A momentary fault gets at least as long as its call may take. An earlier expiry would not end the fault, and would
-    report a slow stop as a failure.
+    For a momentary fault, such as a restart, this is at least the grace period plus `CALL_AFTER_GRACE_S`. Expiring
+    earlier would not end the fault, and would report a slow shutdown as a failure.
     """
     if situation.fault.momentary and not situation.fault.one_by_one:
         return max(situation.duration_s, situation.params.get("grace", 0.0) + CALL_AFTER_GRACE_S)
@@ -373,7 +373,7 @@ def _build_spec(injection: str, situation: GuardInput) -> InjectionSpec:
 
 
 async def _check_variant(kind: FaultKind[Any, Any], lab: Lab, targets: Sequence[InstanceFacts]) -> Availability:
-    """Return whether a domain variant works on the hosts of all targets."""
+    """Return whether the host or zone variant of a fault is available on every target's host."""
     for host in sorted({target.host for target in targets}):
         availability = await kind.check_availability(lab.at_host(host))
         if not availability.ok:

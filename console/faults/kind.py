@@ -230,7 +230,8 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
 def list_cut_off(word: str, target: InstanceFacts, spec: InjectionSpec) -> list[InstanceFacts]:
     """Return the instances that a partial partition separates from the target.
 
-    Depending on the fault type, these are PD, the clients, the far side, or the other instances with the target's role.
+    Depending on the fault type, these are the PD members, the clients, the other side of a two-sided partition, or all
+    other instances with the same role as the target.
     """
     if spec.far_side:
         return list(spec.far_side)
@@ -298,7 +299,7 @@ async def find_restart(lab: Lab, undo: InstanceUndo) -> str:
 
 
 async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | None:
-    """Return an instance's start time on the clock of the PD leader, which may run on another host.
+    """Return an instance's start time, converted to the PD leader's clock, which may be on another host.
 
     Raises PlatformError.
     """

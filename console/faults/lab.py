@@ -149,7 +149,10 @@ class Lab(ABC):
         return 0.0
 
     async def find_added_store(self, address: str) -> InstanceFacts | None:
-        """Return the unlisted store that `scale-out` started at this address, or None. Raises PlatformError."""
+        """Return the store that `scale-out` started at this address, or None. Raises PlatformError.
+
+        `list_instances` does not include such stores.
+        """
         return None
 
     async def find_scratch(self) -> ScratchRecord | None:
@@ -225,7 +228,10 @@ class Lab(ABC):
         return ""
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
-        """Return the crash or shutdown found in an exited process's log, if any. The process may have been replaced."""
+        """Return the crash or shutdown recorded in the log of an exited process, or None.
+
+        This also works if a new process has since replaced it.
+        """
         return None
 
     def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:

@@ -137,7 +137,7 @@ class LabControl:
         return f"{self._disarm_reason} (by {self._disarmed_by})" if self._disarmed_by else self._disarm_reason
 
     def describe_disarming(self) -> str:
-        """Return `disarmed`, omitting the name if this console's operator disarmed the lab."""
+        """Return why the lab is disarmed, including who disarmed it unless that was this console's operator."""
         return self._disarm_reason if self._disarmed_by == self.policy.who else self.disarmed
 
     @property

@@ -67,7 +67,7 @@ def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | No
 
 
 def calculate_baseline_rate(summaries: list[Summary]) -> float:
-    """Return the rate that the client should recover to after a fault.
+    """Return the throughput that the client should recover to after a fault, in operations per second.
 
     This is the current rate, or the run's average if the client is stuck or catching up.
     """

@@ -116,7 +116,10 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
 
 
 async def _count_new_snapshots(lab: Lab, plan: LogLimitPlan, service: str) -> dict[str, int]:
-    """Count snapshots per store since planning: applied ones for `service`, and sent ones for the other stores."""
+    """Return each store's number of snapshots since the fault was planned.
+
+    Applied snapshots are counted for `service`, and sent snapshots for the other stores.
+    """
     gains = {}
     for store in await list_running(lab, (service, *plan["stores"])):
         now = await _read_count(lab, store, store.service == service)

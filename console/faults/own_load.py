@@ -119,13 +119,13 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
 
 
 class SecondClientKind(OwnLoadKind):
-    """A fault that adds load."""
+    """A fault that adds load by starting a second workload process."""
 
     slows_store: ClassVar[bool] = True
 
 
 def _name_folder(lab: Lab) -> str:
-    """Return the data directory as an absolute path, because the reverting process may run elsewhere."""
+    """Return the data directory as an absolute path, since a revert may run from another working directory."""
     assert lab.folder is not None, "a load was found there"
     return str(lab.folder.absolute())
 

@@ -22,7 +22,7 @@ from console.util.structs import replace
 from .region_peers import read_region_peers
 
 SHARED_RESPONSE_S = 0.5  # callers within this window share one PD response
-VERIFIED_STORES_PER_S = 500  # scales the cache time with the number of stores
+VERIFIED_STORES_PER_S = 500  # the store list is cached for one second per this many stores
 MEMBERS_CACHE_S = 3.0
 T = TypeVar("T")
 

@@ -291,7 +291,8 @@ class CrashLoop(Kill):
 class RollingRestart(Restart):
     """Restarts one target at a time, each after the previous one has recovered.
 
-    With `evict`, a server hands over its leadership first, and gets leaders again only once it is ready.
+    With the `evict` parameter, leadership is moved off each server before it restarts, and may return only once the
+    server is healthy.
     """
 
     interruptible = True
@@ -360,7 +361,7 @@ class _Recovery:
         return self._stuck_since is not None and read_loop_time() - self._stuck_since >= MIN_STUCK_S
 
     async def find_missing(self) -> str:
-        """Return the reason why the next target has to wait, or an empty string."""
+        """Return why the target has not recovered yet, or an empty string if it has."""
         failed = [c.message for c in await check_running(self._lab, self._undo) if not c.ok]
         if failed:
             self._stuck_since = None
@@ -372,7 +373,10 @@ class _Recovery:
         return await self._find_missing_leaders() or await self._find_missing_clients()
 
     async def _find_missing_leaders(self) -> str:
-        """Return a message until the leader count is near its baseline or PD has stopped moving leaders."""
+        """Return a message while the store is still regaining leaders, or else an empty string.
+
+        The store is done once its leader count is near the baseline or has not changed for `BALANCED_S`.
+        """
         before = int(self._undo["leaders"])
         if not before:
             return ""

@@ -1,8 +1,8 @@
-"""Reads the actual voters of regions from PD, within the response size limit.
+"""Reads each region's current voters from PD, without exceeding the response size limit.
 
-All regions are read if there are few enough. Otherwise only the under-replicated ones are read, and the placement
-rules cover the rest. PD ignores `limit` on those lists, so each count is read before its list. Anything that could not
-be read is reported, and never treated as "none".
+All regions are read if there are at most `MAX_REGIONS_READ`. Otherwise, only under-replicated regions are read, and the
+rest are assumed to follow the placement rules. PD ignores `limit` on those lists, so their size is checked first. A
+list that cannot be read is reported in `RegionPeers.unread`, and is never treated as empty.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ MAX_REGIONS_READ = 8_000
 
 
 async def read_region_peers(pd: PdClient, store_names: Mapping[int, str]) -> RegionPeers:
-    """Return the voters of all regions, or else of the under-replicated ones. Never raises for a PD response."""
+    """Return the voters of all regions, or of the under-replicated ones if the full list is unavailable.
+
+    PD errors are reported in the result instead of being raised.
+    """
     if not store_names:
         return RegionPeers(unread="failed to list stores from PD")
     listed = await _read_all_regions(pd, store_names)

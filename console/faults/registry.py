@@ -58,7 +58,7 @@ class Registry:
         return self._by_id[injection_id]
 
     async def begin(self, injection: Injection) -> None:
-        """Write an injection of this console to the journal, then add it; see `Journal.begin`. Raises StorageError."""
+        """Write a new injection to the journal, then add it to the registry. Raises StorageError."""
         self._starting_ids.add(injection.id)  # keeps `read_journal` from treating it as another process's injection
         try:
             await self.journal.begin(injection)
@@ -119,7 +119,10 @@ class Registry:
                 self.elsewhere(before, after, revert)
 
     async def _adopt_ended(self, injection: Injection) -> None:
-        """Add an injection that started and ended between two reads, such as a restart, if it was applied."""
+        """Add another process's injection that started and ended between two journal reads, such as a restart.
+
+        It is skipped if it was never applied.
+        """
         if await self.journal.was_applied(injection.id):
             revert = await self.journal.find_revert_steps(injection.id)
             applied = replace(injection, state=InjectionState.APPLIED)

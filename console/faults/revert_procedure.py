@@ -133,9 +133,10 @@ async def revert_one(
 
 
 async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pace: RevertPace | None = None) -> bool:
-    """Return whether a watched injection is still reverted, meaning that its delayed call has not taken effect.
+    """Return whether a reverted fault is still inactive, although its unanswered inject call may take effect late.
 
-    This is read-only until the call can no longer take effect. The injection is then reverted once more and closed.
+    This only reads state while the call can still take effect. After that, it reverts the injection once more and
+    closes it.
     """
     kind = find_kind(lab, injection)
     lab = lab.at_host(injection.host)
@@ -168,7 +169,7 @@ def describe_early_end(cause: str) -> str:
 
 
 def get_landing_seconds(injection: Injection) -> float:
-    """Return how many more seconds an unanswered engine call may take effect in. Returns 0 after a reboot."""
+    """Return the seconds left during which an unanswered inject call may still take effect, or 0 after a reboot."""
     return max(0.0, injection.lands_boot - read_boot_clock()) if injection.boot == read_boot_id() else 0.0
 
 
@@ -197,16 +198,17 @@ class _ResultRecorder:
         self._began = read_loop_time()
 
     async def record(self, event: InjectionEvent, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
-        """Write the result to the journal; the injection stays open while a late call may still take effect.
+        """Write the result to the journal. Raises ConcurrentUpdateError.
 
-        Raises ConcurrentUpdateError.
+        The injection stays live if an unanswered inject call may still take effect.
         """
         outcome = _OUTCOME_TABLE.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self.remains)))
         remaining_s = get_landing_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
         if is_final and remaining_s > 0 and not await is_instance_removed(self.lab, self.injection):
-            # A late call may have made a check fail, or may undo the revert: keep trying until none can arrive.
+            # A delayed inject call may have caused a check to fail, or may still reapply the fault. Keep the injection
+            # live until that is no longer possible.
             complete = outcome is Outcome.COMPLETE
             event = InjectionEvent.RECOVERED_EARLY if complete else InjectionEvent.REVERT_POSTPONED
             detail += (
@@ -246,7 +248,7 @@ async def _undo_and_verify(
     on_undone: Callable[[Injection], None] | None,
     pace: RevertPace,
 ) -> Revert:
-    """Revert and verify a possibly active fault. Raises ConcurrentUpdateError if another process got there first."""
+    """Revert a fault and verify the result. Raises ConcurrentUpdateError if another process has reverted it."""
     was_undone = recorder.injection.state.undone
     try:
         injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)

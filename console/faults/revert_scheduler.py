@@ -79,7 +79,7 @@ class RevertScheduler:
                 return self._has_ended(injection, now)
 
     def _has_landed(self, injection: Injection, now: float) -> bool:
-        """Return whether a late call is known to have taken effect, and start the next check if one is due."""
+        """Return whether a delayed inject call has taken effect since the revert. Starts a background check if due."""
         if injection.id in self._landed_ids:
             return True
         if now >= self._retry_at.get(injection.id, 0.0):
@@ -88,7 +88,7 @@ class RevertScheduler:
         return False
 
     def _has_ended(self, injection: Injection, now: float) -> bool:
-        """Return whether a fault has expired or ended early, and start the next check if one is due."""
+        """Return whether a fault has expired or ended early. Starts a background check for an early end if due."""
         is_detached = injection.owner == DETACHED_OWNER  # The watchdog reverts these.
         is_own = injection.owner == self._owner and not is_detached
         if is_own:

@@ -255,9 +255,9 @@ def _format_config(of_target: Mapping[str, Any], labels: Mapping[str, str]) -> s
 
 
 async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], Awaitable[None]]) -> None:
-    """Advance the removal of a store.
+    """Perform the next step in removing the added store. Call this repeatedly until it returns normally.
 
-    Raises RevertUnderWayError until the store is gone, or PlatformError on failure.
+    Raises RevertUnderWayError while the store is still draining, or PlatformError on failure.
 
     Args:
         stop: Stops the store and removes its data. It is called only when the store holds no replicas.

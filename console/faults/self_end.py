@@ -42,9 +42,9 @@ class SelfEndUndo(InstanceUndo):
 
 
 async def plan_end_over_hung_disk(lab: Lab, target: InstanceFacts) -> SelfEndPlan:
-    """Return when the target will exit if its disk hangs.
+    """Predict when the target will exit if its disk hangs. The plan is empty if it is not expected to exit.
 
-    Assumes the default timeout if its settings are unreadable.
+    Uses the default `disk-hang-timeout` if the store's settings cannot be read.
     """
     if target.role is not Role.STORE:
         return {}

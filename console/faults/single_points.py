@@ -94,7 +94,7 @@ class SinglePointSearch:
 
 
 def _build_point(what: str, loss: QuorumLoss, design_remedy: str) -> SinglePoint:
-    """Build a point. If it loses quorum only because other voters are unavailable, the remedy is to restore them."""
+    """Build a `SinglePoint`. If quorum is at risk only because other voters are down, suggest restoring them."""
     votes = f"up to {loss.describe_votes()}" if loss.is_worst_case else loss.describe_votes()
     if loss.holders != (what,):
         votes += f" ({format_names(loss.holders)})"

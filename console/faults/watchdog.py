@@ -69,7 +69,10 @@ class WatchdogState:
         self.journal = Journal(self.db, self.lab.id)
 
     async def renew_lease(self) -> bool:
-        """Take or renew the lease. Returns False if another watchdog holds it, and True if it cannot be written."""
+        """Acquire or renew the watchdog lease. Returns False only if another watchdog holds it.
+
+        If the lease cannot be written, the watchdog continues without one.
+        """
         try:
             await self.db.attach()
             other_holder = await acquire_lease(self.db, self.lab.id, WATCHDOG_LEASE, self.holder_name, LEASE_S)
@@ -122,7 +125,7 @@ class WatchdogState:
         }
 
     async def find_landed(self) -> list[Injection]:
-        """Return the watched injections whose late call has taken effect."""
+        """Return the reverted injections whose delayed inject call has since taken effect."""
         now = time.monotonic()
         landed_injections = []
         for injection in self.live:

@@ -142,7 +142,7 @@ async def _has_registered_tidb(lab: Lab) -> bool:
 
 
 def _read_client_type(client: InstanceFacts) -> str | None:
-    """Return go-ycsb's `tikv.type`. Without it the type is unknown, because a properties file can set it."""
+    """Return go-ycsb's `tikv.type` from its command line, or None. A properties file may still set it."""
     return read_ycsb_properties(client.command).get("tikv.type")
 
 

@@ -213,11 +213,10 @@ async def list_schedulers(lab: Lab) -> list[str]:
 
 
 async def _is_running(lab: Lab, scheduler: str) -> bool:
-    """Return whether a scheduler is running.
+    """Return whether a scheduler is running. Raises PlatformError.
 
-    Raises PlatformError, including if it is configured but not yet started.
-
-    A new PD leader serves requests before it starts its schedulers, so absence from the list does not prove removal.
+    A new PD leader serves requests before it starts its schedulers. If the scheduler is configured but not listed yet,
+    this raises a retryable error instead of returning False.
     """
     if scheduler in await list_schedulers(lab):
         return True

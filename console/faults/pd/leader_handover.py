@@ -21,7 +21,7 @@ POLL_S = 0.5
 
 
 class HandoverPlan(TypedDict, total=False):
-    """The leadership that a server hands over. Empty for servers that have none, such as TiDB."""
+    """Describes how a server transfers leadership before a restart. Empty if no transfer is needed, as for TiDB."""
 
     store: int  # the ID of the store to evict
     member: str  # the PD member's name
@@ -29,7 +29,7 @@ class HandoverPlan(TypedDict, total=False):
 
 
 async def plan_handover(lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> HandoverPlan:
-    """Return the leadership that the target must hand over before it restarts. Raises PlatformError."""
+    """Plan how the target transfers its leadership before it restarts. Raises PlatformError."""
     if target.role is Role.STORE:
         store_id = await lab.pd_queries.find_store_id(target.service)
         if store_id in await list_evicted_stores(lab):

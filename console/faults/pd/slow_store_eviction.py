@@ -154,7 +154,8 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
 async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
     """Wait for the evicted store's slow score to drop, so that a new scheduler would not evict it again.
 
-    Returns the store's name, or an empty string if it cannot be released.
+    Returns the store's name. Returns an empty string if the score does not drop in time, or if the affected store is
+    not the only one being evicted.
     """
     if len(_list_held_stores(config)) != 1:  # A new scheduler would release the other stores too.
         return ""

@@ -53,7 +53,7 @@ def format_place(record: ScratchRecord) -> str:
 
 
 def list_size_options(spec: ScratchSpec, base: ScratchSpec) -> list[str]:
-    """Return the options for the server and zone counts in which `spec` differs from `base`."""
+    """Return the `--stores`, `--tidb` and `--zones` options whose values differ between `spec` and `base`."""
     counts = {
         "--stores": (spec.stores, base.stores),
         "--tidb": (spec.tidb, base.tidb),

@@ -70,7 +70,7 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def list_exits(self, record: ScratchRecord) -> list[ServerExit]:
-        """Return the `process_names` that have exited. The result for one that was not started is undefined."""
+        """Return the lab's servers that have exited. Servers that were never started may or may not be included."""
 
     async def finish_start(self, record: ScratchRecord) -> None:
         """Release resources that were only needed to monitor the startup."""

@@ -83,7 +83,8 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
     if split_keys:  # PD also creates empty keyspace regions, whose leaders serve nothing.
         first_start = max((start for start in starts if start < min(split_keys)), default=b"")
         regions = [region for region in regions if first_start <= region.start <= max(split_keys)]
-    # An even split needs only leader transfers if every store holds every region. Otherwise, PD's balancer interferes.
+    # If every store holds every region, leader transfers alone can spread the leaders evenly. Otherwise, PD's balancer
+    # interferes, so one leader per store is enough.
     is_fully_replicated = all(store in region.peers for region in regions for store in stores)
     quota = len(regions) // len(stores) if is_fully_replicated else 1
     leader_counts = Counter(region.leader for region in regions)
@@ -126,7 +127,10 @@ def _is_whole(row: object, replicas: int) -> bool:
 
 
 async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_stores: Sequence[int]) -> None:
-    """Request a leader for each idle store from the stores with the most leaders. PD rejects duplicate operators."""
+    """Ask PD to move one leader to each idle store, taking it from the store with the most leaders.
+
+    This is safe to repeat, because PD rejects duplicate operators.
+    """
     labels = await read_store_labels(pd)
     if labels is None:
         return
