@@ -103,7 +103,7 @@ class Lab(ABC):
     can_execute: ClassVar[bool] = False  # whether commands can be run in its instances
     forwards_ports: ClassVar[bool] = False  # whether `open_port` reaches ports that are not published
     own_platform: Any = None  # the `Platform`, for a lab without a module in `console/platforms`
-    cluster_id = ""  # the cluster that consent applies to; empty if labels grant consent or the ID is not yet known
+    cluster_id = ""  # the cluster ID that the user allowed faults in; empty if unknown or if labels allow them
     is_simulated = False
     simulated_at = ""  # the address at which other processes can open this lab's simulation
     is_embedded = False  # an embedded lab ends with this process, so it needs no watchdog

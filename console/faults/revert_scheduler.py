@@ -1,7 +1,7 @@
 """Decides when injections are reverted. The revert itself is in `revert_procedure.py`.
 
 The scheduler finds injections that are due, deduplicates concurrent revert requests, and reverts again if a delayed
-engine call takes effect. See `InjectionState` for the terms *landing*, *watched* and *stuck*.
+inject call takes effect ("lands"). See `InjectionState` for the *watched* and *stuck* states.
 """
 
 from __future__ import annotations
