@@ -74,7 +74,10 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
 
 
 async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
-    """Run a request against the engine. Raises a one-line CommandError, which is clearer than Compose's output."""
+    """Run a request against the default engine, and raise a one-line CommandError if it fails.
+
+    This is clearer than the error that Compose prints for an unavailable engine.
+    """
 
     try:
         endpoint = find_endpoint()
@@ -129,7 +132,10 @@ async def _list_remaining_containers(project: str) -> list[str]:
 
 
 async def _close_injections(project: str, volumes: bool) -> int:
-    """Close the injections that were removed with the lab, and report those that remain in its volumes."""
+    """Close the journal entries of faults that ended with the lab, and return an exit code.
+
+    A warning is printed for each fault that persists in the lab's volumes.
+    """
 
     try:
         leftovers = await close_removed_lab(project, with_data=volumes)

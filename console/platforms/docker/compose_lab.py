@@ -56,7 +56,7 @@ def list_workload_boundaries() -> list[bytes]:
 
 
 class ComposeLab:
-    """One run of `up`: preflight checks, images, containers, readiness and region layout, in that order."""
+    """Implements `up`. `start` runs preflight checks, pulls images, starts containers and distributes regions."""
 
     def __init__(
         self, engine: Engine, project: str, *, profiles: tuple[str, ...], stall_s: float, emit: ProgressListener
@@ -94,7 +94,7 @@ class ComposeLab:
             )
 
     async def _prepare_engine(self) -> dict[str, str]:
-        """Check the engine's memory and provide the images. Returns the variables for the Compose file."""
+        """Check the engine's memory, and pull or build missing images. Returns the variables for the Compose file."""
         default_limit = preflight.read_store_limit()
         services = await read_services(self._project, self._profiles)
         store = services[STORE_SERVICE]

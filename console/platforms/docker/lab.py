@@ -107,7 +107,7 @@ class DockerLab(Lab):
         return 0.0 if clock is None else clock - (asked_at + time.time()) / 2
 
     async def find_scratch(self) -> ScratchRecord | None:
-        """Return the scratch record if it lists one of the lab's container IDs, which no other cluster can have."""
+        """Return the scratch lab record, or None. The record must list the ID of one of this lab's containers."""
         record = read_record(self.project)
         if record is None or not any(c.id in record.instances for c in await self.list_instances()):
             return None

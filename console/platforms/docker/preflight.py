@@ -58,9 +58,10 @@ def describe_memory_need(budget: MemoryBudget, need_bytes: int) -> str:
 
 
 def check_memory(budget: MemoryBudget, need_bytes: int, image: str) -> str:
-    """Raise EngineError if the engine has too little memory for the official image.
+    """Check that the engine has enough memory for the lab, and return a warning or an empty string.
 
-    A custom image or a lowered limit may need less, so in that case a shortage only returns a warning.
+    A shortage raises EngineError if the official TiKV image runs with at least the default memory limit. Otherwise, it
+    only produces a warning, because a custom image or a lower limit may need less memory.
     """
     if not 0 < budget.host_bytes < need_bytes:
         return ""
@@ -88,7 +89,10 @@ def check_host_access(info: Mapping[str, Any]) -> None:
 
 
 def read_exit(server: str, container: InstanceFacts | None) -> ServerExit:
-    """Return how a container exited. Docker does not report whether an OOM kill hit the container or host limit."""
+    """Return how a container exited, with a suggested fix in case it was OOM-killed.
+
+    The fix covers both the container limit and host memory, because Docker does not report which was exhausted.
+    """
     if container is None:
         return ServerExit(server)
     variable = _LIMIT_VARIABLES.get(container.role)

@@ -118,7 +118,10 @@ class DockerScratchHost(ScratchHost):
         return [preflight.read_exit(server, facts) for server, facts in pairs if facts is None or not facts.running]
 
     async def run_config_check(self, record: ScratchRecord, server: str) -> str:
-        """Run the check in a second container, with the server's memory limit, which TiKV validates sizes against."""
+        """Run `--config-check` in a separate container.
+
+        It has the same memory limit as the server, because TiKV validates size settings against that limit.
+        """
         kind = get_kind(server)
         script = f"/{kind}-server --config-check --config={VOLUME}/config.toml --data-dir={VOLUME}/config-check || true"
         spec = HelperSpec(
@@ -221,7 +224,7 @@ async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str
 
 
 def _choose_image(kind: str, spec: ScratchSpec) -> str:
-    """Return the image for a server type. If no version is set, a variable such as TIKV_IMAGE overrides it."""
+    """Return the image for a server type. A variable such as TIKV_IMAGE is used unless the spec sets a version."""
     named_image = "" if spec.version else os.environ.get(f"{kind.upper()}_IMAGE")
     return named_image or f"pingcap/{kind}:{spec.tag or DEFAULT_TAG}"
 

@@ -83,7 +83,10 @@ async def _narrow_to_cluster(lab: DockerLab, selector: LabSelector) -> DockerLab
 
 
 async def _find_projects(selector: LabSelector, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
-    """Map the projects on all reachable engines to whether they allow faults. Raises OpenError if none responds."""
+    """Return the projects on all reachable engines, and whether each allows faults.
+
+    Raises OpenError if no engine responds.
+    """
 
     async def find_on(engine: Engine) -> dict[str, bool]:
         try:

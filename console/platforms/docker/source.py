@@ -163,7 +163,10 @@ class _EngineWatch:
         self._source.publish(self._host, self._containers, self._health.report_ok)
 
     def _is_unchanged(self, listed_containers: Sequence[Mapping[str, Any]]) -> bool:
-        """Return whether the last inspection is still valid: it is recent, events are connected, and states match."""
+        """Return whether the cached inspect results are still valid.
+
+        They are valid if they are recent, the event stream is connected, and the listed IDs and states are unchanged.
+        """
         if not self._hears_events or self._clock.now() - self._inspected_at > INSPECT_PERIOD_S * self._pace.get_share():
             return False
         return {(b.id, b.state) for b in self._containers} == {

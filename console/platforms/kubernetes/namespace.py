@@ -101,7 +101,10 @@ class KubePods:
         return self.last_list
 
     async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[InstanceFacts]:
-        """Parse a pod list and return the cluster's pods, sorted by name, with locally reachable ports."""
+        """Parse and cache a pod list, and return this cluster's pods sorted by name.
+
+        A local port is opened for each pod's health port.
+        """
         pods_by_key = {self._get_key(pod): pod for pod in pods}
         read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in pods_by_key.items()}
         own_pods = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}

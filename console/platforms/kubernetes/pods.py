@@ -159,7 +159,10 @@ def _find_status(status: Mapping[str, Any], container: str) -> Mapping[str, Any]
 
 
 def _read_permissions(labels: Mapping[str, str], permissions: Mapping[str, str]) -> dict[str, str]:
-    """Combine the namespace and pod labels into the console's labels. The namespace opts in, and a pod may opt out."""
+    """Return a pod's effective allow and environment labels.
+
+    Faults are allowed if the namespace has the allow label and the pod does not opt out.
+    """
     allow_values = {labels.get(name, "true").lower() for name in (ALLOW_LABEL, to_kube_label(ALLOW_LABEL))}
     permission = permissions.get(ALLOW_LABEL, "").lower()
     return {

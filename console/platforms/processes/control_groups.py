@@ -44,7 +44,8 @@ def is_plain_group(path: str) -> bool:
 def find_unit(group: str) -> Unit | None:
     """Return the systemd service that a cgroup belongs to, or None.
 
-    A unit controls the names of its child cgroups, so nested units are trusted only under a user's systemd instance.
+    The outermost unit in the path is used, because a unit can give its child cgroups any name. The exception is
+    `user@UID.service`, whose children are that user's units.
     """
     manager_uid = None
     for name in group.split("/"):

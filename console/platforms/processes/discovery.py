@@ -162,7 +162,7 @@ def format_start(process: psutil.Process) -> str:
 
 
 def read_start_error() -> float:
-    """Return how many seconds early `format_start` is. Linux reports its boot time in whole seconds."""
+    """Return how many seconds `format_start` lags the real start time, because Linux truncates its boot time."""
     if sys.platform != "linux":
         return 0.0
     return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) - psutil.boot_time()
@@ -323,7 +323,10 @@ def _read_first(options: Mapping[str, str], places: Sequence[str]) -> str:
 
 
 def _read_addresses(role: Role, options: Mapping[str, str]) -> ServerSpec:
-    """Return a `ServerSpec` with only its addresses set. Peers use advertised addresses, the console listen ones."""
+    """Return a `ServerSpec` with only its addresses set.
+
+    Other servers connect to the advertised addresses, and the console connects to the listen addresses.
+    """
     default_port = role.traits.client_port or role.traits.port
     advertised_host = _read_first(options, _HOST_PLACES)
     own_host = options.get("host", "")

@@ -30,7 +30,7 @@ from .tiup import TIMER_MARGIN_S
 
 
 class HostNeed(NamedTuple):
-    """A host requirement, with messages that are written to follow the host's name."""
+    """A host requirement. `present` and `missing` are messages that follow the host name, as in "has strace"."""
 
     script: str  # succeeds if the requirement is met
     present: str

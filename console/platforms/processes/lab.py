@@ -123,7 +123,7 @@ class ProcessLab(Lab, ProcessControl):
         """Clean up after a pause or termination has been reverted."""
 
     def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
-        """Load the target of a revert from its journaled plan."""
+        """Restore a server's entry from its revert plan, so that another process can revert the fault."""
 
     def get_shell(self, host: str) -> Shell:
         """Return the shell of a host. Raises PlatformError."""
@@ -176,7 +176,7 @@ class ProcessLab(Lab, ProcessControl):
         return []
 
     def list_users(self) -> list[User]:
-        """Return the users that run local servers, for labs in which any local process could pose as a server."""
+        """Return the users that run the local servers, so that consent can be limited to their processes."""
         return []
 
     def set_allowed(self, is_allowed: bool, actor: str) -> None:

@@ -47,7 +47,7 @@ URGENT_SEARCH_PERIOD_S = 0.5  # search interval while a server is down
 
 @dataclasses.dataclass
 class _ProcessLife:
-    """Tracks one process's limits and how it exited, which its current state does not show."""
+    """The state of one server process: its resource limits while it runs, and how it exited afterward."""
 
     log: ShutdownLog
     exit_status: ExitStatus
@@ -184,7 +184,10 @@ class LocalLab(lab.ProcessLab):
         )
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
-        """Read the crash log, correcting the start time, which can be a second early and overlap an earlier crash."""
+        """Read the crash log.
+
+        The reported start time can be up to a second early, so it is corrected to exclude a previous process's crash.
+        """
         return await self.log_files.read_crash_log(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
     async def observe(self, sink: SourceSink) -> None:
@@ -226,7 +229,7 @@ class LocalLab(lab.ProcessLab):
             if is_due:
                 due = sink.clock.now() + publisher.health.period_s
                 await self._read_usage(running, sink)
-            # After a change, poll again soon to confirm the log marks of new processes and publish their limits.
+            # After a change, poll again soon to confirm the log offsets of new processes and publish their limits.
             is_settled = listed_servers and len(running) == len(listed_servers) and not has_changed
             period_s = SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S
             wait_s = min(due - sink.clock.now(), period_s)

@@ -142,11 +142,11 @@ class LocalInventory:
         return pd
 
     async def drop_departed(self, spared_ids: Collection[str], *, doubts_all: bool = False) -> None:
-        """Remove the servers that PD has removed from the cluster.
+        """Drop the servers that are no longer cluster members according to PD.
 
         Args:
             spared_ids: IDs of servers to keep regardless, because a revert needs them.
-            doubts_all: Also check running servers against PD.
+            doubts_all: Check running servers too. By default, only stopped servers are checked.
         """
         servers = [server for server in self.servers.values() if server.instance.id not in spared_ids]
         running = [server for server in servers if server.process.find_process()]
@@ -175,7 +175,7 @@ class LocalInventory:
 
 
 class _OwnPd:
-    """Decides during one search whether new processes belong to this cluster, based on its PD."""
+    """Uses the cluster's PD to decide whether newly found processes belong to the cluster. Lasts for one search."""
 
     def __init__(
         self,
@@ -250,7 +250,7 @@ def _list_member_addresses(servers: Iterable[LocalServer]) -> set[str]:
 
 
 def _read_own_name(instance: ServerSpec) -> str:
-    """Return the name derived from a server's PD name or directory, or an empty string unless it is like `tikv1`."""
+    """Return a name such as `tikv1` from a server's PD member name or directory, or an empty string if it has none."""
     name = membership.convert_member_name(instance.name) or extract_service_name(instance.name)
     return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""
 

@@ -73,7 +73,10 @@ def _explain_failure(response: PdResponse) -> tuple[str, bool]:
 
 
 async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> list[ClusterIdResponse]:
-    """Return each member's response, retrying for up to `ID_TIMEOUT_S` while none has an ID and any may recover."""
+    """Ask each member for its cluster ID, and return the responses.
+
+    Retries for up to `ID_TIMEOUT_S` if no member reports an ID and at least one failure may be transient.
+    """
     deadline = time.monotonic() + ID_TIMEOUT_S
     while True:
         responses = await asyncio.gather(*(request_cluster_id(pd, member) for member in members))

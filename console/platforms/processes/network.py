@@ -132,7 +132,7 @@ class NetworkUndo(HostUndo):
 
 
 class NetworkFault(HostFault[NetworkUndo]):
-    """Partitions a server from some peers, or applies a partition, flapping, loss or latency to all its traffic."""
+    """A partition, flapping, packet loss or latency fault that affects only one process's connections."""
 
     def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
         super().__init__(FAULTS[word].with_mechanism(mechanism, about=about))
@@ -144,7 +144,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         others = list_cut_off(word, target, spec) if is_cut else spec.others
         if not others:
             raise PlatformError(f"no server to partition {target.service} from")
-        # Only the initiating side can attribute a connection to a process, so each is matched on the dialing host.
+        # Only the host that opens a connection knows which process it belongs to, so the rules go on that host.
         is_one_way = word == FaultWord.ONE_WAY
         is_inbound = is_one_way and spec.params.get("direction") == Direction.INBOUND
         pairs: list[tuple[InstanceFacts, Sequence[InstanceFacts]]] = []  # a sender, and the servers that it dials
@@ -327,7 +327,11 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
 
 
 async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
-    """Return a process's sockets. It is moved to a new cgroup first, so every socket is listed or matched by cgroup."""
+    """Return a process's sockets.
+
+    If cgroup matching is supported, the process is first moved to a new cgroup. Sockets that it opens later are then
+    matched by cgroup, so none is missed.
+    """
     identity_script = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
     output = await shell.run(f"pid={sender['pid']:d}\n{identity_script}{_LIST_SOCKETS}", as_root=True)
     owner, _, rest = output.partition("\n")  # the cgroup directory, or the UID

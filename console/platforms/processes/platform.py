@@ -42,7 +42,7 @@ LAST_GRACE_S = 5
 
 
 class _ProcessHooks(process.SignalHooks):
-    """Signal hooks for bare processes. The lab journals how to restart the process, or sets a timer on its host."""
+    """Signal hooks for bare processes, which delegate to `ProcessLab` so that it can restart the process later."""
 
     async def check_availability(self, lab: Lab) -> Availability:
         lab = _as_process_lab(lab)

@@ -47,7 +47,7 @@ def read_proc_status(pid: int) -> dict[str, str]:
 
 
 def is_setuid(pid: int) -> bool:
-    """Return whether a process runs a setuid binary. Any user can control the command line of such a process."""
+    """Return whether a process runs a setuid binary, in which case any user may have chosen its command line."""
     with contextlib.suppress(OSError):
         return bool(os.stat(f"/proc/{pid}/exe").st_mode & stat.S_ISUID)
     return False

@@ -198,7 +198,10 @@ class ShutdownLog:
         return None
 
     def has_news(self) -> bool:
-        """Read new lines from the open file, and return whether a shutdown or a possible rotation was detected."""
+        """Read new log lines without blocking.
+
+        Returns True if the process began shutting down or the log may be rotated.
+        """
         if not self._lock.acquire(blocking=False):
             return False
         try:

@@ -15,11 +15,11 @@ ScriptResult = tuple[int, str, str]  # exit code, stdout, stderr
 
 
 class ScriptRunner:
-    """Limits the scripts on one host.
+    """Limits the number of scripts that run concurrently on one host.
 
-    A script may survive its timeout: it runs remotely or as root, or is blocked on a dead disk. It keeps its slot until
-    its output closes, so that polling cannot pile up processes. A revert frees its slot at the timeout, because the
-    next attempt must always be able to run.
+    A script can outlive its timeout if it runs remotely or as root, or is blocked on a failed disk. It keeps its slot
+    until its output closes, so that polling cannot pile up processes. Revert scripts have separate slots and release
+    them at the timeout, so that the next attempt can always run.
     """
 
     def __init__(self, slots: int, revert_slots: int) -> None:

@@ -102,7 +102,10 @@ class Shell:
         """Close the connection, if there is one."""
 
     def _name_timer(self, injection: str) -> str:
-        """Return the directory whose existence keeps a timer armed. It is unique per host, as hosts may share /tmp."""
+        """Return the timer's directory. Removing it cancels the timer.
+
+        The name includes a hash of the host name, because hosts may share /tmp.
+        """
         return quote(f"/tmp/chaos-console-{injection}-{hashlib.sha256(self.host.encode()).hexdigest()[:8]}")  # noqa: S108
 
     def _build_error(self, code: int, errors: str) -> PlatformError:

@@ -116,7 +116,10 @@ class SshShell(Shell):
         return code, _remove_login_text(output), _remove_login_text(errors)
 
     async def _call_host(self, command: str, script: str) -> tuple[int, str, str]:
-        """Run a command between the output markers. The script prints the first one, proving that `sh` read it."""
+        """Run a command over SSH, and print markers around its output.
+
+        The script itself prints the start marker on stdout, which shows that `sh` has read the script.
+        """
         framed_command = f"cd; printf {_BEGIN_MARK} >&2; ({command}); code=$?; printf {_END_MARK} >&2; "
         framed_command += f"printf {_END_MARK}; exit $code"
         words = self._build_command("--", self.host, f"sh -c {shlex.quote(framed_command)}")

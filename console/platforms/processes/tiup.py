@@ -110,7 +110,10 @@ class TiupLab(lab.ProcessLab):
         return await self.complete_list(listed_instances)
 
     async def complete_list(self, listed_instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
-        """Return the servers that belong to the cluster, sorted by name and labeled with the consent status."""
+        """Return the given servers that still belong to the cluster, sorted by name.
+
+        Each gets the allow label if the operator has allowed faults.
+        """
         await self._confirm_cluster_id(facts for facts in listed_instances if self.inventory.is_present(facts.id))
         labels = self.build_labels()
         present = [replace(facts, labels=labels) for facts in listed_instances if self.inventory.is_present(facts.id)]
@@ -123,7 +126,7 @@ class TiupLab(lab.ProcessLab):
         return next((unit.facts for unit in responses if unit.facts.id == container), None)
 
     async def _confirm_cluster_id(self, listed_instances: Iterable[InstanceFacts]) -> None:
-        """Recheck the cluster ID if all PD processes are new, since the name may now refer to a different cluster."""
+        """Recheck the cluster ID if all PD processes are new, since the cluster may have been redeployed."""
         running = [c for c in listed_instances if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
         if processes and not processes & self._confirmed_processes:

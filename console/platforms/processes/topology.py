@@ -150,7 +150,7 @@ def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
 def _parse_server(
     role: Role, unit: str, row: Mapping[str, Any], common: Mapping[str, Any], place: str
 ) -> DeployedServer:
-    """Parse a server entry. Its name is the one in the file, if any, and is replaced later."""
+    """Parse a server entry. `_parse_topology` later replaces the name from the file with a stable one."""
     host = _read_word(row.get("host"), f"{place}.host", _HOST_PATTERN)
     manage_host = _read_word(row.get("manage_host") or host, f"{place}.manage_host", _HOST_PATTERN)
     ports = [

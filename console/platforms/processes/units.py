@@ -58,7 +58,10 @@ def add_unit_state(server: InstanceFacts, unit: str, properties: Mapping[str, st
 
 
 def is_alive(properties: Mapping[str, str]) -> bool:
-    """Return whether the process was alive after its limits were read. An exiting process reports the host's limits."""
+    """Return whether the process was still alive after its limits were read.
+
+    If it was exiting, the limits are invalid, because an exiting process reports the host's limits.
+    """
     flags = _read_stat_field(properties, _FLAGS_FIELD)
     return flags is not None and not flags & _EXITING_FLAG
 

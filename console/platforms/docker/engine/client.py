@@ -328,7 +328,7 @@ class Engine:
     async def _transfer(
         self, what: str, registry: str, start: Callable[[docker.APIClient], Any], on_step: StepListener
     ) -> None:
-        """Run a pull or a build. A problem with the credentials is reported as a step with the key `warning`."""
+        """Run an image pull or build. Credential problems are passed to `on_step` as `{"warning": text}`."""
 
         async def attempt(credentials: Credentials) -> None:
             def work(api: docker.APIClient) -> None:

@@ -153,7 +153,7 @@ async def _run_helper(program: str, registry: str) -> tuple[int, bytes]:
 
 
 async def find_helper_failure() -> str:
-    """Return why one of the configured credential helpers fails, or an empty string if all of them work."""
+    """Return the error of the first credential helper that fails, or an empty string if all of them work."""
     registries = dict.fromkeys((DOCKER_HUB, *read_mapping(read_cli_config().get("credHelpers"))))
     for registry in registries:
         try:

@@ -68,7 +68,7 @@ class EngineEndpoint(Struct, frozen=True):
 
     @property
     def chosen(self) -> bool:
-        """Whether the address comes from an argument, the environment or a context."""
+        """Whether the address comes from an argument, the environment or a context, instead of the default socket."""
         return self.source != DEFAULT_SOCKET
 
     @property

@@ -85,7 +85,7 @@ class ComposeProject:
         return [c for c in named_containers if c.service not in self.hidden]
 
     async def may_have_several_clusters(self) -> bool:
-        """Cheaply check for multiple clusters. Returns False if the PD command lines show a single cluster."""
+        """Return whether the project may contain several clusters, judging only by the PD command lines."""
         listings = (list_project_containers(engine, self.name, self.mapping) for engine in self.engines.values())
         # Errors are ignored here, because the session reports unreachable engines.
         responses = await asyncio.gather(*listings, return_exceptions=True)
@@ -173,9 +173,9 @@ async def list_project_containers(engine: Engine, project: str, mapping: Compone
 
 
 async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[str, bool]:
-    """Map each cluster's project name on an engine to whether any of its servers allows faults.
+    """Return the projects on an engine that have PD or TiKV containers, and whether each allows faults.
 
-    Raises EngineError.
+    A project allows faults if any of those containers has the allow label. Raises EngineError.
     """
     is_allowed_by_project: dict[str, bool] = {}
     for row in await engine.list_containers():

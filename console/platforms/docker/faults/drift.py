@@ -115,7 +115,10 @@ def _find_peer_limits(container: InstanceFacts, containers: Sequence[InstanceFac
 
 
 async def _find_pd_drift(lab: DockerLab) -> list[str]:
-    """Report evictions, shuffle schedulers, zero schedule limits and nonuniform store limits. Raises EngineError."""
+    """Describe PD settings that look like leftover faults. Raises PlatformError.
+
+    These are leader evictions, shuffle schedulers, schedule limits of 0, and store limits that differ between stores.
+    """
     names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.pd_queries.list_stores()}
     drifts = [
         f"PD is evicting leaders from {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))

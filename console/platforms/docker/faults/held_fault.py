@@ -26,7 +26,7 @@ def _list_lines(output: str) -> list[str]:
 
 
 class HeldFault(Struct, frozen=True):
-    """The `chx` commands that inspect and revert a fault held by a helper."""
+    """The `chx` commands that show and revert a fault that a helper container keeps active."""
 
     show: tuple[str, ...]
     revert: tuple[str, ...]
@@ -35,7 +35,7 @@ class HeldFault(Struct, frozen=True):
 
 
 async def check_effect(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, absent: str) -> list[str]:
-    """Return the output lines that show the fault. Raises NoEffectError with `absent` if there are none."""
+    """Return the `chx` output lines that show the fault is active. Raises `NoEffectError(absent)` if there are none."""
     traces = held_fault.find_traces(await _run_command(lab, undo, held_fault, held_fault.show))
     if not traces:
         raise NoEffectError(absent)

@@ -32,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class HelperUndo(MarkedUndo):
-    """The revert plan of a fault held by a helper container."""
+    """The revert plan of a fault that a helper container keeps active."""
 
     seconds: int  # the helper reverts the fault automatically after this time
     seen_clean: NotRequired[bool]  # set during a revert, and never stored
@@ -188,7 +188,10 @@ async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:
 
 
 async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:
-    """Check that the engine's kernel has the required features. Each item of `needs` lists alternatives."""
+    """Check that the helper image is present and that the engine's kernel has the required features.
+
+    Each item of `needs` is a tuple of features, at least one of which must be supported.
+    """
     kernel_abilities = await read_kernel_abilities(lab)
     if isinstance(kernel_abilities, Availability):
         return kernel_abilities

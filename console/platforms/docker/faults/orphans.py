@@ -120,7 +120,9 @@ async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
 
 
 def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
-    """Return whether the helper is new and its creator is alive, and so may still journal it or read its output.
+    """Return whether a helper was created recently by a process that is still running.
+
+    That process may be about to write it to the journal or read its output.
 
     Args:
         lead: How many seconds the engine's clock is ahead of the local clock.
@@ -131,7 +133,7 @@ def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
 
 
 async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
-    """Return the injection IDs owned by other data directories, and the containers that their helpers joined."""
+    """Return the IDs of injections that belong to other data directories, and of the containers that they target."""
     foreign_helpers = [
         r for r in await _list_helper_rows(lab) if helper_owner.is_owned_elsewhere(r.get("Labels") or {}, lab.folder)
     ]

@@ -129,7 +129,10 @@ async def _read_start(lab: DockerLab, container: str) -> float | None:
 
 
 async def _plan_published(lab: DockerLab, target: InstanceFacts) -> dict[str, str]:
-    """Publish the client port on the same host IP as the target, since the store may lead the console's keys."""
+    """Return the port to publish and its host IP, matching the target. Empty if the target does not publish it.
+
+    The console must be able to reach the new store, because it may become the leader of the console's keys.
+    """
     port = find_bound_port(target.command, "--addr") or STORE_PORT
     ports = read_mapping(read_mapping((await lab.engine.inspect(target.id)).get("NetworkSettings")).get("Ports"))
     bindings = read_list(ports.get(f"{port}/tcp"))

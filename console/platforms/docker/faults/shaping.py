@@ -153,7 +153,7 @@ class Cut(NamespaceFault):
 
 
 class DomainPartition(NamespaceFault):
-    """A partition of a host or zone. Disconnecting its containers would also separate them from each other."""
+    """Partitions a whole host or zone with iptables rules, so that its containers can still reach each other."""
 
     spec = FAULTS[FaultWord.PARTITION].with_mechanism(
         "iptables DROP of all traffic except between the targets",
@@ -169,9 +169,9 @@ class DomainPartition(NamespaceFault):
 
 
 def exclude_addresses(addresses: Iterable[str]) -> list[str]:
-    """Return CIDR blocks that cover every IPv4 address except these.
+    """Return CIDR blocks that cover every IPv4 address except these, smallest block first.
 
-    The helper adds one rule at a time, so the small blocks, which hold the neighboring containers, come first.
+    The helper adds one rule at a time, and the smallest blocks contain the neighboring containers.
     """
     blocks = [IPv4Network("0.0.0.0/0")]
     for address in addresses:

@@ -63,7 +63,7 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
         await helper.start_helper(lab, undo, spec)
 
     async def check_effect(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
-        """Check that the helper is running. It reports the fault as applied only after strace has attached."""
+        """Check that the helper is still running. `apply` has already waited for strace to attach."""
         inspection = await lab.engine.inspect(helper.build_helper_name(undo["id"]))
         if not (inspection.get("State") or {}).get("Running"):
             raise NoEffectError("the helper exited")

@@ -179,7 +179,7 @@ class KubeApi:
     async def _read_refusal(self, response: ApiResponse, credentials: Credentials, what: str) -> PlatformError:
         """Build the error for a 401, a gateway response or a rejected WebSocket.
 
-        A gateway's status code is dropped, because it says nothing about the requested object.
+        Other than a 401, a gateway's status code is omitted, so that callers do not mistake it for the API server's.
         """
         raw = await read_refusal_body(response)
         message = read_status_message(raw)

@@ -120,7 +120,10 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
 def _start_process(
     words: list[str], environment: dict[str, str], is_interactive: bool, has_terminal: bool
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Yield the process, and kill it on exit. Without a terminal it gets a new session, so it cannot open /dev/tty."""
+    """Start the plugin, and kill it if it is still running when the block exits.
+
+    Without a terminal, it runs in a new session so that it cannot open /dev/tty.
+    """
     with subprocess.Popen(
         words,
         env=environment,
@@ -145,7 +148,7 @@ def _read_waiting(pipe: Any, take: Callable[[bytes], None]) -> None:
 
 
 def _quote_output(output: bytes | bytearray) -> str:
-    """Quote the first and last lines that look like prose, skipping lines that may be credentials."""
+    """Return the first and last readable output lines for an error message, skipping any that may be credentials."""
     lines = [line.strip() for line in output.decode("utf-8", "replace").partition('{"')[0].splitlines()]
     readable_lines = [line[:250] for line in lines if (" " in line or 0 < len(line) < 16) and line[0] not in '{}"']
     return f": {' … '.join(dict.fromkeys((readable_lines[0], readable_lines[-1])))}" if readable_lines else ""

@@ -22,7 +22,7 @@ from .credentials import FILE_CACHE_S, Credentials, build_credentials, find_plug
 
 FIRST_PAUSE_S = 1.0
 MAX_PAUSE_S = 30.0
-PROVEN_S = 2.0  # time without a rejection before backoff resets; one of several servers may still reject them
+PROVEN_S = 2.0  # backoff resets after this long without a rejection, since API server replicas may disagree
 LEAD_MARGIN_S = 2.0  # renewal starts this long before expiry, plus twice the last renewal's duration
 LOG = logging.getLogger(__name__)
 _handed_over: list[tuple[KubeAccess, Credentials]] = []

@@ -4,7 +4,8 @@ Requests go through the API server's pod proxy. The proxy cannot present a clien
 the bridge uses a persistent port-forward and performs the handshake itself. Connections from other local users are
 rejected, because the bridge uses the console's credentials.
 
-An API server failure says nothing about a pod's health, so such requests get one of the `NOT_ASKED` statuses.
+If the API server itself fails, the bridge responds with `PROXY_FORBIDS` or `PROXY_UNREACHABLE`, so that callers do not
+mistake this for an unhealthy pod.
 """
 
 from __future__ import annotations

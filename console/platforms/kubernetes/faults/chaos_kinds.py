@@ -150,7 +150,10 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
 
 def select_pods(lab: KubeLab, pods: Iterable[InstanceFacts]) -> dict[str, Any]:
-    """Return a selector for exactly these pods. Raises PlatformError if there are none, which would select all pods."""
+    """Return a Chaos Mesh selector for exactly these pods.
+
+    Raises PlatformError if there are none, because an empty selector would match all pods.
+    """
     names = sorted(p.name for p in pods)
     if not names:
         raise PlatformError("no pod to partition the target from")
@@ -256,7 +259,10 @@ class PodNetem(ChaosFault):
     """A netem fault that affects the pod's outbound packets."""
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        """Build the netem spec. Always include the action's block, or Chaos Mesh accepts it and never recovers."""
+        """Build the netem spec.
+
+        It must include the action's settings. Chaos Mesh accepts an object without them, but can never recover it.
+        """
         word = str(self.spec.kind)
         given_params = {name: f"{value:g}" for name, value in spec.params.items()}
         blocks: dict[str, Any]
@@ -376,7 +382,10 @@ class PodDiskFull(_DiskFault):
 
 
 def _find_data_path(pod: Any, container: str) -> str:
-    """Return the data volume's mount path. Chaos Mesh requires a mount point, and never recovers from a wrong path."""
+    """Return the data volume's mount path. Raises PlatformError if there is none.
+
+    The path must be a mount point, or Chaos Mesh can never recover the object.
+    """
     containers = map(read_mapping, read_list(read_mapping(pod.get("spec")).get("containers")))
     mounts = next((read_list(c.get("volumeMounts")) for c in containers if c.get("name") == container), ())
     paths = [str(read_mapping(m).get("mountPath")) for m in mounts if not read_mapping(m).get("readOnly")]

@@ -1,7 +1,8 @@
 """Creates, reads and removes Chaos Mesh objects in a way that allows recovery to be verified.
 
-`AllInjected` only reflects history, and a deleted object disappears before `AllRecovered` can be read. An object is
-therefore paused first, which makes Chaos Mesh recover the pods, and is deleted after it reports recovery.
+The `AllInjected` condition does not show whether a fault is still active, and a deleted object disappears before its
+`AllRecovered` condition can be read. A revert therefore pauses the object, which makes Chaos Mesh recover the pods, and
+deletes it only after it reports recovery.
 """
 
 from __future__ import annotations
@@ -172,7 +173,7 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
         except PlatformError as error:
             if error.missing:
                 return
-            await _delete(pods, path)  # accepted without a controller, which recovers the pods on restart
+            await _delete(pods, path)  # works without the controller, which recovers the pods later
             raise NotConfirmedError(f"{error}; is chaos-controller-manager running?") from error
         chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
         if chaos is not None and was_withdrawn and _is_never_injected(chaos):
@@ -190,10 +191,12 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
 
 
 async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) -> bool:
-    """Remove the per-pod desired state of an injection that the daemon cannot apply. Returns whether there was one.
+    """Cancel an injection that chaos-daemon keeps failing to apply.
 
-    Chaos Mesh completes an injection before it recovers, even for a paused object, and retries forever. Raises
-    PlatformError.
+    Returns False if the object is not in that state.
+
+    Chaos Mesh retries such an injection forever, even for a paused object, and does not start recovery until it
+    succeeds. This removes its entries from the per-pod Chaos Mesh objects. Raises PlatformError.
     """
     waiting_records = [r for r in _list_records(chaos) if r.get("phase") == _HALF_INJECTED]
     if not waiting_records or kind not in POD_RESOURCE_BY_KIND or not _is_failing(chaos):
