@@ -69,7 +69,11 @@ class ClusterIdentity:
         self.raise_if_replaced()
 
     async def note_refusal(self, store: str) -> None:
-        """Record a cluster ID mismatch. If PD still reports our ID, only this store belongs to another cluster."""
+        """Handle a store that rejected the cluster ID.
+
+        The cluster is treated as replaced unless PD still reports the expected ID, in which case only that store
+        belongs to another cluster.
+        """
         try:
             await self.prove()
         except PlatformError:

@@ -72,7 +72,7 @@ def find_crash_log(lines: Sequence[str], *, has_served: bool = False) -> CrashLo
 
 
 def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
-    """Return the crash at the end of a file, for use when the start of the last process's output is unknown."""
+    """Return the crash that ends a log, or None. Use this if the file may also hold output of earlier processes."""
     lines = select_last_run(lines)
     fatal = [number for number, line in enumerate(lines) if _is_fatal(line) and not _is_survived(lines, number)]
     if not fatal:
@@ -145,9 +145,10 @@ def _is_fatal(line: str) -> bool:
 
 
 def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
-    """Detect a crash from output that is only a fragment of a goroutine dump, with truncated first and last lines.
+    """Detect a crash if the output is only the middle of a goroutine dump, without the panic message.
 
-    A recovered panic prints only the running goroutine, so it does not count.
+    The first and last lines may be truncated. A dump of only the running goroutine is ignored, because a recovered
+    panic prints that too.
     """
     if not all(_TRACE_LINE.match(line) for line in lines[1:-1]):
         return None
@@ -159,14 +160,17 @@ def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
 
 
 def _is_same_end(lines: Sequence[str], earlier: int, later: int) -> bool:
-    """Return whether two runtime messages belong to the same crash, in which case the earlier one is the cause."""
+    """Return whether two runtime messages belong to the same crash. If so, the earlier one gives the cause."""
     if later - earlier > MAX_REASON_LINES or any(map(_GOROUTINE.match, lines[earlier:later])):
         return False
     return not any(line.startswith(_FIRST_RUST_PANIC) for line in lines[later : later + MAX_REASON_LINES])
 
 
 def _is_survived(lines: Sequence[str], number: int) -> bool:
-    """Return whether the process survived a fatal line, by logging for long or shutting down before any restart."""
+    """Return whether the process kept running after the fatal line at index `number`.
+
+    It did if, before any restart, it logged a shutdown signal or kept logging for more than `MAX_DYING_S`.
+    """
     later_lines = lines[number + 1 :]
     if _SECOND_START.search(lines[number]) and any(map(_SECOND_START.search, later_lines)):
         return True  # a supervisor is retrying the start, so only the last attempt counts

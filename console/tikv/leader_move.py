@@ -1,4 +1,4 @@
-"""Builds the PD operator that moves a region's leader toward a store, without weakening its replica isolation."""
+"""Builds the PD operators that make a given store a region's leader, while keeping its replicas in separate zones."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ async def read_store_labels(pd: PdClient) -> StoreLabels | None:
 def build_leader_step(region: RegionRoute, store: int, labels: StoreLabels) -> dict[str, object]:
     """Return the next operator: a leader transfer, or a replica move if the store has no replica yet.
 
-    The store replaces the replica that shares the most labels with it. Replacing any other could put two voters in one
-    zone, so that losing this zone would lose quorum.
+    The replica is moved from the store that shares the most labels with the target. Moving any other replica could put
+    two voters in one zone, and a failure of that zone would then break quorum.
     """
     step: dict[str, object] = {"name": "transfer-leader", "region_id": region.id, "to_store_id": store}
     if store in region.peers:

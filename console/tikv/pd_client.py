@@ -308,7 +308,10 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
 
 
 async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
-    """Fetch the member list from each URL. If all fail, retry timeouts, since the session's names depend on it."""
+    """Fetch the member list from each URL.
+
+    If no request succeeds, those that timed out are retried once, because component names come from this list.
+    """
     responses = {url: await client.request_member(url, url, "GET", f"{PD_API}/members") for url in urls}
     if not any(response.ok for response in responses.values()):
         for url in [url for url in urls if responses[url].error == "ReadTimeout"]:

@@ -106,7 +106,8 @@ def _read_labels(store: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
     """Return the IDs of stores whose address was reused by another store, for example after a disk loss.
 
-    Among stores with the same address, the current one is not being removed and has the latest heartbeat.
+    If several stores share an address, one that is not being removed counts as current. Ties go to the latest
+    heartbeat.
     """
 
     def rank(row: Mapping[str, Any]) -> tuple[bool, bool, int]:

@@ -73,7 +73,10 @@ def parse_location_labels(config: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, PlacedStore]) -> tuple[VoterLayout, ...]:
-    """Return the distinct layouts in PD's `/config/rules` and `/config/rule_groups`. Raises ResponseError."""
+    """Return the distinct sets of voter rules that apply to any key range. Raises ResponseError.
+
+    The bodies are PD's responses to `/config/rules` and `/config/rule_groups`.
+    """
     try:
         rules = msgspec.convert(rules_body, list[_Rule])
         groups = {group.id: group for group in msgspec.convert(groups_body or [], list[_Group])}
@@ -138,7 +141,10 @@ def _select_rules(covering: Collection[_Rule], groups: Mapping[str, _Group]) -> 
 
 
 def _matches(labels: Mapping[str, str], constraints: Sequence[_Constraint]) -> bool:
-    """Return whether a store matches the constraints, which must mention each of its exclusive labels."""
+    """Return whether a store's labels satisfy the constraints.
+
+    A store with an exclusive label, such as `engine`, matches only if a constraint names that label.
+    """
     named_keys = {constraint.key.lower() for constraint in constraints}
     if any(key not in named_keys for key in labels if key.startswith("$") or key in _EXCLUSIVE_LABELS):
         return False

@@ -181,7 +181,7 @@ class RawClient:
         )
 
     async def scan(self, prefix: bytes, most: int) -> RawResult:
-        """List the keys with a prefix, region by region. Stops after the response that reaches `most` keys."""
+        """List the keys with a prefix, one region at a time. Stops once at least `most` keys have been read."""
         return await self.scan_range(prefix, prefix + b"\xff", most)
 
     async def scan_range(self, start: bytes, end: bytes, most: int, column_family: str = "") -> RawResult:

@@ -82,7 +82,7 @@ def _is_id(value: Any) -> bool:
 
 
 async def list_regions_in(pd: PdClient, keys: KeyRange) -> list[RegionRoute]:
-    """Return the first regions that overlap a key range. Raises PlatformError."""
+    """Return up to `MAX_LISTED_REGIONS` regions that overlap a key range. Raises PlatformError."""
     query = f"key={quote(keys.start, safe='')}&end_key={quote(keys.end, safe='')}&limit={caps.MAX_LISTED_REGIONS}"
     response = await pd.request_any("GET", f"/regions/key?{query}")
     if not response.ok:

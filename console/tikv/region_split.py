@@ -27,7 +27,10 @@ def build_split_request(boundaries: Iterable[bytes]) -> dict[str, list[str]]:
 
 
 async def list_undecodable_boundaries(pd: PdClient) -> list[bytes]:
-    """Return the boundaries among the first regions that break transactional clients. Raises PlatformError."""
+    """Return the region boundaries that transactional clients cannot decode. Raises PlatformError.
+
+    Only the first `MAX_LISTED_REGIONS` regions are checked.
+    """
     response = await pd.request_any("GET", f"/regions/key?limit={caps.MAX_LISTED_REGIONS}&key=")
     rows = read_list(read_mapping(response.body).get("regions"))[: caps.MAX_LISTED_REGIONS]
     starts = [region.start for region in map(parse_region, rows) if region is not None]

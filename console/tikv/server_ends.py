@@ -30,7 +30,7 @@ def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[C
 
 
 def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[str]:
-    """Return the servers that exited without a shutdown and for an unknown reason."""
+    """Return the servers that exited without an exit code or log message, and so may have crashed."""
     ends = list_wordless_ends(cluster, incidents)
     return list(dict.fromkeys(component for component, _, end in ends if is_silent_end(end)))
 

@@ -66,7 +66,7 @@ def parse_interval(line: str) -> IntervalRow | None:
 
 
 def _build_sysbench_row(line: str, elapsed_s: float, tps: float, errors: float) -> IntervalRow:
-    """Build a sysbench row. Reconnects are added to the errors, because each follows an uncounted error."""
+    """Build a row from a sysbench report. Reconnects count as errors, because sysbench omits the errors behind them."""
     if not tps and (queries := _OLD_SYSBENCH_QUERIES.search(line)):
         tps = sum(map(_read_figure, queries.groups()))  # sysbench 0.5 counts only explicit transactions
     reconnects = _SYSBENCH_RECONNECTS.search(line)
@@ -77,7 +77,10 @@ def _build_sysbench_row(line: str, elapsed_s: float, tps: float, errors: float) 
 
 
 def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalRow:
-    """Build a Java YCSB row. Its rate includes failures, which are separated using the per-operation counts."""
+    """Build a row from a Java YCSB report.
+
+    The reported rate includes failures, so it is split into successes and errors using the per-operation counts.
+    """
     figures = [(m[1], _read_figure(m[2]), _read_java_decimal(m[3])) for m in _JAVA_OPERATION.finditer(operations)]
     figures = [f for f in figures if f[0] != "CLEANUP"]
     good = [(count, avg_us) for name, count, avg_us in figures if _JAVA_FAILURE not in name]
