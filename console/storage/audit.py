@@ -1,4 +1,4 @@
-"""The append-only audit log. Each row is sealed with an HMAC, and includes the seal of the previous row.
+"""The append-only audit log. Each row is signed with an HMAC, and includes the HMAC of the previous row.
 
 `verify` uses the files in `audit_anchor.py` to detect a log that was modified, truncated, rewritten or deleted.
 """
@@ -157,7 +157,7 @@ async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
 
 
 async def verify(db: Database) -> AuditCheck:
-    """Verify that the log is intact and was sealed with this data directory's key.
+    """Verify that the log is intact and was signed with this data directory's key.
 
     Problems are reported in the result rather than raised.
     """
@@ -216,10 +216,10 @@ def _check_chain(rows: list[AuditRow], key: AuditKey | None) -> str | None:
 
 
 async def accept_loss(db: Database, actor: str, reason: str) -> AuditCheck:
-    """Accept a failed verification and resume logging. Returns the verification result. Raises StorageError.
+    """Acknowledge a failed verification and restart the hash chain. Raises StorageError.
 
-    The remaining rows are kept and a new key is generated. The first row under the new key records the loss and who
-    accepted it.
+    The remaining rows are kept and a new key is generated. The first row under the new key records the problem and who
+    accepted it. Returns the original verification result. If the log is intact, nothing is changed.
     """
     verification = await verify(db)
     if verification.fault is None:

@@ -1,8 +1,8 @@
 """The key and anchor files that make truncation or rewriting of the audit log detectable.
 
-`audit.key` (mode 0600) is never stored in the database or its backups. `audit.head` holds the number and hash of the
-latest row. The same anchor is periodically appended to a file in the recordings directory. Both are sealed with the
-key.
+`audit.key` (mode 0600) is never stored in the database or its backups. `audit.head` holds an *anchor*: the number and
+hash of the latest row. The same anchor is periodically appended to a file in the recordings directory. Anchors in both
+files are signed with the key.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class AnchorError(Exception):
 
 
 class AuditKey(Struct, frozen=True):
-    """The HMAC key that seals the log."""
+    """The HMAC key that signs the audit log."""
 
     secret: bytes
     rows_before: int  # the number of rows that predate the key
@@ -95,7 +95,7 @@ class Anchors:
         return new_key
 
     def read_head(self, key: AuditKey) -> Anchor | None:
-        """Return the latest anchor, or None. Raises AnchorError if its seal is invalid."""
+        """Return the latest anchor, or None. Raises AnchorError if its signature is invalid."""
         try:
             text = (self._home / HEAD_FILE).read_text(encoding="utf-8", errors="replace")
         except FileNotFoundError:
@@ -108,7 +108,7 @@ class Anchors:
         return anchor
 
     def read_anchors(self, key: AuditKey) -> Iterator[Anchor]:
-        """Yield the anchors in `ANCHORS_FILE`, oldest first. Raises AnchorError if a seal is invalid."""
+        """Yield the anchors in `ANCHORS_FILE`, oldest first. Raises AnchorError if a signature is invalid."""
         try:
             lines = (self._home / ANCHORS_FILE).read_text(encoding="utf-8", errors="replace").splitlines(keepends=True)
         except FileNotFoundError:
@@ -124,13 +124,14 @@ class Anchors:
 
     @property
     def exist(self) -> bool:
-        """Whether any key or anchor file exists, which shows that the log was sealed."""
+        """Whether any key or anchor file exists, which shows that the log was signed."""
         return any((self._home / name).exists() for name in (KEY_FILE, HEAD_FILE, ANCHORS_FILE))
 
     def advance_head(self, key: AuditKey, row: Anchor, previous_hash: str) -> None:
-        """Advance the head anchor to a new row. Raises OSError or AnchorError.
+        """Update `audit.head` to point to a new row. Raises OSError or AnchorError.
 
-        The anchor is not moved unless the row directly follows it, so that new rows cannot hide an earlier loss.
+        The file is updated only if the row directly follows the current head, so that new rows cannot hide deleted
+        ones.
         """
         with self._lock_key():
             old = self.read_head(key)

@@ -31,7 +31,7 @@ class AuditCount(NamedTuple):
 async def list_counts(db: Database, since: float, until: float) -> list[AuditCount]:
     """Return per-minute action counts for a period. Raises StorageError.
 
-    A denied chat command counts as `refused`. For a synthesis, only its latest seal is counted.
+    A denied chat command counts as `refused`. Contradiction counts come from the latest `notarised` row for each file.
     """
     rows = await db.fetch_rows(
         "SELECT min(at_wall), CASE WHEN json_extract(data, '$.allowed') = 0 THEN 'refused' ELSE action END,"

@@ -1,4 +1,4 @@
-"""Stores campaigns: one row per campaign, and one per run attempt, which is written before and after the run."""
+"""Stores campaigns and their run attempts. An attempt's row is updated both before and after it runs."""
 
 from __future__ import annotations
 

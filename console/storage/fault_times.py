@@ -139,7 +139,7 @@ async def list_injected_ids(db: Database, candidates: Sequence[Ticket]) -> set[s
 
 
 async def end_reverted_tickets(db: Database) -> None:
-    """End the tickets whose faults have been fully reverted.
+    """Resolve the tickets whose faults have been fully reverted.
 
     A ticket stays open if it was updated after the revert, or if a running console is tracking the lab's tickets and
     will observe the actual recovery. Raises StorageError.
@@ -150,7 +150,9 @@ async def end_reverted_tickets(db: Database) -> None:
 
 
 async def end_drill_tickets(db: Database, record: str, drill: str) -> None:
-    """Link a drill's tickets to the drill and end them. Drill faults are not journaled. Raises StorageError.
+    """Link a drill's tickets to the drill and resolve them. Raises StorageError.
+
+    Drill faults are not in the journal, so the tickets are matched by their recording.
 
     Args:
         record: The path of the drill's recording.

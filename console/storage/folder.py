@@ -36,7 +36,7 @@ class FolderLock:
         return self._take_lock(fcntl.LOCK_SH)
 
     def take_exclusive(self) -> bool:
-        """Take an exclusive lock. Returns False if another process holds a lock, which also drops any shared one."""
+        """Take an exclusive lock. Returns False if another process holds a lock. A failure releases any shared lock."""
         return self._take_lock(fcntl.LOCK_EX)
 
     def release(self) -> None:

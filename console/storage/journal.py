@@ -189,10 +189,9 @@ class Journal:
     async def end(
         self, injection: Injection, event: InjectionEvent, note: str, **changes: Unpack[InjectionChanges]
     ) -> None:
-        """Record the result of a revert.
+        """Record the result of a revert. Raises ConcurrentUpdateError or StorageError.
 
-        Raises ConcurrentUpdateError or StorageError. Except for a concurrent update, the result is kept
-        in memory until `write_pending` succeeds.
+        If the journal is not writable, the result is kept in memory until `write_pending` succeeds.
         """
         try:
             await self.move(injection, event, note, **changes)

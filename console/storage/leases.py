@@ -1,4 +1,4 @@
-"""Per-lab leases: one for the only console that may inject faults, and one for its watchdog.
+"""Leases that allow only one injecting console and one watchdog per lab.
 
 This module also identifies processes by PID, start time and boot ID, so that a reused PID is not mistaken for the
 original process.
@@ -44,7 +44,7 @@ class Holder(Struct, frozen=True):
 
     @property
     def running(self) -> bool:
-        """Whether the process is running. This is the only usable signal if a full disk prevents renewals."""
+        """Whether the holder's process is running. Use this instead of `alive` if a full disk prevents renewals."""
         return self.boot == read_boot_id() and is_process_running(self.pid)
 
 
@@ -103,7 +103,10 @@ def read_process_stat(pid: int) -> tuple[str, str]:
 
 
 def _read_stat_without_proc(pid: int) -> tuple[str, str]:
-    """Return `Z` or `R` using psutil. The start time is omitted, because psutil's value shifts with the clock."""
+    """Return a process's state (`Z` or `R`) from psutil, and an empty start time.
+
+    The start time is omitted because psutil's value changes when the system clock is set.
+    """
     import psutil
 
     try:

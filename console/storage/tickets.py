@@ -127,7 +127,10 @@ async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
 
 
 def _is_next_occurrence(ticket: Row, began_wall: float) -> bool:
-    """Return whether an incident is a new occurrence, rather than the ticket's latest one seen by another console."""
+    """Return whether an incident that began at `began_wall` is a new occurrence of a ticket.
+
+    Otherwise, it is the ticket's latest occurrence, possibly reported by another console.
+    """
     if ticket["over_wall"] is None:
         return False
     return bool(began_wall > max(ticket["began_wall"] + SAME_MOMENT_S, ticket["over_wall"] - SAME_MOMENT_S))

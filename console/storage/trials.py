@@ -1,4 +1,4 @@
-"""Stores the results of failure mode trials, one row per failure mode and trial, so that trends can be shown."""
+"""Stores the results of failure mode trials for trend reports. Each trial has one row per failure mode."""
 
 from __future__ import annotations
 
