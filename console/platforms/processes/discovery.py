@@ -162,7 +162,7 @@ def format_start(process: psutil.Process) -> str:
 
 
 def read_start_error() -> float:
-    """Return how many seconds `format_start` lags the real start time, because Linux truncates its boot time."""
+    """Return how many seconds too early `format_start` is, because Linux reports its boot time in whole seconds."""
     if sys.platform != "linux":
         return 0.0
     return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) - psutil.boot_time()
