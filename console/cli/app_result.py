@@ -89,7 +89,10 @@ def to_data(result: ApplicationResult) -> dict[str, Any]:
 
 
 def print_result(result: ApplicationResult) -> None:
-    """Print each problem's details, then the table and summary last so that they stay visible on a short terminal."""
+    """Print the details of each problem, followed by the table and summary.
+
+    The summary comes last so that it stays visible on a short terminal.
+    """
     printed = set[str]()  # A panic or a reason to skip often repeats under every fault.
     for trial in result.trials:
         if trial.verdict is not Survival.NOT_PLAYED or trial.reason not in printed:

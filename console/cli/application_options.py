@@ -153,9 +153,9 @@ def _apply_args(application: ApplicationSettings, args: ApplicationArgs) -> Appl
 
 
 def _find_launch_mistake(application: ApplicationSettings) -> str:
-    """Return an error that affects only launching the app.
+    """Return an error in the app's commands or HTTP probe, or an empty string.
 
-    It is checked separately so that it cannot block `revert`.
+    These errors matter only when the app is used. They are checked separately so that they cannot block `revert`.
     """
     if not (application.url or application.check):
         return ""

@@ -83,7 +83,7 @@ def _describe_step(planned: PlannedScenario) -> str:
 
 
 def print_result(report: ClusterReport, page: Path | None) -> None:
-    """Print the details first, so that the table and the verdict stay visible on a short terminal."""
+    """Print the result. Details come first, so that the table and verdict stay visible on a short terminal."""
     scenarios = report.scenarios
     for scenario in scenarios:
         _print_details(scenario)
@@ -114,7 +114,10 @@ def _print_details(scenario: ScenarioResult) -> None:
 
 
 def save_page(results: Results, home: Path) -> Path | None:
-    """Always save the HTML report in the data directory, so that a forgotten `--html` does not require a rerun."""
+    """Save the HTML report in the data directory, and return its path, or None if the write fails.
+
+    The report is saved even without `--html`, so that getting it never requires a rerun.
+    """
     assert results.cluster is not None
     path = home / PAGES_FOLDER / f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(results.cluster.began_wall))}.html"
     try:

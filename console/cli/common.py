@@ -52,7 +52,7 @@ read_only_option = click.option("--read-only", is_flag=True, help="Refuse all in
 
 @contextlib.contextmanager
 def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]:
-    """Yield a callback that takes the amount of `total` completed. Progress is shown only if stderr is a terminal."""
+    """Show a progress percentage on stderr if it is a terminal. Yields a callback that takes the amount done."""
     on_terminal = sys.stderr.isatty()
     next_update = time.monotonic() + SILENT_PERIOD_S
     is_shown = False
@@ -115,7 +115,7 @@ class Seconds(Number):
 
 
 class ClusterCommand(click.Command):
-    """A command with `cluster_options` that keeps optional-value options from consuming its required arguments."""
+    """A command that stops options with an optional value, such as `--kube`, from consuming a required argument."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse `--kube partition tikv1` as `--kube= partition tikv1` if a required argument would be missing."""
@@ -382,11 +382,10 @@ class Observer(Protocol):
 
 
 async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
-    """Wait until the engine, or PD if there is none, and the stores have responded. Return False on timeout.
+    """Wait until the platform, PD and the stores have all reported their state. Returns False on timeout.
 
     Args:
-        well_is_enough: Return early if all components are known to be healthy. During startup, only missing responses
-            are unreliable.
+        well_is_enough: Accept data from the busy startup period if it shows that all components are healthy.
     """
 
     from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
@@ -397,7 +396,8 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
 
     def is_observed() -> bool:
         cluster = session.cluster
-        # The console is busy during startup, so its first data is unreliable, as is a silent port shortly after.
+        # The console is busy during startup, so do not trust its first data or an unresponsive port until it has
+        # settled.
         on_time = not is_console_delayed(cluster) or (
             cluster.t >= SETTLED_S and has_fresh_answers(cluster) and not list_silent(cluster)
         )

@@ -96,7 +96,10 @@ def _print_last_request() -> int:
 async def _diagnose_incident(
     options: Any, name: str, seconds: float, *, as_json: bool
 ) -> tuple[Diagnosis, DiagnosisRun] | None:
-    """Return the rule-based diagnosis and the finished run. If a model is used, print the rule-based one first."""
+    """Wait for an incident, and return its rule-based diagnosis and the finished `DiagnosisRun`, or None.
+
+    If a model is used, the rule-based diagnosis is printed while waiting for it.
+    """
     options.settings.diagnose.auto = "off"  # Keep other incidents from interrupting this diagnosis.
     async with run_session(options, "diagnosis finished") as session:
         await wait_until_observed(session)

@@ -112,7 +112,10 @@ def read_or_fail(load: Callable[[Path], T], path: Path) -> T:
 
 
 def raise_problems(problems: Sequence[FileProblem]) -> NoReturn:
-    """Raise CommandError with one problem per line. For the exit code, a file error takes precedence over a refusal."""
+    """Raise CommandError with one problem per line.
+
+    The exit code is USAGE if any problem makes the file invalid, and REFUSED otherwise.
+    """
     lines = [str(p) if p.code == "INVALID" else f"{p} ({p.code})" for p in problems]
     raise CommandError(
         "\n  ".join(lines), ExitCode.USAGE if any(p.exit_code == ExitCode.USAGE for p in problems) else ExitCode.REFUSED

@@ -447,7 +447,10 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
 
 
 async def _expire_in_simulated_time(session: Session, injections: Sequence[Injection]) -> None:
-    """Revert after the duration on the simulation clock. The journal deadline is real time, which would be late."""
+    """Revert the injections once their duration has passed on the simulation clock.
+
+    The journal's expiry uses real time, which is too late when the simulation runs faster.
+    """
     ends_at = max((i.called or session.now()) + i.expires_wall - i.began_wall for i in injections)
     await session.clock.sleep(ends_at - session.now())
     active_ids = {i.id for i in session.view().active if i.state is InjectionState.VERIFIED}
@@ -456,7 +459,10 @@ async def _expire_in_simulated_time(session: Session, injections: Sequence[Injec
 
 
 async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
-    """Revert the watched injections and close the session, which may not own them if a console is also open."""
+    """Close the session and return the revert results.
+
+    If another console owns the injections, closing would not revert them, so they are reverted first.
+    """
     called_here = [i.id for i in session.view().active if i.called is not None]
     leftover_injections = [] if session.owns_injections else called_here
     try:

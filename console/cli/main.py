@@ -231,7 +231,10 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
 
 
 def _describe_system_error(error: BaseException | None) -> str | None:
-    """Describe the OS error that caused an exception, or return None if there is none, which indicates a bug."""
+    """Describe the OS error that caused an exception.
+
+    Returns None if there is no such error, in which case the exception indicates a bug.
+    """
     while error is not None:
         if isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]

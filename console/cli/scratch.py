@@ -117,8 +117,8 @@ _LAB_OPTIONS = (
 def lab_options(command: Callback) -> Callback:
     """Add the options that describe a scratch lab. The command receives them as `lab_args`.
 
-    Place it above `cluster_options` or `lab_size_options`, which declare `--stores` and `--zones`. Those two describe
-    the lab unless `--sim` is given.
+    Place this decorator above `cluster_options` or `lab_size_options`, which declare `--stores` and `--zones`. These
+    two options set the size of the scratch lab, or of the simulated cluster if `--sim` is given.
     """
 
     @wraps(command)

@@ -36,7 +36,7 @@ def tickets() -> None:
 
 
 async def _list_current_tickets(db: Database, everything: bool) -> list[Ticket]:
-    """List the tickets, first ending any whose faults have since expired."""
+    """List the tickets, after resolving those whose faults have been reverted."""
     with suppress(StorageError):  # A read-only database is listed unchanged.
         await end_reverted_tickets(db)
     return await list_tickets(db, unresolved=not everything)

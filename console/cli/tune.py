@@ -127,7 +127,10 @@ class _Tuner:
         self._costs: dict[str, list[TuningCost]] = {CANDIDATE: [], BASELINE: []}
 
     async def compare(self, changes: Sequence[str], repeat: int) -> TuningReport:
-        """Alternate runs with and without the changes. Without changes, use the recommended settings."""
+        """Alternate runs with and without the changes, and return the comparison.
+
+        If `changes` is empty, the recommended election settings are tested.
+        """
         changes = tuple(changes or await self._recommend_settings())
         self._settings[CANDIDATE] = changes
         _print_progress(f"candidate: {' '.join(changes)}")
@@ -136,7 +139,7 @@ class _Tuner:
         except CommandError as error:
             if not self._is_candidate_unsafe():
                 raise
-            _print_progress(f"  {error.message}")  # A crash or violation often causes this error, and takes priority.
+            _print_progress(f"  {error.message}")  # The error is often a side effect, so report the crash or violation.
         return build_report(self._get_side(BASELINE), self._get_side(CANDIDATE))
 
     async def _run_until_clear(self, repeat: int) -> None:
@@ -224,14 +227,17 @@ class _Tuner:
             await self._run_experiment(harness, side)
             if self._is_candidate_unsafe():
                 return
-            # The pauses come last, because they move the leaders that the experiment's fault must hit.
+            # Measure the pauses last, because they move leaders away from the experiment's target.
             roles = _list_changed_roles(self._settings[CANDIDATE])
             async with self._record_crashes(harness, side, since=harness.clock.now()):
                 costs[-1] = replace(costs[-1], pauses=await tuning_cost.measure_pauses(harness, roles, _print_pause))
 
     @contextlib.asynccontextmanager
     async def _record_crashes(self, harness: RunHarness, side: str, since: float) -> AsyncIterator[None]:
-        """Add crashes up to the end of the block to the latest cost. The experiment itself records its own crashes."""
+        """When the block exits, add the server crashes since `since` to the side's latest `TuningCost`.
+
+        Use this for steps outside the experiment, which records its own crashes.
+        """
         try:
             yield
         finally:

@@ -22,7 +22,10 @@ MAX_COLUMNS = 100
 
 
 def print_report(report: TuningReport) -> None:
-    """Print the comparison, both throughput curves, the cost, the verdict, and a config snippet if it is better."""
+    """Print the comparison, both throughput curves, the cost and the verdict.
+
+    If the candidate is better, also print a config snippet with its settings.
+    """
     columns = min(MAX_COLUMNS, shutil.get_terminal_size().columns)
     click.echo()
     if report.rows:
