@@ -27,7 +27,7 @@ def describe_verdict(trial: FaultTrial) -> str:
 
 
 def describe_advice(trial: FaultTrial) -> str:
-    """Return the first suggestion as a sentence, or an empty string if there is none."""
+    """Return the first suggestion for fixing the app as a sentence, or an empty string if there is none."""
     suggestions = list_advice([trial])
     if not suggestions:
         return ""

@@ -145,8 +145,8 @@ async def play_and_store(
             report_unsaved(error)
 
     await start_stopped_lab(session)
-    # The presenter can open the report from the summary screen, so save the run at that point and replace it at the
-    # end.
+    # The presenter can open the report from the summary screen, so the run is saved when that screen appears and saved
+    # again when the demo ends.
     save_result = None if options.auto else partial(save_run, ExitCode.OK)
     play = GuidedDemo(session, script, replace(options, print_line=add_line, save_result=save_result))
     code: int = ExitCode.INTERRUPTED
@@ -172,7 +172,8 @@ def _begin_run(script: Script, target: str) -> DemoRun:
     """Create the empty record of a demo that is about to start.
 
     Args:
-        target: Overrides the scenario's target. If set, the title is replaced too, because it names the target.
+        target: Overrides the scenario's target. If set, the scenario's title is replaced too, because it mentions the
+            original target.
     """
     target_option = ["--target", target] if target else []
     rerun_command = shlex.join(["chaos-console", "demo", "--scenario", script.name, *target_option])

@@ -38,7 +38,7 @@ class ConsistencyChapters:
         return self._session.consistency.state or CheckState("")
 
     async def start_in_background(self) -> None:
-        """Start the check unless one is running. If it is refused, the demo continues and its summary says so."""
+        """Start the check unless one is running. If it is refused, print the reason and continue without it."""
         try:
             await self._start_unless_running()
         except RefusedError as refusal:

@@ -1,6 +1,6 @@
-"""Stores a demo as a run.
+"""Stores a demo in the same format as an experiment run.
 
-Its output lines become the run's events, and its hypothesis is that the fault is detected.
+The demo's output lines become the run's events. The hypothesis is that the fault is detected and the cluster recovers.
 """
 
 from __future__ import annotations
@@ -42,15 +42,19 @@ RECOVERY_CRITERION = "recovery < 90s"
 
 
 class DemoEnd(Struct, frozen=True):
-    """The outcome of a demo. `deviations` from the script make it a failure, but `skipped` waits do not."""
+    """The outcome of a demo.
+
+    `deviations` lists unexpected results, any of which fails the demo. `skipped` lists waits that were cut short, which
+    do not. `fault_s` is the longest duration limit among the demo's faults.
+    """
 
     code: int
     deviations: Sequence[str]
     reverts: Sequence[Revert]
     skipped: Sequence[str] = ()
-    detect_s: float = 30.0  # The detection timeout. `fault_s` is the maximum fault duration.
+    detect_s: float = 30.0  # The detection timeout.
     fault_s: float = 0.0
-    app_trial: FaultTrial | None = None  # only in an application demo
+    app_trial: FaultTrial | None = None  # Set only if the demo evaluates an app.
 
 
 @dataclass

@@ -133,7 +133,7 @@ class GuidedDemo:
         )
 
     async def _watch_kill_switch(self) -> None:
-        """Abort the demo when the kill switch is used, because the demo's faults are then gone."""
+        """Abort the demo when the kill switch is used, because it reverts the demo's faults."""
         if not self._session.view().disarmed and await self._session.wait_until(
             lambda: bool(self._session.view().disarmed), MAX_DEMO_S
         ):
@@ -217,8 +217,8 @@ class GuidedDemo:
     async def _repair_lab(self, part: ScriptChapter) -> bool:
         """Report why the cluster is unhealthy, and return whether it may still become healthy.
 
-        The presenter is offered the option to start stopped containers. An automatic demo never starts them, because
-        they may have been stopped on purpose.
+        If containers are stopped, the presenter can start them. An automatic demo never does, because they may have
+        been stopped on purpose.
         """
         stopped_instances = await list_stopped_instances(self._session)
         names = ", ".join(c.service for c in stopped_instances)
@@ -322,7 +322,7 @@ class GuidedDemo:
         return None
 
     async def _show_application(self, part: ScriptChapter) -> None:
-        """Wait until the app recovers after the cluster fails over, or is late, and report the result."""
+        """Wait until the app has recovered, exited, or stayed down too long after the failover, and show the result."""
         session = self._session
         began = session.now()
 
@@ -463,7 +463,7 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(part)
 
     def _is_outdated(self, run: DiagnosisRun) -> bool:
-        """Return whether the rule-based diagnosis has changed since this run."""
+        """Return whether the rules now diagnose a different fault type than `run` did."""
         verdict = self._session.view().verdicts.get(run.incident)
         return verdict is not None and run.diagnosis is not None and verdict.fault != run.diagnosis.fault
 
@@ -480,8 +480,8 @@ class GuidedDemo:
                 truth = self._guess.compare_with_truth(result.kind, result.component)
                 self._stage.show_caption(truth)
                 self._stage.print_line(truth)
-        # Keep the check running through the recovery. After a violation, stop it, because its incident stays open until
-        # the check ends.
+        # Keep the consistency check running during recovery. If it finds a violation, stop it, because the violation's
+        # incident stays open until the check ends.
         await self._stage.wait_until(lambda: self._has_recovered() or self._check.is_violated(), RECOVERY_TIMEOUT_S)
         if self._check.is_violated():
             await self._check.end_check()

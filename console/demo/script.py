@@ -143,7 +143,7 @@ class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     chapter: tuple[ScriptChapter, ...]
     blast_radius: int = 1  # The maximum number of concurrent fault targets.
     application: SimulatedKind | None = None  # The simulated app to use, unless the user specifies another.
-    name: str = ""  # The script's file name.
+    name: str = ""  # The built-in script's name, or the path of a custom script.
 
     @property
     def needs_simulator(self) -> bool:

@@ -15,7 +15,7 @@ from .script import DEFAULTS_BY_ACT, Script, ScriptChapter
 if TYPE_CHECKING:
     from console.session.live import Session
 
-DETECTION_TIMEOUT_S = 30.0  # PD can take 20s or more. After the timeout, the demo continues without it.
+DETECTION_TIMEOUT_S = 30.0  # PD can take 20s or more to detect a fault. The demo continues after this timeout.
 MIN_SKIP_DELAY_S = 2.0  # Keeps an accidental second `space` from skipping a step that just started.
 
 
@@ -134,7 +134,11 @@ class DemoStage:
         self._raise_if_stopped()
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float, *, skips: bool = True) -> bool:
-        """Wait up to `seconds` of cluster time and return the condition. With `skips`, the presenter can skip it."""
+        """Wait up to `seconds` of cluster time for `condition`, and return whether it holds.
+
+        Args:
+            skips: Allow the presenter to skip the wait.
+        """
         real = self._session.clock.to_real_seconds(seconds)
         began = self._session.now()
         self._skip = False

@@ -32,7 +32,7 @@ async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
 
 
 async def start_stopped_lab(session: Session) -> None:
-    """Start the lab only if all of it is stopped. A single container may have been stopped on purpose."""
+    """Start the lab if all of its instances are stopped. A partly stopped lab may be intentional and is left as is."""
     instances = await _list_startable_instances(session)
     if not any(c.running for c in instances):
         await start_instances(session, instances)

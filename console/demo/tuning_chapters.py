@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 TUNED_RAFT = RaftSettings(tick_s=0.2, lease_s=1.8)
 OUTAGE_TIMEOUT_S = 60.0
-SETTLED_S = 4.0  # Time required without a stall, because regions elect their leaders at different times.
+SETTLED_S = 4.0  # Wait this long after recovery for further stalls, as regions elect leaders at different times.
 REBALANCE_TIMEOUT_S = 120.0
 NEXT_STEP = "Measure it on real TiKV: chaos-console experiment tune domain-n-1"
 
@@ -37,7 +37,10 @@ class TuningChapters:
 
     @property
     def target(self) -> str:
-        """After tuning, the store that was targeted first, so that the outages are comparable. Empty before."""
+        """The store to target after tuning, which is the same as before so that the outages are comparable.
+
+        Empty until the stores are tuned.
+        """
         return self._first_target if self._is_tuned else ""
 
     async def show_outage(self, part: ScriptChapter) -> None:

@@ -17,7 +17,7 @@ from console.ui.terminal.image import TerminalImage
 START_SEQUENCE = "\x1b[?25l\x1b[2J"  # Hide the cursor and clear the screen.
 # Clear the last line for the shell prompt and show the cursor, leaving the frame above it.
 END_SEQUENCE = "\x1b[m\x1b[{rows};1H\x1b[K\x1b[?25h"
-MAX_PAUSES = 200  # A view normally settles within a few.
+MAX_PAUSES = 200  # The limit on waits for the UI to settle. A few are normally enough.
 READ_ONLY_NOTICE = "an asciicast is read-only"
 
 

@@ -160,10 +160,10 @@ async def open_virtual_session(
     cluster: ClusterSpec | None = None,
     application: ApplicationSettings | None = None,
 ) -> AsyncIterator[Session]:
-    """Open a session on a settled simulated cluster. Requires an event loop with virtual time.
+    """Open a session on a simulated cluster that has finished warming up. Requires a `VirtualLoop`.
 
     Args:
-        limit: The blast radius.
+        limit: The maximum number of concurrent fault targets.
     """
     world = World(cluster or ClusterSpec(seed=seed))
     world.advance(SETTLE_S)

@@ -1,7 +1,7 @@
-"""Exposes the simulated world as a socket-free platform, so that the real actor can run in virtual time.
+"""Exposes the simulator as a platform without sockets, so that the real `Actor` can inject faults in virtual time.
 
-Process and PD faults use their real implementations. Faults that need helper containers use the simulator's evaluation
-acts instead.
+Process and PD faults use their real implementations. Faults that need helper containers are applied directly to the
+simulated world instead.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ class _StagedUndo(MarkedUndo):
 
 
 class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
-    """A fault that modifies the world directly, by applying a simulator act at full strength."""
+    """A fault that modifies the simulated world directly, using its function in `ACT_BY_NAME` at full strength."""
 
     def __init__(self, spec: Fault) -> None:
         self.spec = spec

@@ -39,7 +39,7 @@ StateT = TypeVar("StateT", CheckState, OwnLoadState)
 
 
 class WorldRawClient(RawClient):
-    """A RawKV client that calls the simulated stores directly, with the same outcomes as their published ports."""
+    """A RawKV client that calls the simulated stores directly, and fails in the same cases as a network client."""
 
     def __init__(self, lab: WorldLab) -> None:
         super().__init__(lab.pd, self._refuse_endpoint)
