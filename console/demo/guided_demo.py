@@ -80,6 +80,7 @@ class GuidedDemo:
         self._has_waited_for_clients = False  # Clients may never be affected, so wait for them only once.
         self._explanations: list[str] = []  # The diagnosed fault types, in order.
         self._is_recovered = False  # Whether the cluster was healthy after the last revert.
+        self._app_trial: FaultTrial | None = None  # The verdict of an application demo.
         self.reverts: list[Revert] = []
         self.deviations: list[str] = []  # Any deviation makes the demo a failure.
         self.skipped: list[str] = []  # Waits that were cut short.
@@ -312,7 +313,6 @@ class GuidedDemo:
             return ExitCode.REFUSED
         self._injected_chapters.append(self._stage.number)
         self._is_recovered = False
-        self._app_trial: FaultTrial | None = None
         if part.refused:
             self._note_deviation(f"the guard should have refused this ({part.refused})")
         first = result[0]

@@ -35,7 +35,7 @@ from .detectors import DETECTORS, PROMPT_DETECTORS
 from .fusion import Fusion
 from .ledger import Detector, Ledger
 
-_KEPT_ACTIONS = ("die", "start")
+_KEPT_ACTIONS = ("die", "died", "start")
 _KEPT_ATTRIBUTES = ("name", "exitCode", "com.docker.compose.service", "com.docker.compose.project")
 _KEPT_FIELDS = ("name", "id", "labels", "service", "role", "exit_code", "image", "host", "zone")
 _RUNNING_STATES = ("running", "paused")

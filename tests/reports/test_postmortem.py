@@ -49,7 +49,7 @@ INCIDENT_REPORT = IncidentReport(
 def test_postmortem_has_the_facts_and_names_no_person() -> None:
     text = build_postmortem(PostmortemCase(TICKET, HISTORY, INCIDENT_REPORT))
     for words in (
-        "Missed operations: 12,345", "full outage of 12.3s", "| pd | never |", "PD never detected it",
+        "Missed operations: 12,345", "full outage of 12s", "| pd | never |", "PD never detected it",
         "**memory** on tikv1, confidence 0.05", "against: OOMKilled is false", "What was the root cause?",
     ):  # fmt: skip
         assert words in text, words

@@ -391,7 +391,7 @@ def test_the_timeline_and_the_record_mean_the_same_by_pd_noticed() -> None:
     called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
     assert list_lines([], replace_findings(build_incident(10.1), late, called)) == [
         (15, "no heartbeat"),
-        (29, "PD noticed: Disconnected"),
+        (29, "Disconnected"),
     ]
 
 

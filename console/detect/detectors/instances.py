@@ -233,7 +233,9 @@ def _find_return(crash: Crash, cluster: Cluster) -> float | None:
     for event in cluster.events:
         if event.service == crash.component and event.action == "start" and event.t >= crash.t:
             return event.t
-    instance = cluster.instances[crash.component]
+    instance = cluster.instances.get(crash.component)
+    if instance is None:  # The server was removed.
+        return cluster.t
     return instance.since if instance.state in ("running", "paused") else None
 
 

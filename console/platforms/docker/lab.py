@@ -162,7 +162,8 @@ class DockerLab(Lab):
         return await self.find_control(container).read_log_tail(container, lines)
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
-        return await crash_log.read_crash_log(self.compose.engines.get(ended.host, self.engine), ended)
+        engine = self.compose.engines.get(ended.host) or self.engine
+        return await crash_log.read_crash_log(engine, ended)
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         return self.find_control(container).follow_log(container, tail)

@@ -20,7 +20,6 @@ from console.faults.pd.control import SCHEDULE_LIMITS, list_evicted_stores, list
 from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS
 from console.observe.instance_facts import CONFIG_FILES_LABEL, InstanceFacts
-from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
 
@@ -92,7 +91,7 @@ async def find_drift(lab: DockerLab) -> list[str]:
         )
     try:
         return drifts + await _find_pd_drift(lab)
-    except EngineError as error:
+    except PlatformError as error:
         return [*drifts, f"failed to read PD's settings: {error}"]
 
 
