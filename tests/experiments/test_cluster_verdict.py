@@ -26,10 +26,10 @@ def measure(percents, errors=(), capacity=0.5, fault_s=None):
     return add_rejoin(measure_fault(impact, fault, 100.0, capacity), impact, fault)
 
 
-def judge(measurement, data=INTACT, **facts):
+def judge(measurement, data=INTACT, scenario=TIDB_KILL, **facts):
     return judge_run(
         ScenarioEvidence(
-            scenario=TIDB_KILL, target="tidb0", rto_s=30, measurement=measurement, data=data, has_tidb=True, **facts
+            scenario=scenario, target="tidb0", rto_s=30, measurement=measurement, data=data, has_tidb=True, **facts
         )
     )
 
@@ -82,6 +82,20 @@ def test_rejoin_is_reported_apart_from_the_outage() -> None:
 def test_timely_recovery_alone_is_not_a_pass(percents, facts, verdict, words) -> None:
     judgment = judge(measure(percents), **facts)
     assert (judgment.verdict, words in judgment.explanation) == (verdict, True)
+
+
+@pytest.mark.parametrize(
+    ("name", "covers_all_stores", "verdict"),
+    [
+        ("store-disk-hang", True, "PASS"),
+        ("store-disk-hang", False, "INCONCLUSIVE"),
+        ("store-kill", True, "INCONCLUSIVE"),
+    ],
+)
+def test_only_a_hung_disk_under_the_workload_can_pass_without_impact(name, covers_all_stores, verdict) -> None:
+    scenario = next(each for each in SCENARIOS if each.name == name)
+    judgment = judge(measure([100] * 30), scenario=scenario, covers_all_stores=covers_all_stores)
+    assert judgment.verdict == verdict
 
 
 def test_reports_keep_outside_text_as_text() -> None:

@@ -122,7 +122,9 @@ def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, fl
     stores = domain.servers & cluster.stores.keys()
     has_pd_leader = has_tidb(cluster) and cluster.leader in domain.servers
     has_sql_server = not domain.servers.isdisjoint(list_components(cluster, Role.TIDB))
-    return bool(stores), has_sql_server, has_pd_leader, sum(_measure_load(name, cluster)[0] for name in stores)
+    # A store that PD has evicted as slow, for example after an earlier scenario, serves no requests.
+    has_leaders = any(_measure_load(name, cluster)[1] for name in stores)
+    return has_leaders, has_sql_server, has_pd_leader, sum(_measure_load(name, cluster)[0] for name in stores)
 
 
 def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float) -> list[InjectionRequest]:

@@ -17,6 +17,7 @@ from console.model.component import Role
 from console.model.consistency import MAX_CHECK_RATE, CheckRequest, Verdict
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.model.own_load import is_load_run
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.observe.supervised_source import run_meanwhile
@@ -117,6 +118,7 @@ class ScenarioRun:
             data=data,
             has_tidb=has_tidb(before),
             is_storage_available=self._is_storage_available,
+            covers_all_stores=any(is_load_run(instance.id) for instance in before.instances.values()),
             crash=await self._find_crash(),
             unrecovered=unrecovered,
         )

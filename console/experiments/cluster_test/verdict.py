@@ -31,6 +31,7 @@ class ScenarioEvidence(Struct, frozen=True, kw_only=True):
     raft: RaftSettings | None = None  # Set if a store was targeted.
     pd: PdSettings | None = None  # Set if the PD leader was targeted.
     is_storage_available: bool = False  # Read probes succeeded at the end of the fault.
+    covers_all_stores: bool = False  # The workload keeps a region leader on every store, as the built-in one does.
     crash: str = ""  # Describes an unexpected server exit.
     unrecovered: str = ""  # Why the cluster was still unhealthy long after the revert.
 
@@ -118,8 +119,7 @@ def _find_gap(evidence: ScenarioEvidence) -> Judgment | None:
         explanation = "The workload stopped reporting during the fault, so its impact is unknown."
         return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, "Check the workload, and run the test again.")
 
-    # A rolling restart hits every server, so a lack of impact is a pass rather than a sign of a missed target.
-    if not measurement.is_felt and evidence.scenario.scope is not Scope.EVERY_SERVER:
+    if not measurement.is_felt and not _can_pass_without_impact(evidence):
         if evidence.scenario.scope is Scope.PD_LEADER and not evidence.has_tidb:
             blocked = format_duration(measurement.blocked_s)
             explanation = f"This RawKV workload does not need the PD leader; transactions would wait {blocked}."
@@ -132,6 +132,15 @@ def _find_gap(evidence: ScenarioEvidence) -> Judgment | None:
         explanation = f"Service returned in time, but the data was not checked: {evidence.data.detail}."
         return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, "Fix that cause, and run the scenario again.")
     return None
+
+
+def _can_pass_without_impact(evidence: ScenarioEvidence) -> bool:
+    """Return whether a lack of impact shows resilience, rather than a fault that missed the workload."""
+    scenario = evidence.scenario
+    if scenario.scope is Scope.EVERY_SERVER:
+        return True
+    # A leader with a hung disk can keep serving, because its followers form a quorum for new writes.
+    return scenario.scope is Scope.STORE and scenario.kind is FaultWord.DISK_HANG and evidence.covers_all_stores
 
 
 def _explain_pass(evidence: ScenarioEvidence) -> str:
@@ -149,6 +158,8 @@ def _explain_pass(evidence: ScenarioEvidence) -> str:
 
     if evidence.scenario.scope is Scope.EVERY_SERVER:
         return f"{clients} while {evidence.target} restarted one at a time."
+    if not measurement.is_felt:
+        return f"{clients} by the fault on {evidence.target}."
     share = (measurement.final_ops or 0.0) / (measurement.baseline_ops or 1.0)
     rate = f" at {share:.0%} of baseline" if share < 1 - MIN_MENTIONED_DROP else ""
     return f"{clients}, then continued{rate} without {evidence.target}."
