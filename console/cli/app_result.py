@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
-import textwrap
 from collections.abc import Sequence
 from typing import Any
 
@@ -22,8 +20,8 @@ from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .common import print_table
+from .wrapped_text import wrap_text
 
-MAX_TEXT_COLUMNS = 100
 BRIEF_OUTPUT_LINES = 5  # Shown for an app that did not crash, whose output is mostly routine.
 LABEL_WIDTH = 9
 MAX_FACT_LENGTH = 150
@@ -186,13 +184,4 @@ def _print_details(trial: FaultTrial) -> None:
 
 
 def _print_wrapped(text: str, indent: str = "") -> None:
-    later_indent = " " * len(indent) + ("" if indent.strip() else "  ")
-    lines = textwrap.wrap(
-        text,
-        min(shutil.get_terminal_size().columns, MAX_TEXT_COLUMNS),
-        initial_indent=indent,
-        subsequent_indent=later_indent,
-        break_long_words=False,
-        break_on_hyphens=False,
-    )
-    click.echo("\n".join(lines))
+    click.echo(wrap_text(text, indent))

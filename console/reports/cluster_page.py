@@ -37,7 +37,7 @@ _TONE_BY_VERDICT = {
 _HEADLINE_BY_VERDICT = {
     OverallVerdict.PASS: ("good", "The cluster survived every tested failure"),
     OverallVerdict.PARTIAL: ("warn", "The cluster survived the failures that could be tested"),
-    OverallVerdict.INCONCLUSIVE: ("warn", "The test is inconclusive"),
+    OverallVerdict.INCONCLUSIVE: ("warn", "Some failures could not be judged"),
     OverallVerdict.FAIL: ("bad", "The cluster did not survive every failure"),
 }
 

@@ -82,7 +82,7 @@ def list_details(result: ScenarioResult) -> list[str]:
     measurement = result.measurement
     details = []
     if measurement is not None and (codes := describe_error_codes(measurement.error_codes)):
-        details.append(f"Errors: {codes.replace('error ', '')}.")
+        details.append(f"Failed requests ({codes}).")
     if measurement is not None and measurement.rejoin:
         details.append(f"On rejoin: {measurement.rejoin}.")
     return details
