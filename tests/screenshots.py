@@ -33,11 +33,11 @@ Wanted = Callable[[View], bool]
 MARGIN_PX = 230
 TITLE_BAR_PX = 41  # Rich draws the terminal below a window title bar.
 CALLOUTS = (
-    ("─ Topology", "left", ("Store health", "and region", "leaders")),
-    ("─ Throughput", "left", ("Client impact:", "lost throughput", "is red")),
-    ("─ Faults", "left", ("Active faults", "and time left")),
-    ("─ Detection", "right", ("Time to detect", "and outage")),
-    ("─ Diagnosis", "right", ("Root cause", "and evidence")),
+    ("Topology", "left", ("Store health", "and region", "leaders")),
+    ("Throughput", "left", ("Client impact:", "lost throughput", "is red")),
+    ("Faults", "left", ("Active faults", "and time left")),
+    ("Detection", "right", ("Time to detect", "and outage")),
+    ("Diagnosis", "right", ("Root cause", "and evidence")),
     ("Timeline", "right", ("Recent events",)),
 )
 

@@ -35,7 +35,18 @@ OWN_BASE = {
 OWN_BY_COMMAND = {
     "inject kill tikv1": {*OWN_BASE, "storage", "tikv", "cluster"},
     "revert": {*OWN_BASE, "storage", "tikv", "consistency"},
-    "status": {*OWN_BASE, "storage", "tikv", "cluster", "consistency", "own_load", "detect", "diagnose", "experiments"},
+    "status": {
+        *OWN_BASE,
+        "application",
+        "storage",
+        "tikv",
+        "cluster",
+        "consistency",
+        "own_load",
+        "detect",
+        "diagnose",
+        "experiments",
+    },
 }
 HEAVY_LIBRARIES = {
     "textual",

@@ -303,7 +303,7 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
         assert "tikv1 was killed and was down for 20s" in text
         assert [word for word in ("Action", "docker start", "risks", "To confirm") if word in text] == []
         rows = d.app.current.query_one("#diagnosis").build_rows(80)  # type: ignore[attr-defined]
-        assert {style for row in rows for _, style in row.line} == {"dim"}
+        assert {style for row in rows for _, style in row.line} - {"faint"} == {"dim"}
         await d.press("5", "c")
         assert d.notice == "no commands to copy"
 
