@@ -96,7 +96,10 @@ def _wait_for_end(program: int, signals: int, *, is_service: bool) -> int:
 
 
 def _end_descendants(program: int, signals: int) -> None:
-    """Return once all descendants have exited. Retries back off, because a process in state D survives SIGKILL."""
+    """Terminate all descendants with SIGTERM, then with SIGKILL until they exit.
+
+    Retries back off, because a process in state D survives SIGKILL.
+    """
     if _has_children():
         _signal_all(program, signal.SIGTERM)
         _wait_for_children(signals, GRACE_S)

@@ -1,5 +1,8 @@
 """Correlates findings into incidents, with one incident per cause regardless of how many sources see it.
 
+An episode is one continuous occurrence of a symptom, and a fact is a platform event such as an exit. The first episode
+of a cause is its root.
+
 Signals arrive late, and a symptom's end is known only afterward. Recent episodes are therefore repeatedly reassigned to
 causes, facts first, using the rules in `fusion_rules.py`. Incidents keep their IDs, and older episodes are not moved.
 

@@ -339,7 +339,7 @@ def _is_whole_number(value: Any) -> bool:
 def order_items(items: Sequence[CampaignItem]) -> list[CampaignItem]:
     """Order items so that each experiment runs after the one named in its `widens` field.
 
-    Items in a dependency cycle keep their order.
+    A dependency cycle is broken by taking the first remaining item.
     """
     remaining = list(items)
     campaign_items = list[CampaignItem]()

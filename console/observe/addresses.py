@@ -55,7 +55,7 @@ class ComponentAddresses:
         self.changed.set()
 
     def add_url(self, role: Role, name: str, url: str) -> None:
-        """Add the health port of a server that no platform lists."""
+        """Register the health URL of a server that was not discovered through the platform."""
         self._by_role[role][name] = url
         self.changed.set()
 

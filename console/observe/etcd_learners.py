@@ -24,7 +24,7 @@ class EtcdLearners:
         self._known_voters: set[str] = set()
 
     async def mark(self, response: PdResponse, request_etcd_members: Callable[[], Awaitable[PdResponse]]) -> PdResponse:
-        """Return the response with its learners marked."""
+        """Return PD's member list with `is_learner` set from etcd's member list."""
         members = _list_members(response.body)
         member_ids = {str(member.get("member_id")) for member in members}
         if not response.ok or member_ids <= self._known_voters:

@@ -169,7 +169,7 @@ def cut_words(spans: Line, limit: int) -> Line:
 
 
 def wrap(text: str, size: int) -> list[str]:
-    """Word-wrap plain text to at most `size` cells per line, preserving existing line breaks."""
+    """Word-wrap plain text to `size` cells per line (at least 4), preserving existing line breaks."""
     out: list[str] = []
     for paragraph in text.split("\n"):
         out.extend(_wrap_paragraph(paragraph, max(4, size)))

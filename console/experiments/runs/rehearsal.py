@@ -155,7 +155,10 @@ def _describe_results(results: Sequence[Revert]) -> str:
 
 
 def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
-    """Return 4 for an incomplete revert, 3 for a refusal, 6 for a fault that could not be applied, or else 0."""
+    """Return 4 if any revert is incomplete, and 0 if nothing was refused.
+
+    Otherwise, the first refusal decides: 6 if the fault could not be applied, or else 3.
+    """
     if any(d.outcome not in (None, Outcome.COMPLETE) for d in steps):
         return ExitCode.ROLLBACK
     refusal_codes = [d.refusal.code for d in steps if d.refusal is not None]

@@ -124,7 +124,7 @@ def _choose_author(view: View) -> Diagnosis | None:
 
 
 def find_contradiction(view: View) -> DiagnosisRun | None:
-    """Return a run by another author (the rules or a model) that disagrees with the current diagnosis, or None.
+    """Return the rule-based run, or else the latest run by another author, if it contradicts the diagnosis.
 
     Two diagnoses of an incident disagree if they name a different fault or component.
     """

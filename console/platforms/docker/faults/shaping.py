@@ -245,7 +245,7 @@ class Bandwidth(NamespaceFault):
         return ["rate", f"{int(spec.params['rate'])}"]
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
-        """Predict no symptoms if the limit is above the current traffic."""
+        """Describe the expected symptoms, or report none if the current traffic is below the limit."""
         stats = [container.stats for t in targets if (container := cluster.instances.get(t)) is not None]
         # Convert to kbit/s, the unit of the limit.
         sent_kbit = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000
