@@ -50,6 +50,7 @@ class Figure(Struct, frozen=True):
 
 
 OUTAGE_FIGURE = Figure("longest outage", lambda run: run.outage_s, "s", more_is_better=False, is_headline=True)
+RECOVERY_FIGURE = Figure("time to recover", lambda run: run.recovery_s, "s", more_is_better=False, is_headline=True)
 TSO_STALL_FIGURE = Figure("transactions blocked", lambda run: run.facts.get("tso_stall_s"), "s", more_is_better=False)
 
 
@@ -190,7 +191,7 @@ def list_figures(run: StoredRun) -> list[Figure]:
         OUTAGE_FIGURE,
         WRITE_STALL_FIGURE,
         TSO_STALL_FIGURE,
-        Figure("time to recover", lambda each: each.recovery_s, "s", more_is_better=False, is_headline=True),
+        RECOVERY_FIGURE,
         Figure("time to detect", lambda each: each.detection_s, "s"),  # This measures the console, not the cluster.
         Figure("throughput during the fault vs. baseline", _read_kept_share, "%", more_is_better=True),
     ]

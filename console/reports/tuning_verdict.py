@@ -18,6 +18,7 @@ from console.storage.runs import StoredRun
 from .run_comparison import (
     MIN_RUNS,
     OUTAGE_FIGURE,
+    RECOVERY_FIGURE,
     TSO_STALL_FIGURE,
     WRITE_STALL_FIGURE,
     Figure,
@@ -31,6 +32,7 @@ from .significance import calculate_p_value, is_beyond_noise
 MAX_UNCLEAR_RUNS = 8  # per side; runs are added up to this number while the verdict is unclear
 OUTAGE_FIGURES = (OUTAGE_FIGURE, WRITE_STALL_FIGURE, TSO_STALL_FIGURE)
 RELEVANT_RATIO = 2.0  # runs are added until a change of this size is either found or ruled out
+MIN_RECOVERY_REGRESSION = 1.5  # ratio of the median times to recover
 SUSPICION_LEVEL = 0.1  # a two-sided p-value below this justifies more runs, but no verdict
 
 
@@ -91,7 +93,8 @@ def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluatio
         return Evaluation(TuningVerdict.INCONCLUSIVE, obstacle)
 
     rows = compare_runs(baseline.runs, candidate.runs).rows
-    worse = [row.name for row in rows if row.better is False]
+    tolerated = [RECOVERY_FIGURE.name] if _is_recovery_similar(baseline, candidate) else []
+    worse = [row.name for row in rows if row.better is False and row.name not in tolerated]
     if "status" in worse:
         rejected = next(run for run in candidate.runs if run.status != Status.CONFIRMED)
         return Evaluation(TuningVerdict.WORSE, f"only the candidate failed the experiment: {rejected.why}")
@@ -105,7 +108,7 @@ def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluatio
         reason = "the outages differ by no more than run-to-run noise"
         return Evaluation(TuningVerdict.NO_DIFFERENCE, reason, is_unclear=is_unclear)
     for figure in list_figures(baseline.runs[0]):
-        if _may_be_worse(figure, baseline, candidate):
+        if figure.name not in tolerated and _may_be_worse(figure, baseline, candidate):
             reason = f"the candidate is better in {improved[0].name}, but may be worse in {figure.name}"
             return Evaluation(TuningVerdict.INCONCLUSIVE, reason, is_unclear=True)
     # One-second samples can understate a short outage, so report the smallest gain.
@@ -133,6 +136,19 @@ def _find_missing_evidence(baseline: TuningSide, candidate: TuningSide) -> str:
     if any(run.outage_s is None for run in (*baseline.runs, *candidate.runs)):
         return "the outage of a run was not measured"
     return ""
+
+
+def _is_recovery_similar(baseline: TuningSide, candidate: TuningSide) -> bool:
+    """Return whether the time to recover after the revert grew too little to count as a regression.
+
+    That time is mostly the server's startup, which clients do not wait for. It varies so little that a difference of a
+    second or two is significant.
+    """
+    before = RECOVERY_FIGURE.list_values(baseline.runs)
+    after = RECOVERY_FIGURE.list_values(candidate.runs)
+    if not before or not after:
+        return False
+    return statistics.median(after) < MIN_RECOVERY_REGRESSION * statistics.median(before)
 
 
 def _may_differ(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> bool:
