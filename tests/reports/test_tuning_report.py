@@ -85,6 +85,15 @@ async def test_anything_else_gets_no_snippet(
     assert (data["verdict"], report.verdict.exit_code, data["snippet"], data["rollout"]) == (verdict, code, None, [])
 
 
+@pytest.mark.parametrize(("recovery_s", "verdict"), [(13.9, "improved"), (25.0, "worse")])
+async def test_only_a_much_longer_recovery_outweighs_a_shorter_outage(
+    build_side: SideBuilder, recovery_s: float, verdict: str
+) -> None:
+    baseline = await build_side("baseline", [14.0, 12.5, 12.1], recovery_s=12.2)
+    candidate = await build_side("candidate", [1.6, 1.9, 2.0], recovery_s=recovery_s)
+    assert build_report(baseline, candidate).verdict == verdict
+
+
 async def test_a_shorter_tso_stall_is_an_improvement_although_rawkv_had_no_outage(build_side: SideBuilder) -> None:
     baseline = await build_side("baseline", [0.0] * 3, tso_stall_s=12.0)
     report = build_report(baseline, await build_side("candidate", [0.0] * 3, tso_stall_s=5.0))
