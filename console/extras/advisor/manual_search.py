@@ -138,7 +138,7 @@ class ManualIndex:
         for word in set(_split_question(question)) - _FILLER_WORDS - _PLAIN_WORDS:
             if self._match_phrase("sections", word) or self._weigh_synonyms(word):
                 known += 1
-            elif self._correct_spelling(word) == word and not word.isdigit():
+            elif self._correct_spelling(word) == word and not word.isdecimal():
                 unknown += 1
         return unknown > known
 
