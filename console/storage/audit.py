@@ -1,4 +1,4 @@
-"""The append-only audit log. Each row is signed with an HMAC, and includes the HMAC of the previous row.
+"""The append-only audit log. Each row is written once, and signed with an HMAC that covers the previous row's.
 
 `verify` uses the files in `audit_anchor.py` to detect a log that was modified, truncated, rewritten or deleted.
 """

@@ -16,7 +16,7 @@ _MODULE_DOCSTRING = re.compile(r'"""(.+?)"""', re.DOTALL)
 MIN_STEM_LENGTH = 4  # shorter words must match exactly
 MIN_RELATIVE_SCORE = 0.75  # results must reach this fraction of the best score
 HALVING_LENGTH = 2000  # a docstring of this length has its score halved
-PATH_WEIGHT = 0.25  # extra weight for a match in the path
+PATH_WEIGHT = 0.25  # extra weight for a match in the path, and again for an exact file name
 MAX_MODULES = 3
 
 
@@ -75,7 +75,8 @@ def _sum_weights(text: str, stems: Mapping[str, float]) -> float:
 
 def _score_module(module: Description, stems: Mapping[str, float]) -> float:
     in_path = _sum_weights(module.where.replace("_", " "), stems)
-    score = _sum_weights(f"{module.where} {module.text}", stems) + PATH_WEIGHT * in_path
+    file_name = _strip_ending(module.where.rpartition("/")[2].removesuffix(".py"))
+    score = _sum_weights(f"{module.where} {module.text}", stems) + PATH_WEIGHT * (in_path + stems.get(file_name, 0.0))
     return score / (1 + len(module.text) / HALVING_LENGTH)
 
 
