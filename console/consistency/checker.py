@@ -81,7 +81,8 @@ def _find_violation(histories: list[_KeyHistory], budget: int, *, may_overdraw: 
     """Return the first violation found, and the number of keys whose search ran out of budget."""
     undecided = histories
     for _ in range(SEARCH_PASSES):
-        pending, undecided = undecided, []
+        pending = undecided
+        undecided = []
         share = budget // max(len(pending), 1)
         for workload, history in pending:
             steps = StepBudget(share)

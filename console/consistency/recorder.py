@@ -186,9 +186,11 @@ class Recorder:
 
     def take_tick(self) -> CheckTick:
         """Return a summary of the operations since the last call."""
-        began, self._ticked_at = self._ticked_at, self._now()
+        began = self._ticked_at
+        self._ticked_at = self._now()
         self._update_longest_gap()
-        finished, self._tick_operations = self._tick_operations, []
+        finished = self._tick_operations
+        self._tick_operations = []
         pending = [operation for _, operation in self._pending_by_client.values()]
         latencies = [op.ended - op.began for op in finished if op.outcome is OperationOutcome.DONE or op.found]
         tick = CheckTick(

@@ -34,7 +34,11 @@ def summarize_outage(impact: ImpactSummary | None) -> tuple[float | None, str]:
         return None, ""
     outage = find_outage(impact)
     is_measured = impact.stalled_s is not None and impact.source is not Source.PROBES
-    outage_s = round(outage.seconds, 1) if outage is not None else (0.0 if is_measured else None)
+    outage_s = None
+    if outage is not None:
+        outage_s = round(outage.seconds, 1)
+    elif is_measured:
+        outage_s = 0.0
     if is_measured and not impact.periods:
         return outage_s, ""
     return outage_s, describe_impact(impact, is_open=False).removesuffix(".")

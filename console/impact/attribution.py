@@ -178,6 +178,7 @@ def _summarize_fault(
     affected = Period(fault.began + ONSET_TOLERANCE_S, fault.ended)
     has_foreign = any(each not in own and measure_overlap(each.span, affected) for each in _list_impact(impact))
     is_stalled = any(each.type is ImpactType.STALLED and each.is_ongoing for each in impact.periods)
+    is_elsewhere = has_foreign and not own
     rivals = [other for other in faults if other is not fault and other.is_exact] if own else []
     measurement = _choose_measurement(impact, fault, own)
     is_present = measurement is not None and measurement is impact.shown and fault.ended == math.inf
@@ -186,8 +187,8 @@ def _summarize_fault(
         periods=tuple(own),
         is_complete=measurement is not None and _covers(measurement, fault, impact),
         is_shared=any(measure_overlap(each.span, other.span) > HOLD_S for each in own for other in rivals),
-        is_elsewhere=has_foreign and not own,
-        is_stalled_elsewhere=is_stalled and has_foreign and not own and fault.ended == math.inf,
+        is_elsewhere=is_elsewhere,
+        is_stalled_elsewhere=is_elsewhere and is_stalled and fault.ended == math.inf,
         recovered=_find_recovery(own, impact),
         has_tidb=impact.has_tidb,
         latest_ops=measurement.latest.ops if measurement and is_present else None,

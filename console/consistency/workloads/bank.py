@@ -103,7 +103,8 @@ async def _transfer(table: str, transfer: dict[str, int], session: SqlSession) -
 
     The client computes the new balances, so a lost update changes the total.
     """
-    source, target = transfer["from"], transfer["to"]
+    source = transfer["from"]
+    target = transfer["to"]
     balances = {}
     for account in sorted((source, target)):  # a fixed lock order prevents deadlocks
         rows = await session.execute(f"SELECT balance FROM {table} WHERE id = %s FOR UPDATE", account)

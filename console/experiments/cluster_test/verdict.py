@@ -85,7 +85,8 @@ def _describe_delay(evidence: ScenarioEvidence, *, is_late: bool) -> str:
 
 def _diagnose_delay(evidence: ScenarioEvidence) -> tuple[str, str]:
     """Return a clause that gives the cause of a slow failover, if the evidence supports one, and the next step."""
-    raft, pd = evidence.raft, evidence.pd
+    raft = evidence.raft
+    pd = evidence.pd
     if raft is not None and raft.max_outage_s > evidence.rto_s:
         return _format_cause(describe_raft_wait(raft)), _TUNING_STEP.format(experiment="domain-n-1")
     if pd is not None and pd.max_outage_s > evidence.rto_s:

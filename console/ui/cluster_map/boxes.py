@@ -216,7 +216,8 @@ def _draw_sql_servers(
 
 def _draw_junction(canvas: Canvas, y: int, above: Sequence[int], below: Sequence[int]) -> None:
     """Draw a horizontal bus line with upward and downward links at the given columns."""
-    first, last = min(*above, *below), max(*above, *below)
+    first = min(*above, *below)
+    last = max(*above, *below)
     for x in range(first, last + 1):
         glyphs = _JUNCTIONS[x in above, x in below]
         canvas.draw_line(x, y, "│" if first == last else glyphs[(x > first) + (x == last)])
