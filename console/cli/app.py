@@ -164,7 +164,7 @@ def _request_lab(options: Options, lab_args: LabArgs, *, needs_sql: bool, has_en
     can_use_kept_lab = kept_lab is not None and (kept_lab.spec.tidb > 0 or not needs_sql)
     if not is_wanted and (is_named or can_use_kept_lab):
         return None
-    if not options.application.command:
+    if not options.application.command and not asks_for_sql(options.application):
         remedy = "specify its cluster (--live, --project, --local, --tiup, --kube), or pass its command after `--`"
         raise CommandError(f"a running app cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
     request = lab_args.build_request(ScratchSpec(tidb=DEFAULT_TIDB_SERVERS if needs_sql else 0))

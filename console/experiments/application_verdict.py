@@ -6,6 +6,7 @@ See docs/applications.md.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 
 from msgspec import Struct
 
@@ -40,6 +41,7 @@ APP_SQL_SERVER = "app-sql-server"  # Placeholder for the TiDB server with the ap
 MAX_QUOTED_PANICS = 3
 MIN_ERROR_WINDOW_S = 15.0  # Shorter error periods count as bursts.
 MAX_SERIAL_LATENCY_S = 1.0  # Slower probes overlap, so an outage creates a backlog.
+MAX_UNDELAYED_GAP_S = 0.5  # Twice the probe interval.
 _PROBE_IGNORES_CLUSTER = (
     "the probe kept passing while the whole cluster was down, so either it does not use the cluster, or the app "
     "acknowledges writes before they commit"
@@ -64,6 +66,16 @@ class ApplicationFault(Struct, frozen=True):
     def needs_sql(self) -> bool:
         """Whether the fault applies only to SQL apps."""
         return self.selector == APP_SQL_SERVER
+
+    @property
+    def hangs_connections(self) -> bool:
+        """Whether the app's connections to the target stay open without a response, which no app can fail to notice."""
+        return self.needs_sql and self.kind in (FaultWord.PAUSE, FaultWord.PARTITION)
+
+    @property
+    def targets_storage(self) -> bool:
+        """Whether the fault leaves every TiDB server running, so that it affects only probes that access data."""
+        return self.fails_over and not self.needs_sql
 
 
 APPLICATION_FAULTS = (
@@ -147,6 +159,7 @@ class FaultTrial(Struct, frozen=True):
     logs: tuple[str, ...] = ()  # Log file paths.
     hung_s: float = 0.0  # How long a request hung after its probe timed out. TiDB faults only.
     driver: SqlDriver | None = None  # Set only for SQL apps.
+    has_missed_app: bool = False  # No probe reached the hung TiDB server, so the fault must be repeated.
 
     @property
     def longest_stall_s(self) -> float:
@@ -213,6 +226,11 @@ def evaluate_trial(
         application_back_s = hang.ended - zero
     if verdict is not Survival.CRASHED and verdict.is_blame:
         doubt = doubt or _find_probe_problem(measured, baseline, zero)
+    has_missed_app = False
+    if not doubt and verdict is Survival.SURVIVED and fault.hangs_connections:
+        has_missed_app = not hang.seconds and not _has_delayed_probes(measured, injected, baseline)
+    if has_missed_app:
+        doubt = "no probe failed or slowed down, so none of them used the hung TiDB server"
     if doubt:
         verdict = Survival.NOT_JUDGED
         reason = doubt
@@ -234,7 +252,17 @@ def evaluate_trial(
         probe_uses_cluster=_find_dependence(measured, outages, cluster_outages, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
         hung_s=round(hang.seconds, 1),
+        has_missed_app=has_missed_app,
     )
+
+
+def _has_delayed_probes(application: ApplicationState, period: Period, baseline: ProbeBaseline) -> bool:
+    """Return whether any probe failed, or took clearly longer than at baseline."""
+    if count_probes(application, period).failed:
+        return True
+    passes = [t for t in application.passes if period.began < t < period.ended]
+    longest_gap_s = max(later - earlier for earlier, later in pairwise([period.began, *passes, period.ended]))
+    return longest_gap_s > MAX_UNDELAYED_GAP_S + baseline.latency_s
 
 
 def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | None, lease_s: float) -> float:

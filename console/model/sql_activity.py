@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -39,49 +39,88 @@ class StatementGroup(NamedTuple):
     tables: tuple[str, ...]  # only tables stored in TiKV
 
 
+ListKeys = Callable[[StatementGroup], Iterable[str]]
+
+
 class SqlActivity(Struct, frozen=True):
     """The number of times each SQL statement was executed in a period."""
 
     counts: Mapping[StatementGroup, int]
     seconds: float
 
-    def sum_by(self, list_keys: Callable[[StatementGroup], Iterable[str]]) -> Counter[str]:
+    def sum_by(self, list_keys: ListKeys) -> Counter[str]:
         """Return the execution counts, grouped by the keys that `list_keys` returns for each statement."""
         totals = Counter[str]()
         for group, count in self.counts.items():
             totals.update(dict.fromkeys(list_keys(group), count))
         return totals
 
+    def count_by_server(self, tables: Collection[str]) -> Counter[str]:
+        """Return the number of statements on `tables` that each TiDB server ran."""
+        totals = Counter[str]()
+        for group, count in self.counts.items():
+            if any(table in tables for table in group.tables):
+                totals[group.server] += count
+        return totals
+
+
+def combine_activity(periods: Sequence[SqlActivity]) -> SqlActivity:
+    """Add up the executions and durations of several periods."""
+    counts = Counter[StatementGroup]()
+    for period in periods:
+        counts.update(period.counts)
+    return SqlActivity(counts, sum(period.seconds for period in periods))
+
 
 class ProbeTables(Struct, frozen=True):
     """The tables that the probe uses, busiest first. There are none if it touches no table."""
 
     names: tuple[str, ...] = ()
-    is_proven: bool = False  # traffic stopped when probes paused; if False, `names` is all tables in use
+    is_proven: bool = False  # traffic stopped when probes paused; if False, other traffic hides the probe's
 
 
-def find_probe_tables(probing: SqlActivity, paused: SqlActivity, probes: int) -> ProbeTables:
+def find_probe_tables(probing_periods: Sequence[SqlActivity], paused: SqlActivity, probes: int) -> ProbeTables:
     """Find the tables that the probe uses, by comparing SQL activity with probes running and with probes paused.
 
     Args:
-        probes: The number of probes that passed during `probing`.
+        probing_periods: Consecutive periods with probes running. A periodic job that misses the pause also misses one
+            of these, so it is not attributed to the probe.
+        probes: The number of probes that passed in those periods.
     """
+    probing = combine_activity(probing_periods)
 
-    def list_caused(list_keys: Callable[[StatementGroup], Iterable[str]]) -> set[str]:
+    def list_caused(list_keys: ListKeys) -> set[str]:
         background = paused.sum_by(list_keys)
-        return {
-            key
-            for key, count in probing.sum_by(list_keys).items()
-            if count >= MIN_PER_PROBE * probes
-            and background[key] / paused.seconds <= MAX_PAUSED_SHARE * count / probing.seconds
-        }
+        counts_by_period = [period.sum_by(list_keys) for period in probing_periods]
+        caused = set()
+        for key, count in probing.sum_by(list_keys).items():
+            is_continuous = all(counts[key] for counts in counts_by_period)
+            has_stopped = background[key] / paused.seconds <= MAX_PAUSED_SHARE * count / probing.seconds
+            if is_continuous and has_stopped and count >= MIN_PER_PROBE * probes:
+                caused.add(key)
+        return caused
 
     caused_digests = list_caused(lambda group: (group.digest,))
     caused_tables = list_caused(lambda group: group.tables)
-    caused_tables.update(table for group in probing.counts if group.digest in caused_digests for table in group.tables)
-    used_tables = [table for table, _ in probing.sum_by(lambda group: group.tables).most_common()]
+    for group in probing.counts:
+        if group.digest in caused_digests:
+            caused_tables.update(group.tables)
+
+    table_counts = probing.sum_by(lambda group: group.tables).most_common()
     if caused_tables:
-        return ProbeTables(tuple(table for table in used_tables if table in caused_tables), is_proven=True)
+        return ProbeTables(tuple(table for table, _ in table_counts if table in caused_tables), is_proven=True)
     if caused_digests:  # The probe runs statements, but only those like `SELECT 1`.
         return ProbeTables()
-    return ProbeTables(tuple(used_tables))
+    # Only a table with at least one statement per probe can hide the probe's statements.
+    return ProbeTables(tuple(table for table, count in table_counts if count >= probes))
+
+
+def find_probe_server(probing: SqlActivity, paused: SqlActivity, tables: Collection[str]) -> str:
+    """Return the address of the TiDB server whose statement rate on `tables` drops most when the probes pause."""
+    probing_counts = probing.count_by_server(tables)
+    paused_counts = paused.count_by_server(tables)
+
+    def measure_drop(server: str) -> float:
+        return probing_counts[server] / probing.seconds - paused_counts[server] / paused.seconds
+
+    return max(probing_counts, key=measure_drop)

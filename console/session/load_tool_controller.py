@@ -12,11 +12,13 @@ from console.application.command_line import PD_VARIABLE, build_command, build_s
 from console.application.load_command import LoadCommand
 from console.application.load_output import LoadOutput
 from console.application.program import Program, ProgramError, describe_exit, start_program
+from console.faults.lab import Lab
 from console.faults.sql_endpoint import find_sql_address
 from console.model.load_tool import STATE_KIND, ToolFailure, ToolPhase, ToolReport
 from console.model.observation import LOAD_TOOL, Observation
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
+from console.model.view import Mode
 from console.observe.supervised_source import Emit
 from console.observe.ycsb import LogThinner
 from console.storage import StorageError
@@ -117,14 +119,25 @@ class LoadToolController:
         if actor is None or self._resources.read_only:
             raise LoadToolError(f"this console is read-only: {self._resources.read_only}")
         sql_address = await find_sql_address(actor.lab, self._resources.settings.sql)
-        if not sql_address and any(map(uses_sql_endpoint, self.command.words)):
-            raise LoadToolError("its command needs the SQL endpoint; pass --sql HOST:PORT")
+        if any(map(uses_sql_endpoint, self.command.words)):
+            await self._check_sql_endpoint(actor.lab, sql_address)
         try:
             pd_endpoints = await self._wait_for_pd_endpoints()
         except NotReadyError as error:
             raise LoadToolError("PD is not responding") from error
         await actor.record_action("load", on=True, command=self.command.redacted)
         return {PD_VARIABLE: ",".join(pd_endpoints), **build_sql_variables(sql_address)}
+
+    async def _check_sql_endpoint(self, lab: Lab, address: str) -> None:
+        """Check that the tool would write to the cluster under test. Raises PlatformError, LoadToolError."""
+        if not address:
+            raise LoadToolError("its command needs the SQL endpoint; pass --sql HOST:PORT")
+        settings = self._resources.settings.sql
+        if not settings.address or self._resources.mode is Mode.SIMULATED:
+            return  # A scratch lab's own endpoint needs no check, and the simulator has none.
+        from console.application.sql_probe import SqlProbe
+
+        await SqlProbe(lab, settings).check_login()
 
     async def _run_process(self, variables: Mapping[str, str]) -> ToolFailure | None:
         """Run the tool once. Return None if it finished its work."""

@@ -19,6 +19,7 @@ from console.tikv.key_encoding import encode_table_range
 
 PAUSE = next(fault for fault in APPLICATION_FAULTS if fault.name == "tidb-pause")
 INJECTED = Period(20.0, 80.0)
+PASS_AGES = [0.75, 0.5, 0.25, 0.0]  # four probes per second
 LOCK_WAITS = 'tidb_tikvclient_lock_resolver_actions_total{{type="not_expired"}} {}\n'
 
 
@@ -37,7 +38,7 @@ def evaluate(
     for t in range(1, 121):
         waits += t in lock_waits
         hung_s = next((t - hang.start for hang in hangs if t in hang[10:]), 0)
-        report = {"phase": "running", "seconds": 1, "within_s": 10, "passed": [] if t in silent else [0.0]}
+        report = {"phase": "running", "seconds": 1, "within_s": 10, "passed": [] if t in silent else PASS_AGES}
         sql = {"seconds": 0.1, "error": "refused" * (t in sql_down), "failed_servers": ["tidb0"] * (t in failed)}
         observations += [
             Observation(t, READER, ROUND_KIND, {"seconds": 1, "regions": 1}),
@@ -74,6 +75,13 @@ def test_only_time_in_which_sql_was_available_counts_against_the_app(seconds: di
 def test_hung_request_fails_although_later_probes_pass() -> None:
     trial = evaluate(hangs=(range(21, 81),))
     assert (trial.stalls, trial.hung_s, trial.lag_s, trial.application_back_s) == ((), 59, 59, 60)
+
+
+def test_hung_server_that_no_probe_reached_is_not_a_pass() -> None:
+    missed = evaluate()
+    assert (missed.verdict, missed.has_missed_app) == (Survival.NOT_JUDGED, True)
+    retried_after_one_second = evaluate(silent=(22,))
+    assert (retried_after_one_second.verdict, retried_after_one_second.has_missed_app) == (Survival.SURVIVED, False)
 
 
 def test_overlapping_hangs_are_not_added_up() -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.sql_activity import ProbeTables, SqlActivity, StatementGroup, find_probe_tables
+from console.model.sql_activity import ProbeTables, SqlActivity, StatementGroup, find_probe_server, find_probe_tables
 
-PROBES = 40
+PROBES = 36
 Rates = dict[tuple[str, ...], float]  # executions per second, by digest and tables
 
 
@@ -31,11 +31,25 @@ def build_activity(seconds: float, *clients: Rates) -> SqlActivity:
         ({("ping",): 4}, {("read", "a"): 500}, ProbeTables()),
         ({("ping",): 4, ("periodic job", "a"): 0.2}, {}, ProbeTables()),
         ({}, {}, ProbeTables()),
+        ({}, {("poll", "jobs"): 1}, ProbeTables()),  # COM_PING is not a statement
+        ({("read", "a"): 4}, {("read", "a"): 500, ("poll", "jobs"): 1}, ProbeTables(("a",))),
     ],
 )
 def test_only_statements_that_stop_with_the_probes_count(
     probe: Rates, background: Rates, expected: ProbeTables
 ) -> None:
-    assert (
-        find_probe_tables(build_activity(10, probe, background), build_activity(5, {}, background), PROBES) == expected
-    )
+    probing = [build_activity(3, probe, background)] * 3
+    assert find_probe_tables(probing, build_activity(5, {}, background), PROBES) == expected
+
+
+def test_job_that_misses_the_pause_is_not_the_probe() -> None:
+    quiet = build_activity(3, {("ping",): 4})
+    burst = build_activity(3, {("ping",): 4, ("job", "a"): 10})
+    assert find_probe_tables([burst, quiet, burst], build_activity(5), PROBES) == ProbeTables()
+
+
+@pytest.mark.parametrize("worker_rate", [1, 50])
+def test_target_is_the_server_of_the_probe_and_not_of_a_worker(worker_rate: int) -> None:
+    worker = {("poll", "a"): worker_rate}
+    probing = build_activity(3, worker, {("insert", "a"): 4})
+    assert find_probe_server(probing, build_activity(3, worker), {"a"}) == "tidb1"

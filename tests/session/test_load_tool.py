@@ -17,6 +17,7 @@ import pytest
 
 from console.cli.common import run_session
 from console.model.load_tool import ToolPhase
+from console.model.view import Mode
 from console.observe.record import read_record
 from console.session import load_tool_controller
 from console.session.live import Session
@@ -126,6 +127,16 @@ async def test_placeholders_are_filled_and_the_session_ends_all_descendants(tmp_
         pid, pd, *sql = (tmp_path / "out").read_text().split()
         assert (is_alive(int(pid)), pd.count("127.0.0.1:"), sql) == (True, 3, ["[::1]:4001", "::1", "4001"])
     assert not is_alive(int(pid))
+
+
+async def test_tool_is_not_given_the_endpoint_of_another_database(tmp_path: Path) -> None:
+    with run_mariadb() as server:
+        async with open_session(tmp_path, build_script(f"echo {{sql}} > {tmp_path}/out; {REPORT}")) as session:
+            session.resources.mode = Mode.LIVE
+            session.resources.settings.sql.address = server.address
+            with pytest.raises(load_tool_controller.LoadToolError, match="is not a TiDB server"):
+                await session.load_tool.start()
+    assert not (tmp_path / "out").exists()
 
 
 def run_experiment(home: Path, command: str) -> subprocess.Popen[str]:

@@ -39,6 +39,7 @@ from .application_watch import STEADY_S, ApplicationWatch, UnsteadyError
 from .harness import RunHarness
 
 DOWN_S = 5.0  # How long the whole cluster stays stopped.
+MAX_REPEATS = 2  # A proxy can route every probe away from a hung TiDB server by chance.
 FAULT_DURATION_S = 600.0  # A backstop. The test reverts each fault much earlier.
 
 
@@ -135,7 +136,7 @@ class ApplicationTest:
                     self._watch.describe_state, reports_restarts=fault.kind is FaultWord.ROLLING_RESTART
                 )
                 async with run_meanwhile("progress", progress), self._session.application.control_verification():
-                    trial = await self._play_fault(fault)
+                    trial = await self._play_until_noticed(fault)
             yield replace(trial, refused="") if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen else trial
 
     async def _find_requirement(self, fault: ApplicationFault) -> str:
@@ -150,6 +151,16 @@ class ApplicationTest:
 
     def _count_sql_servers(self) -> int:
         return sum(each.role is Role.TIDB for each in self._session.cluster.instances.values())
+
+    async def _play_until_noticed(self, fault: ApplicationFault) -> FaultTrial:
+        """Run a fault, and repeat it if it missed the app."""
+        trial = await self._play_fault(fault)
+        for _ in range(MAX_REPEATS):
+            if not trial.has_missed_app or trial.verdict.is_blame or self._stop_reason:
+                break
+            self._progress.report("repeating", fault.name)
+            trial = await self._play_fault(fault)
+        return trial
 
     async def _play_fault(self, fault: ApplicationFault) -> FaultTrial:
         if fault.selector == BUSIEST_STORE and (problem := await self._spreader.spread_leaders()):
@@ -172,7 +183,7 @@ class ApplicationTest:
                 trial = await self._run_trial(fault, selector, record)
             if trial.verdict is Survival.NOT_PLAYED:
                 return trial
-            trial = await self._run_control(self._check_probe(trial))
+            trial = await self._run_control(self._check_probe(fault, trial))
             return await store_trial(record, await self._verify_data(trial, record))
 
     async def _run_trial(self, fault: ApplicationFault, selector: str, record: TrialRecord) -> FaultTrial:
@@ -274,10 +285,13 @@ class ApplicationTest:
             raise UnsteadyError(f"cluster recovery was not observed during the fault{self._watch.describe_sql_error()}")
         record.add_mark(RunEvent.FAILED_OVER, self._watch.describe_state())
 
-    def _check_probe(self, trial: FaultTrial) -> FaultTrial:
+    def _check_probe(self, fault: ApplicationFault, trial: FaultTrial) -> FaultTrial:
         """Record whether the probe depends on the cluster. If it does not, change a pass to inconclusive."""
-        if self.probe_uses_cluster is not False and trial.probe_uses_cluster is not None:
-            self.probe_uses_cluster = trial.probe_uses_cluster
+        uses_cluster = trial.probe_uses_cluster
+        if uses_cluster and self._sql is not None and not fault.targets_storage:
+            uses_cluster = None  # Stopping a TiDB server also interrupts `SELECT 1`.
+        if self.probe_uses_cluster is not False and uses_cluster is not None:
+            self.probe_uses_cluster = uses_cluster
         if self.probe_uses_cluster is False and self._session.application.verifier is None:
             self._stop_reason = self._stop_reason or "the probe does not depend on the cluster"
         # A real app cannot reach the simulator's stores.

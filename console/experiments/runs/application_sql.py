@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from console.application import sql_catalog
 from console.model.application import Period
 from console.model.platform import PlatformError
 from console.model.probe_errors import count_probes
-from console.model.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_tables
+from console.model.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
 from console.observe.instance_facts import InstanceFacts
 from console.observe.tikv_metrics import count_store_requests
 from console.tikv.address import find_component_at
@@ -25,7 +25,8 @@ from .harness import RunHarness
 if TYPE_CHECKING:
     from console.application.sql_probe import SqlProbe
 
-PROBING_S = 10.0
+PROBING_PERIODS = 3
+PROBING_PERIOD_S = 3.3
 PAUSED_S = 5.0
 AIMING_S = 3.0
 MAX_AIMING_ATTEMPTS = 10  # locks of a server that an earlier fault killed can block the app for 20s
@@ -74,16 +75,18 @@ class SqlTargets:
         """
         session = self._harness.session
         began = session.now()
-        probing = await self._measure_activity(PROBING_S)
+        probing = [await self._measure_activity(PROBING_PERIOD_S) for _ in range(PROBING_PERIODS)]
         assert session.cluster.application is not None
-        probes = count_probes(session.cluster.application, Period(began, session.now())).passed
+        elapsed = Period(began, session.now())
+        probe_rate = count_probes(session.cluster.application, elapsed).passed / elapsed.seconds
+        probes = round(probe_rate * sum(period.seconds for period in probing))
         async with session.application.pause_probes():
             paused = await self._measure_activity(PAUSED_S)
         found = find_probe_tables(probing, paused, probes)
         async with self._probe.inspect() as connection:
             self.tables = await sql_catalog.find_tables(connection, found.names)
         self.are_tables_proven = found.is_proven and bool(self.tables)
-        self.has_seen_statements = bool(probing.counts)
+        self.has_seen_statements = any(period.counts for period in probing)
         self._probe.table = self.tables[0].quoted_name if self.tables else ""
         self.driver = await self._identify_driver()
 
@@ -106,21 +109,28 @@ class SqlTargets:
         return drivers.pop() if len(drivers) == 1 else SqlDriver.UNKNOWN
 
     async def find_server(self) -> str:
-        """Return the TiDB server that runs most of the app's statements, and so holds its active connections."""
+        """Return the TiDB server that runs most of the probe's statements, and so holds its connections."""
         names = {table.name for table in self.tables}
-        for _ in range(MAX_AIMING_ATTEMPTS):
-            activity = await self._measure_activity(AIMING_S)
-            counts = activity.sum_by(lambda group: (group.server,) if names.intersection(group.tables) else ())
-            if counts:
-                break
-        else:
-            waited_s = MAX_AIMING_ATTEMPTS * AIMING_S
-            raise PlatformError(f"no TiDB server ran a statement on the app's tables for {waited_s:g}s")
-        ((address, _),) = counts.most_common(1)
+        probing = await self._wait_for_statements(names)
+        addresses = list(probing.count_by_server(names))
+        address = addresses[0]
+        if len(addresses) > 1:  # The busier server may only run a background job.
+            async with self._harness.session.application.pause_probes():
+                paused = await self._measure_activity(AIMING_S)
+            address = find_probe_server(probing, paused, names)
+            await self._harness.clock.sleep(AIMING_S)  # The fault must find the probes running again.
         server = find_component_at(address, await self._probe.list_servers())
         if server is None:
             raise PlatformError(f"the app uses the TiDB server at {address}, which the console does not manage")
         return server
+
+    async def _wait_for_statements(self, tables: Collection[str]) -> SqlActivity:
+        for _ in range(MAX_AIMING_ATTEMPTS):
+            activity = await self._measure_activity(AIMING_S)
+            if activity.count_by_server(tables):
+                return activity
+        waited_s = MAX_AIMING_ATTEMPTS * AIMING_S
+        raise PlatformError(f"no TiDB server ran a statement on the app's tables for {waited_s:g}s")
 
     async def find_store(self) -> str:
         """Return the store with the most client requests, among those that lead a region of the app's tables.
