@@ -295,6 +295,8 @@ def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: f
     if fault.fails_over and lag_at_revert_s > application.within_s:
         served = format_duration(lag_at_revert_s)
         return Survival.AFTER_REVERT, f"the app stayed down until the revert, {served} after the cluster recovered"
+    if round(lag_s) <= application.within_s:  # Do not report "10s after the cluster (limit: 10s)".
+        lag = f"{lag_s:.1f}s"
     return Survival.LATE, f"the app recovered {lag} after the cluster (limit: {application.within_s:g}s)"
 
 

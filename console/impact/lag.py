@@ -22,6 +22,7 @@ from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
 LEASE_MARGIN_S = 1.0  # one round of read probes
 ORPHANED_LOCK_S = 24.0  # TiDB's lock TTL of 20s, plus one retry of the waiter and the delay of its metrics
+STUCK_TRANSACTION_S = 34.0  # TiDB's 30s timeout for a request to a hung store, plus the same margin
 MIN_LOCK_WAIT_ROUNDS = 3  # a blocked client waits for a lock every second, TiDB's background jobs only occasionally
 MAX_SQL_ROUND_GAP_S = 3.0  # a longer gap between two rounds counts as unmeasured
 SQL_ROUND_S = 3.5  # maximum duration of a round while a server hangs
@@ -58,13 +59,16 @@ def list_cluster_outages(cluster: Cluster) -> list[Period]:
     if not rounds:
         return [Period(-math.inf, cluster.t)]
     outages = [Period(-math.inf, rounds[0].t)]
+    storage_outages = []
     for period in classify_probes(rounds):
         outages += period.gaps or [period.span]
+        if period.type is ImpactType.STALLED:
+            storage_outages.append(period.span)
     if cluster.t - rounds[-1].t > MAX_MISSING_SAMPLES * rounds[-1].seconds:
         outages.append(Period(rounds[-1].t, cluster.t))
     if cluster.application is not None:
         outages += _list_sql_outages(cluster.application.sql_rounds, cluster.t)
-        outages += _list_lock_outages(cluster.application.sql_rounds)
+        outages += _list_lock_outages(cluster.application.sql_rounds, storage_outages)
     return merge_periods(outages)
 
 
@@ -83,22 +87,30 @@ def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period
             yield Period(last.t, now)
 
 
-def _list_lock_outages(rounds: Sequence[SqlRound]) -> Iterator[Period]:
-    """Yield the period from a TiDB server's failure to the last wait for a lock that it may have orphaned.
+def _list_lock_windows(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:
+    """Yield the periods after each failure in which rows can stay locked through no fault of the app.
 
-    No client can use the locked rows until the lock expires. Later waits are attributed to the app.
+    A failed TiDB server leaves locks until they expire. A transaction that waits for a failed store keeps its locks
+    until TiDB gives up on that request, even if its client has disconnected.
     """
-    failed_at = -math.inf
-    wait_rounds = 0
+    for outage in storage_outages:
+        yield Period(outage.began, outage.began + STUCK_TRANSACTION_S)
     for previous, current in pairwise(rounds):
         if set(current.failed_servers) - set(previous.failed_servers):
             failed_at = current.t - current.seconds
-            wait_rounds = 0
-        if not current.has_lock_waits or current.t - current.seconds > failed_at + ORPHANED_LOCK_S:
-            continue
-        wait_rounds += 1
-        if wait_rounds >= MIN_LOCK_WAIT_ROUNDS:
-            yield Period(failed_at, current.t)
+            yield Period(failed_at, failed_at + ORPHANED_LOCK_S)
+
+
+def _list_lock_outages(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:
+    """Yield the period from each failure to the last wait for a lock that it may have left behind.
+
+    No client can use the locked rows in that time. Later waits are attributed to the app.
+    """
+    waiting_rounds = [each for each in rounds if each.has_lock_waits]
+    for window in _list_lock_windows(rounds, storage_outages):
+        waits = [each.t for each in waiting_rounds if window.began <= each.t - each.seconds <= window.ended]
+        if len(waits) >= MIN_LOCK_WAIT_ROUNDS:
+            yield Period(window.began, waits[-1])
 
 
 def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> float:

@@ -26,13 +26,14 @@ LOCK_WAITS = 'tidb_tikvclient_lock_resolver_actions_total{{type="not_expired"}} 
 def evaluate(
     *,
     silent: Container[int] = (),
+    store_down: range = range(0),
     sql_down: Container[int] = (),
     unprobed: Container[int] = (),
     lock_waits: Container[int] = (),
     failed: Container[int] = range(21, 81),
     hangs: tuple[range, ...] = (),
 ) -> FaultTrial:
-    """Each container has the seconds in which the app, SQL, the SQL probe, a row or tidb0 is unavailable."""
+    """Each container has the seconds in which the app, a store, SQL, the SQL probe, a row or tidb0 is unavailable."""
     observations = []
     waits = 0
     for t in range(1, 121):
@@ -40,8 +41,9 @@ def evaluate(
         hung_s = next((t - hang.start for hang in hangs if t in hang[10:]), 0)
         report = {"phase": "running", "seconds": 1, "within_s": 10, "passed": [] if t in silent else PASS_AGES}
         sql = {"seconds": 0.1, "error": "refused" * (t in sql_down), "failed_servers": ["tidb0"] * (t in failed)}
+        stall = {"stalled": [1], "waited_s": t - store_down.start + 1} if t in store_down else {}
         observations += [
-            Observation(t, READER, ROUND_KIND, {"seconds": 1, "regions": 1}),
+            Observation(t, READER, ROUND_KIND, {"seconds": 1, "regions": 1, **stall}),
             Observation(t, "tidb1", SQL_METRICS_KIND, reduce_sql_metrics(LOCK_WAITS.format(waits))),
             Observation(t, APPLICATION, REPORT_KIND, {**report, "hung_s": hung_s}),
             *([] if t in unprobed else [Observation(t, APPLICATION, SQL_ROUND_KIND, sql)]),
@@ -62,6 +64,15 @@ def evaluate(
         ({"silent": range(21, 42), "lock_waits": (30, 41)}, Survival.LATE),  # a background job
         ({"silent": range(21, 42), "lock_waits": range(25, 41), "failed": ()}, Survival.LATE),
         ({"silent": range(21, 70), "lock_waits": range(25, 70)}, Survival.LATE),  # no orphaned lock lasts this long
+        ({"silent": range(21, 51), "store_down": range(21, 34), "failed": ()}, Survival.LATE),
+        (  # a transaction that is stuck on the store keeps its locks
+            {"silent": range(21, 51), "store_down": range(21, 34), "failed": (), "lock_waits": range(25, 50)},
+            Survival.SURVIVED,
+        ),
+        (
+            {"silent": range(21, 70), "store_down": range(21, 34), "failed": (), "lock_waits": range(25, 70)},
+            Survival.LATE,
+        ),
         ({"hangs": (range(21, 81),)}, Survival.AFTER_REVERT),
         ({"hangs": (range(21, 51),)}, Survival.LATE),
         ({"hangs": (range(21, 36),), "sql_down": range(21, 28)}, Survival.SURVIVED),
