@@ -6,9 +6,9 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from console.experiments.cluster_test.measurement import add_rejoin, measure_fault
+from console.experiments.cluster_test.measurement import add_rejoin, add_worst_restart, measure_fault
 from console.experiments.cluster_test.scenarios import SCENARIOS
-from console.experiments.cluster_test.verdict import ScenarioEvidence, judge_run
+from console.experiments.cluster_test.verdict import ScenarioEvidence, judge_run, judge_unfinished_run
 from console.impact.measurement import measure_impact
 from console.model.application import Period
 from console.model.cluster_test import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
@@ -20,8 +20,9 @@ TIDB_KILL = next(each for each in SCENARIOS if each.name == "tidb-kill")
 INTACT = DataResult(DataVerdict.INTACT)
 
 
-def measure(percents, errors=(), capacity=0.5, fault_s=None):
-    impact = measure_impact(build_cluster(percents, errors=errors), DURING_FAULT)
+def measure(percents, errors=(), capacity=0.5, fault_s=None, latency_ms=1.0):
+    cluster = build_cluster(percents, errors=errors, latencies_ms=[latency_ms] * len(percents))
+    impact = measure_impact(cluster, DURING_FAULT)
     fault = Period(FAULT_AT, FAULT_AT + (fault_s or len(percents)))
     return add_rejoin(measure_fault(impact, fault, 100.0, capacity), impact, fault)
 
@@ -36,7 +37,43 @@ def judge(measurement, data=INTACT, scenario=TIDB_KILL, **facts):
 
 @pytest.mark.parametrize(("capacity", "verdict"), [(0.5, "PASS"), (0.9, "FAIL")])
 def test_throughput_must_return_only_to_the_remaining_capacity(capacity, verdict) -> None:
-    assert judge(measure([0] * 10 + [50] * 50, capacity=capacity)).verdict == verdict
+    assert judge(measure([0] * 10 + [50] * 50, capacity=capacity, latency_ms=2.0)).verdict == verdict
+
+
+def test_lost_capacity_does_not_excuse_clients_that_are_stuck() -> None:
+    measurement = measure([50] * 60, capacity=0.5, latency_ms=1.0)
+    assert (measurement.recovery_s, judge(measurement).verdict) == (None, "FAIL")
+
+
+@pytest.mark.parametrize("period_s", [2, 5, 8])
+def test_rare_errors_fail_if_they_keep_recurring(period_s) -> None:
+    errors = [int(second % period_s == 0) for second in range(60)]
+    assert judge(measure([100] * 60, errors=errors)).explanation.startswith("Requests still failed after 60s")
+    stopping = [*errors[:20], *[0] * 40]
+    assert judge(measure([100] * 60, errors=stopping)).verdict == "PASS"
+
+
+def test_zone_with_unlocated_servers_is_not_a_plain_pass() -> None:
+    judgment = judge(measure([0] * 5 + [100] * 25), unlocated=("pd0", "pd1"))
+    assert (judgment.verdict, judgment.is_untestable, "pd0" in judgment.explanation) == ("INCONCLUSIVE", True, True)
+
+
+@pytest.mark.parametrize(
+    ("data", "crash", "unrecovered", "verdict"),
+    [
+        (INTACT, "", "", "INCONCLUSIVE"),
+        (DataResult(DataVerdict.VIOLATED, "7 is missing"), "", "", "FAIL"),
+        (INTACT, "tikv1 crashed", "", "FAIL"),
+        (INTACT, "", "tikv1 is down", "FAIL"),
+    ],
+)
+def test_unfinished_run_fails_if_it_did_damage(data, crash, unrecovered, verdict) -> None:
+    assert judge_unfinished_run("tikv1 did not restart", data, crash, unrecovered).verdict == verdict
+
+
+def test_rolling_restart_keeps_an_outage_that_left_the_sample_history() -> None:
+    merged = add_worst_restart(measure([100] * 30), [measure([0] * 40 + [100] * 20)])
+    assert (round(merged.outage_s), judge(merged).verdict) == (40, "FAIL")
 
 
 def test_recovery_ends_with_the_last_interruption() -> None:

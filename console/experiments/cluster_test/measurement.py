@@ -9,6 +9,7 @@ from console.impact.attribution import FaultSpan, ImpactSummary, summarize_fault
 from console.impact.measurement import ClientImpact
 from console.impact.periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
 from console.impact.thresholds import (
+    BASELINE_S,
     HOLD_S,
     MAX_TOLERATED_ERROR_SHARE,
     MIN_UNEXPLAINED_ERRORS,
@@ -22,6 +23,8 @@ from console.util.structs import replace
 
 CHART_LEAD_S = 10.0  # The chart starts this long before the injection.
 FINAL_WINDOW_S = 10.0
+MAX_RECURRENCE_GAP_S = 10.0  # Errors that are at most this far apart belong to one series.
+MIN_RECURRENCE_S = 15.0  # A pool has replaced its stale connections by then, so a longer series is a disruption.
 
 
 def measure_fault(
@@ -32,7 +35,8 @@ def measure_fault(
     Args:
         fault: The period from the injection to the start of the revert, or to now.
         baseline_ops: The throughput before the injection.
-        capacity: The fraction of servers that remain. Throughput only has to recover to this fraction of baseline.
+        capacity: The fraction of servers that remain. If they are saturated, throughput only has to recover to this
+            fraction of baseline.
         is_series: Whether the fault is a rolling restart. If so, the recovery time is the longest interruption.
     """
     summary = _summarize(impact, fault)
@@ -41,14 +45,18 @@ def measure_fault(
     fault_samples = [each for each in samples if fault.began < each.t <= fault.ended]
     final_samples = [each for each in fault_samples if each.t > fault.ended - FINAL_WINDOW_S]
 
-    required_ops = RECOVERED_SHARE * capacity * (baseline_ops or 0.0)
-    disruptions = _list_disruptions(during.periods, samples, required_ops, impact.t)
-    error_ends = [period.ended for period in during.periods if _has_many_errors(period)]
+    baseline_samples = [each for each in samples if fault.began - BASELINE_S < each.t <= fault.began]
+    expected_share = _find_expected_share(capacity, baseline_samples, final_samples)
+    required_ops = RECOVERED_SHARE * expected_share * (baseline_ops or 0.0)
+    error_spans = _list_error_spans(during.periods)
+    disruptions = merge_periods([*_list_disruptions(during.periods, samples, required_ops, impact.t), *error_spans])
+    recovery_s = _find_recovery_s(disruptions, fault, is_series=is_series)
+    is_failing = any(_is_still_failing(span, fault) for span in error_spans)
     return ScenarioMeasurement(
         is_measured=_is_measured(impact, fault, fault_samples) and bool(baseline_ops),
         is_felt=bool(during.periods),
         outage_s=_find_longest(during, ImpactType.STALLED, fault),
-        recovery_s=_find_recovery_s(disruptions, fault, is_series=is_series),
+        recovery_s=None if is_failing and not is_series else recovery_s,
         blocked_s=_find_longest(summary, ImpactType.BLOCKED, fault),
         reverted_s=fault.seconds,
         baseline_ops=baseline_ops,
@@ -57,7 +65,7 @@ def measure_fault(
         capacity=capacity,
         errors=during.errors,
         error_codes=during.error_codes,
-        is_failing_at_end=any(ended >= fault.ended - HOLD_S for ended in error_ends),
+        is_failing_at_end=is_failing,
         tool_down_s=sum(period.seconds for period in during.tool_downtimes),
     )
 
@@ -88,18 +96,40 @@ def _list_samples(impact: ClientImpact) -> Sequence[Interval]:
     return impact.traffic.samples if impact.traffic is not None else ()
 
 
+def _find_expected_share(capacity: float, baseline: Sequence[Interval], final: Sequence[Interval]) -> float:
+    """Return the fraction of the baseline throughput that the remaining servers should deliver.
+
+    Saturation lowers the throughput by as much as it raises the latency. A drop at unchanged latency means that some
+    clients are stuck on the failed server, which the lost capacity does not excuse.
+    """
+    baseline_ms = _find_median_latency_ms(baseline)
+    final_ms = _find_median_latency_ms(final)
+    if not baseline_ms or not final_ms:
+        return capacity
+    return max(capacity, min(1.0, baseline_ms / final_ms))
+
+
+def _find_median_latency_ms(samples: Sequence[Interval]) -> float | None:
+    latencies_ms = []
+    for sample in samples:
+        if sample.count and sample.percentile is not None:
+            latencies_ms.append(sample.percentile[1])
+        elif sample.count and sample.mean_us is not None:
+            latencies_ms.append(sample.mean_us / 1000)
+    return statistics.median(latencies_ms) if latencies_ms else None
+
+
 def _list_disruptions(
     periods: Sequence[ImpactPeriod], samples: Sequence[Interval], required_ops: float, now: float
 ) -> list[Period]:
-    """Return the periods of disrupted service: stalls, sustained errors, and throughput below `required_ops`."""
+    """Return the periods of disrupted service: stalls, and throughput below `required_ops`."""
     disruptions = []
     for period in periods:
-        if period.type in (ImpactType.STALLED, ImpactType.NO_TRAFFIC) or _has_many_errors(period):
-            is_unresolved = period.is_ongoing and period.type is not ImpactType.FAILING
-            disruptions.append(Period(period.began, now) if is_unresolved else period.span)
+        if period.type in (ImpactType.STALLED, ImpactType.NO_TRAFFIC):
+            disruptions.append(Period(period.began, now) if period.is_ongoing else period.span)
         elif period.type is ImpactType.DEGRADED:
             disruptions += _list_shortfalls(period, samples, required_ops)
-    return merge_periods(disruptions)
+    return disruptions
 
 
 def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
@@ -113,9 +143,33 @@ def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required
     return shortfalls
 
 
+def _list_error_spans(periods: Sequence[ImpactPeriod]) -> list[Period]:
+    """Return the periods in which errors were frequent, or kept recurring at any rate."""
+    failing = [period for period in periods if period.type is ImpactType.FAILING]
+    spans = [period.span for period in failing if _has_many_errors(period)]
+
+    all_series: list[list[ImpactPeriod]] = []
+    for period in failing:
+        if all_series and period.began - all_series[-1][-1].ended <= MAX_RECURRENCE_GAP_S:
+            all_series[-1].append(period)
+        else:
+            all_series.append([period])
+    for series in all_series:
+        span = Period(series[0].began, series[-1].ended)
+        if span.seconds >= MIN_RECURRENCE_S and sum(period.errors for period in series) >= MIN_UNEXPLAINED_ERRORS:
+            spans.append(span)
+    return spans
+
+
+def _is_still_failing(errors: Period, fault: Period) -> bool:
+    """Return whether the fault ended too soon after these errors to show that they had stopped."""
+    quiet_s = MAX_RECURRENCE_GAP_S if errors.seconds >= MIN_RECURRENCE_S else HOLD_S
+    return errors.ended >= fault.ended - quiet_s
+
+
 def _has_many_errors(period: ImpactPeriod) -> bool:
     """Return whether a period has enough errors to be a disruption. A few stale pooled connections do not count."""
-    if period.type is not ImpactType.FAILING or period.errors < MIN_UNEXPLAINED_ERRORS:
+    if period.errors < MIN_UNEXPLAINED_ERRORS:
         return False
     return period.errors >= MAX_TOLERATED_ERROR_SHARE * (period.baseline_ops or 0.0) * period.seconds
 
@@ -138,3 +192,14 @@ def _find_longest(summary: ImpactSummary, impact_type: ImpactType, fault: Period
 def _is_measured(impact: ClientImpact, fault: Period, fault_samples: Sequence[Interval]) -> bool:
     gaps = (period.span for period in impact.periods if period.type is ImpactType.UNKNOWN)
     return bool(fault_samples) and sum(measure_overlap(gap, fault) for gap in gaps) <= HOLD_S
+
+
+def add_worst_restart(series: ScenarioMeasurement, restarts: Sequence[ScenarioMeasurement]) -> ScenarioMeasurement:
+    """Include each restart's own measurement, because a long rolling restart outlasts the sample history."""
+    measurements = [series, *restarts]
+    return replace(
+        series,
+        outage_s=max(each.outage_s for each in measurements),
+        recovery_s=max(each.recovery_s or 0.0 for each in measurements),
+        blocked_s=max(each.blocked_s for each in measurements),
+    )

@@ -77,6 +77,7 @@ class ScenarioTarget(Struct, frozen=True):
     title: str  # For example, `tikv1` or `zone b`.
     selector: str
     servers: tuple[str, ...]
+    unlocated: tuple[str, ...] = ()  # Servers that may also be in this host or zone, but have no known location.
 
 
 def list_targets(scenario: Scenario, cluster: Cluster) -> list[ScenarioTarget]:
@@ -88,7 +89,10 @@ def list_targets(scenario: Scenario, cluster: Cluster) -> list[ScenarioTarget]:
     if scenario.scope in _DOMAIN_TYPE_BY_SCOPE:
         domains = [each for each in list_domains(cluster) if each.type is _DOMAIN_TYPE_BY_SCOPE[scenario.scope]]
         domains.sort(key=lambda domain: _rank_domain(domain, cluster), reverse=True)
-        return [ScenarioTarget(each.title, each.selector, _sort(each.servers)) for each in domains]
+        unlocated = {name for role in RESTART_ORDER for name in _list_servers(cluster, role)}
+        for domain in domains:
+            unlocated -= domain.servers
+        return [ScenarioTarget(each.title, each.selector, _sort(each.servers), _sort(unlocated)) for each in domains]
 
     names = _list_servers(cluster, _ROLE_BY_SCOPE[scenario.scope])
     if scenario.scope is Scope.PD_LEADER:

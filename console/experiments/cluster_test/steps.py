@@ -12,7 +12,14 @@ from console.impact.measurement import ClientImpact
 from console.impact.sources import has_tidb
 from console.model.application import Period
 from console.model.cluster import Cluster
-from console.model.cluster_test import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
+from console.model.cluster_test import (
+    ClusterReport,
+    DataResult,
+    DataVerdict,
+    ScenarioMeasurement,
+    ScenarioResult,
+    ScenarioVerdict,
+)
 from console.model.component import Role
 from console.model.consistency import MAX_CHECK_RATE, CheckRequest, Verdict
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
@@ -24,10 +31,10 @@ from console.observe.supervised_source import run_meanwhile
 from console.tikv.names import find_role
 from console.util.structs import replace
 
-from .measurement import add_rejoin, measure_fault
+from .measurement import add_rejoin, add_worst_restart, measure_fault
 from .plan import PlannedScenario
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
-from .verdict import ScenarioEvidence, judge_run
+from .verdict import ScenarioEvidence, judge_run, judge_unfinished_run
 from .watch import ClusterWatch
 
 CHECK_SHARE = 0.25  # Fraction of the workload's rate. Keeps the check from overloading a small cluster.
@@ -67,19 +74,29 @@ class ScenarioRun:
         try:
             result = await self._run_and_judge()
         except NotRunError as error:
-            result = ScenarioResult(
-                name=self._scenario.name,
-                title=self._scenario.title,
-                verdict=ScenarioVerdict.INCONCLUSIVE,
-                explanation=f"Not judged: {error}.",
-            )
-            await self._session.consistency.stop()
+            result = await self._judge_unfinished(str(error), began)
 
         rollback = find_worst_outcome(self._reverts)
         for revert in self._reverts:
             if revert.outcome is not Outcome.COMPLETE:
                 self.stop_reason = f"the revert on {revert.component} is {revert.outcome.value}: {revert.detail}"
         return replace(result, rollback=rollback, duration_s=self._session.now() - began)
+
+    async def _judge_unfinished(self, reason: str, began: float) -> ScenarioResult:
+        """Return the result of a run without a measurement, after checking that its fault did no damage."""
+        data = DataResult()
+        crash = unrecovered = ""
+        if self._reverts or self._injections:
+            self._fault = Period(began, self._session.now())
+            unrecovered = await self._watch.wait_for_servers()
+            data = await self._finish_check()
+            crash = await self._find_crash()
+        else:
+            await self._session.consistency.stop()
+        if unrecovered:
+            self.stop_reason = f"the cluster did not recover from {self._scenario.name}: {unrecovered}"
+        judgment = judge_unfinished_run(reason, data, crash, unrecovered)
+        return ScenarioResult(name=self._scenario.name, title=self._scenario.title, data=data, **judgment._asdict())
 
     async def _run_and_judge(self) -> ScenarioResult:
         await self._require_steady_state()
@@ -95,8 +112,9 @@ class ScenarioRun:
         baseline_ops = self._watch.baseline_ops
         capacity = measure_capacity(self._scenario, target, before)
         requests = build_requests(self._scenario, target, self._watch.fault_duration_s)
+        restarts: list[ScenarioMeasurement] = []
         if self._scenario.scope is Scope.EVERY_SERVER:
-            await self._restart_servers(requests)
+            restarts = await self._restart_servers(requests, baseline_ops, capacity)
         else:
             await self._hold_fault(requests[0], target, baseline_ops, capacity)
 
@@ -106,6 +124,7 @@ class ScenarioRun:
         impact = self._watch.measure_impact(self._fault.began)
         if self._impact_at_revert is None:
             measurement = measure_fault(impact, self._fault, baseline_ops, capacity, is_series=True)
+            measurement = add_worst_restart(measurement, restarts)
         else:
             measurement = measure_fault(self._impact_at_revert, self._fault, baseline_ops, capacity)
         measurement = add_rejoin(measurement, impact, self._fault)
@@ -165,19 +184,27 @@ class ScenarioRun:
         active_ids = {each.id for each in self._harness.actor.live if not each.state.undone}
         return any(each.id not in active_ids for each in self._injections)
 
-    async def _restart_servers(self, requests: Sequence[InjectionRequest]) -> None:
-        """Restart one server at a time. Each injection returns once its server has recovered. Raises NotRunError."""
+    async def _restart_servers(
+        self, requests: Sequence[InjectionRequest], baseline_ops: float | None, capacity: float
+    ) -> list[ScenarioMeasurement]:
+        """Restart one server at a time, and return the client impact of each restart. Raises NotRunError."""
 
         async def record(injections: Sequence[Injection]) -> None:
             self._injections += injections
 
         began = self._session.now()
+        restarts = []
         for number, request in enumerate(requests, 1):
+            restart_began = self._session.now()
             self._progress.report("restarting", f"{request.selector} ({number} of {len(requests)})")
             await self._run_fault(request, record)
             await self._watch.wait_for_servers()
+            restart = Period(restart_began, self._session.now())
+            impact = self._watch.measure_impact(began)
+            restarts.append(measure_fault(impact, restart, baseline_ops, capacity, is_series=True))
         self._fault = Period(began, self._session.now())
         self._is_storage_available = self._watch.is_storage_available()
+        return restarts
 
     async def _run_fault(self, request: InjectionRequest, hold: Hold) -> None:
         cycle = await self._harness.run_fault(request, hold, REVERT_REASON)
@@ -243,6 +270,7 @@ def _add_target_facts(evidence: ScenarioEvidence, target: ScenarioTarget, before
     return replace(
         evidence,
         sql_targets=sql_targets,
+        unlocated=target.unlocated,
         raft=find_slowest(read_raft_settings(before)) if has_store else None,
         pd=read_pd_settings(before) if before.leader in target.servers else None,
     )

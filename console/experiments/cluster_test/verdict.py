@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from console.diagnose.election_words import describe_pd_wait, describe_raft_wait
 from console.model.cluster_test import DataResult, DataVerdict, ScenarioMeasurement, ScenarioVerdict
+from console.model.component import format_names
 from console.model.election_settings import PdSettings, RaftSettings
 from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration, join_words, pluralize
@@ -15,6 +16,7 @@ from console.util.formatting import format_duration, join_words, pluralize
 from .scenarios import Scenario, Scope
 
 MIN_MENTIONED_DROP = 0.25  # Mention a lasting throughput drop only above this fraction of baseline.
+_STATUS_STEP = "Run `chaos-console status`, and read the server logs."
 _TUNING_STEP = "Shorten the election timeout. `chaos-console experiment tune {experiment}` measures a safe setting."
 
 
@@ -28,6 +30,7 @@ class ScenarioEvidence(Struct, frozen=True, kw_only=True):
     data: DataResult
     has_tidb: bool
     sql_targets: tuple[str, ...] = ()  # The TiDB servers among the targets.
+    unlocated: tuple[str, ...] = ()  # See `ScenarioTarget`.
     raft: RaftSettings | None = None  # Set if a store was targeted.
     pd: PdSettings | None = None  # Set if the PD leader was targeted.
     is_storage_available: bool = False  # Read probes succeeded at the end of the fault.
@@ -50,14 +53,29 @@ def judge_run(evidence: ScenarioEvidence) -> Judgment:
     return _find_failure(evidence) or _find_gap(evidence) or Judgment(ScenarioVerdict.PASS, _explain_pass(evidence))
 
 
+def judge_unfinished_run(reason: str, data: DataResult, crash: str, unrecovered: str) -> Judgment:
+    """Judge a run that ended without a measurement. It still fails if it damaged the cluster."""
+    if damage := _find_damage(data, crash):
+        return damage
+    if unrecovered:
+        return Judgment(ScenarioVerdict.FAIL, f"The cluster did not recover: {unrecovered}.", _STATUS_STEP)
+    return Judgment(ScenarioVerdict.INCONCLUSIVE, f"Not judged: {reason}.")
+
+
+def _find_damage(data: DataResult, crash: str) -> Judgment | None:
+    if data.verdict is DataVerdict.VIOLATED:
+        explanation = f"Acknowledged writes were lost or reordered: {data.detail.removesuffix('.')}."
+        next_step = f"Keep the server logs and the history in {data.history}, and report this to PingCAP."
+        return Judgment(ScenarioVerdict.FAIL, explanation, next_step)
+    if crash:
+        return Judgment(ScenarioVerdict.FAIL, f"{crash}.", "Save that server's log, and report the crash.")
+    return None
+
+
 def _find_failure(evidence: ScenarioEvidence) -> Judgment | None:
     measurement = evidence.measurement
-    if evidence.data.verdict is DataVerdict.VIOLATED:
-        explanation = f"Acknowledged writes were lost or reordered: {evidence.data.detail.removesuffix('.')}."
-        next_step = f"Keep the server logs and the history in {evidence.data.history}, and report this to PingCAP."
-        return Judgment(ScenarioVerdict.FAIL, explanation, next_step)
-    if evidence.crash:
-        return Judgment(ScenarioVerdict.FAIL, f"{evidence.crash}.", "Save that server's log, and report the crash.")
+    if damage := _find_damage(evidence.data, evidence.crash):
+        return damage
 
     is_late = measurement.recovery_s is None or measurement.recovery_s > evidence.rto_s
     if is_late or measurement.blocked_s > evidence.rto_s:
@@ -66,7 +84,7 @@ def _find_failure(evidence: ScenarioEvidence) -> Judgment | None:
 
     if evidence.unrecovered:
         explanation = f"The cluster failed over, but did not recover after the revert: {evidence.unrecovered}."
-        return Judgment(ScenarioVerdict.FAIL, explanation, "Run `chaos-console status`, and read the server logs.")
+        return Judgment(ScenarioVerdict.FAIL, explanation, _STATUS_STEP)
     return None
 
 
@@ -120,11 +138,12 @@ def _find_gap(evidence: ScenarioEvidence) -> Judgment | None:
         explanation = "The workload stopped reporting during the fault, so its impact is unknown."
         return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, "Check the workload, and run the test again.")
 
+    if evidence.scenario.scope is Scope.PD_LEADER and not evidence.has_tidb and not measurement.outage_s:
+        blocked = format_duration(measurement.blocked_s)
+        explanation = f"This RawKV workload does not need the PD leader; transactions would wait {blocked}."
+        return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, is_untestable=True)
+
     if not measurement.is_felt and not _can_pass_without_impact(evidence):
-        if evidence.scenario.scope is Scope.PD_LEADER and not evidence.has_tidb:
-            blocked = format_duration(measurement.blocked_s)
-            explanation = f"This RawKV workload does not need the PD leader; transactions would wait {blocked}."
-            return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, is_untestable=True)
         explanation = f"The workload showed no impact at all, so it did not depend on {evidence.target}."
         next_step = "Use a workload that writes to regions on every store, and connects to every TiDB server."
         return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, next_step)
@@ -132,6 +151,12 @@ def _find_gap(evidence: ScenarioEvidence) -> Judgment | None:
     if evidence.data.verdict is DataVerdict.NOT_CHECKED:
         explanation = f"Service returned in time, but the data was not checked: {evidence.data.detail}."
         return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, "Fix that cause, and run the scenario again.")
+
+    if evidence.unlocated:
+        servers = format_names(evidence.unlocated)
+        explanation = f"Service returned in time, but servers with an unknown location were left out: {servers}."
+        next_step = "Set the `zone` label of every PD member and TiDB server, and run the scenario again."
+        return Judgment(ScenarioVerdict.INCONCLUSIVE, explanation, next_step, is_untestable=True)
     return None
 
 

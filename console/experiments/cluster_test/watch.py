@@ -93,6 +93,9 @@ class ClusterWatch:
             if impact.traffic is None or impact.find_ongoing(ImpactType.BLOCKED) is not None:
                 return False
             measured = Period(began, impact.traffic.span.ended)
+            errors = [period for period in impact.periods if period.type is ImpactType.FAILING]
+            if errors and errors[-1].ended > measured.ended - STABLE_S:
+                return False  # Even a single error may be the first of a series.
             recovery_s = measure_fault(impact, measured, baseline_ops, capacity).recovery_s
             return recovery_s is not None and measured.seconds >= max(MIN_HOLD_S, recovery_s + STABLE_S)
 
