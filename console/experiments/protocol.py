@@ -380,6 +380,8 @@ class Execution:
         for step in self.state.experiment.method:
             if not await self._wait_for(get_pauses(step, self._dry)[0]):
                 return
+            if self.state.broken:  # A background action has failed.
+                return
             if step.raw.get("background") and not step.injects:
                 background_tasks.create_task(self._perform_activity(step))
                 await asyncio.sleep(0)  # Let it start before the next step.

@@ -161,6 +161,16 @@ async def test_foreign_actions_and_rollbacks_are_run() -> None:
     assert (run.rollback, run.exit_code) == (Outcome.FAILED, 4)
 
 
+async def test_failed_background_action_stops_the_method() -> None:
+    experiment = import_experiment()
+    swap, *later_steps = experiment.method
+    experiment = replace(experiment, method=(replace(swap, raw={**swap.raw, "background": True}), *later_steps))
+    world = Performing()
+    world.broken = ("swap",)
+    course = await Execution(experiment, world, lambda what, said: None).run()
+    assert (course.broken, "file-exists" in world.calls) == ("swap: it broke", False)
+
+
 async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> None:
     bad = HypothesisState(
         met=False,
