@@ -66,7 +66,9 @@ class Preflights:
         response = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
         if isinstance(response, _FailedPreflight):
             self._lab.forget(question)
-        return response if response.ok or not host else replace(response, reason=f"on {host}: {response.reason}")
+        if response.ok or not host or response.reason.startswith(f"{host} "):
+            return response
+        return replace(response, reason=f"on {host}: {response.reason}")
 
     async def _check_kind(self, kind: FaultKind[Any, Any], host: str) -> Availability:
         try:

@@ -65,7 +65,9 @@ async def _plan_scenario(
     if refusal is None or refusal.code is RefusalCode.QUORUM:  # Lagging replicas may catch up before the run.
         return PlannedScenario(scenario, targets[0])
     if refusal.code in _UNSUPPORTED_CODES:
-        return _decide(scenario, None, ScenarioVerdict.SKIP, f"Not run: {refusal.reason}.", is_untestable=True)
+        explanation = f"Not run: {refusal.reason}."
+        next_step = "Run `chaos-console doctor` to see what this fault requires."
+        return _decide(scenario, None, ScenarioVerdict.SKIP, explanation, next_step, is_untestable=True)
     raise RefusedError(f"{refusal.code}: {refusal.reason}")
 
 
