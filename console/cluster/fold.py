@@ -42,7 +42,7 @@ from console.tikv.names import find_role
 from console.util.finite_number import read_finite
 from console.util.structs import replace
 
-from . import application, engine, load_tool, own_load, pd, reads, servers, workload
+from . import application, engine, load_tool, own_load, pd, pd_stores, reads, servers, workload
 from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # higher lag means that the console is stalled (docs/facts/diagnosis.md 3.1)
@@ -153,7 +153,7 @@ def _fold_platform(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 _FOLDERS_BY_KIND: dict[str, _Folder] = {
-    "stores": pd.fold_stores,
+    "stores": pd_stores.fold_stores,
     "members": pd.fold_members,
     "leader": pd.fold_leader,
     "etcd": pd.fold_etcd,
