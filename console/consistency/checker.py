@@ -45,7 +45,11 @@ def check_history(
         return conclude(Verdict.UNKNOWN, f"The search hit its step limit on {keys}; unique values avoid the search.")
     if not succeeded:
         return conclude(Verdict.NOT_TESTED, "No operation succeeded.")
-    if reason := _describe_untested(histories) or _describe_unread_writes(succeeded):
+    if reason := _describe_untested(histories):
+        return conclude(Verdict.NOT_TESTED, reason)
+    late_count, write_count = _count_unread_writes(succeeded)
+    if 2 * late_count > write_count:
+        reason = f"Nothing was read after {late_count:,} of {pluralize(write_count, 'acknowledged write')}."
         return conclude(Verdict.NOT_TESTED, reason)
     return conclude(Verdict.VALID)
 
@@ -103,17 +107,17 @@ def _describe_untested(histories: list[_KeyHistory]) -> str | None:
     return None
 
 
-def _describe_unread_writes(succeeded: list[Operation]) -> str | None:
-    """Return why the history is inconclusive if most writes began after the last read, or else None.
+def _count_unread_writes(succeeded: list[Operation]) -> tuple[int, int]:
+    """Return the number of blind writes that began after the last read, and the number of all blind writes.
 
-    A few such writes are normal, because many histories end without a final read and each write overwrites the previous
-    one.
+    A few unread writes are normal, because many histories end without a final read and each write overwrites the
+    previous one. If most writes are unread, the history is inconclusive.
     """
-    blind_writes = {function for workload in WORKLOADS.values() for function in workload.blind_writes}
+    blind_writes: set[str] = set()
+    for workload in WORKLOADS.values():
+        blind_writes.update(workload.blind_writes)
     # A write before time 0 represents the initial value of an imported history.
     writes = [op for op in succeeded if op.function in blind_writes and op.began >= 0]
     last_read = max((op.ended for op in succeeded if op.function in (READ, "cas")), default=-inf)
     late_count = sum(write.began > last_read for write in writes)
-    if 2 * late_count > len(writes):
-        return f"Nothing was read after {late_count:,} of {pluralize(len(writes), 'acknowledged write')}."
-    return None
+    return late_count, len(writes)

@@ -24,9 +24,7 @@ class FaultCoverage:
             earlier_injections: The journal's latest injections at the start of the check.
         """
         self._seen_ids = {injection.id for injection in earlier_injections if injection.state not in _IN_FORCE}
-        self._unmatched_faults: list[
-            list[Injection]
-        ] = []  # active faults not yet covered, each as a list of injections
+        self._unmatched_faults: list[list[Injection]] = []  # injections of each active fault not yet covered
         self._served_before: Collection[str] = ()
         self.unmet: list[str] = []  # faults that ended without coverage, such as `kill on tikv0`
 
@@ -38,15 +36,12 @@ class FaultCoverage:
         Args:
             stores: All stores that may be leaders. A fault on any other component always counts as covered.
         """
-        begun = defaultdict[str, list[Injection]](list)
-        for injection in injections:
-            if injection.id not in self._seen_ids and injection.component in stores:
-                begun[injection.kind].append(injection)
-            self._seen_ids.add(injection.id)
+        new_faults = self._record_new_faults(injections, stores)
         # A fault can be noticed one sample late, when its target has already stopped serving.
         recent = {*served_stores, *self._served_before}
         self._served_before = served_stores
-        faults = [*self._unmatched_faults, *(fault for fault in begun.values() if not _is_covered(fault, recent))]
+        uncovered_faults = [fault for fault in new_faults if not _is_covered(fault, recent)]
+        faults = self._unmatched_faults + uncovered_faults
         in_force = {injection.id for injection in injections if injection.state in _IN_FORCE}
         self._unmatched_faults = []
         for fault in faults:
@@ -54,6 +49,15 @@ class FaultCoverage:
                 self.unmet.append(_describe_fault(fault))
             elif not _is_covered(fault, served_stores):
                 self._unmatched_faults.append(fault)
+
+    def _record_new_faults(self, injections: Sequence[Injection], stores: Collection[str]) -> list[list[Injection]]:
+        """Mark all injections as seen, and return the new ones that target a store, grouped by fault type."""
+        begun = defaultdict[str, list[Injection]](list)
+        for injection in injections:
+            if injection.id not in self._seen_ids and injection.component in stores:
+                begun[injection.kind].append(injection)
+            self._seen_ids.add(injection.id)
+        return list(begun.values())
 
     def finish(self) -> None:
         """Mark all remaining unmatched faults as not covered. Call this when recording has ended."""
