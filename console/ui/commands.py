@@ -59,11 +59,17 @@ class Problem(Struct, frozen=True):
 
 
 def _find_command_key(word: str) -> Key | None:
-    return next((k for k in list_command_keys() if k.verb == word), None)
+    for key in list_command_keys():
+        if key.verb == word:
+            return key
+    return None
 
 
 def _find_fault(view: View, kind: str) -> Fault | None:
-    return next((e.fault for e in view.faults if e.fault.kind == kind), None)
+    for entry in view.faults:
+        if entry.fault.kind == kind:
+            return entry.fault
+    return None
 
 
 def _suggest_correction(word: str, choices: Sequence[str]) -> str:
@@ -83,25 +89,38 @@ def parse_command(text: str, view: View) -> Command | Problem:
     arguments = words[1:]
     key = _find_command_key(verb)
     is_chat_question = key is None or (verb == "logs" and len(arguments) > 1)
-    if is_chat_question and (translated_command := _translate_chat_command(verb, " ".join(arguments))):
-        return parse_command(translated_command, view)
+    if is_chat_question:
+        translated_command = _translate_chat_command(verb, " ".join(arguments))
+        if translated_command:
+            return parse_command(translated_command, view)
     if key is None:
         return Problem(f"unknown command {verb}{_suggest_correction(verb, [k.verb for k in list_command_keys()])}")
     after = text.strip()[len(verb) :].strip()
+    return _parse_arguments(key, after, view)
+
+
+def _parse_arguments(key: Key, after: str, view: View) -> Command | Problem:
+    """Parse the text after a known verb."""
+    verb = key.verb
+    arguments = after.split()
     if verb == "inject":
         return _parse_injection(arguments, view)
     if verb in ("seek", "speed"):
         return _parse_number(verb, after, key)
-    if after and after not in WORDS_BY_VERB.get(verb, (after,)):
+    if after and verb in WORDS_BY_VERB and after not in WORDS_BY_VERB[verb]:
         return Problem(f"invalid {verb} argument {after}; use {', '.join(WORDS_BY_VERB[verb])}")
     if verb in ("details", "logs"):
         return _parse_component(verb, after, view)
-    if verb in ("note", "arm") and not after:
-        return Command(verb) if verb == "arm" else Problem("missing text; usage: note TEXT")
+    if verb == "arm" and not after:
+        return Command(verb)
+    if verb == "note" and not after:
+        return Problem("missing text; usage: note TEXT")
     if verb == "search" and not after:
         return Problem("missing query; usage: search WORDS")
-    if verb in ("ask", "load"):
-        return _parse_question(after) if verb == "ask" else _parse_load(after)
+    if verb == "ask":
+        return _parse_question(after)
+    if verb == "load":
+        return _parse_load(after)
     if arguments and not key.usage:
         return Problem(f"{verb} takes no argument")
     return Command(verb, after)
@@ -113,7 +132,8 @@ def _translate_chat_command(word: str, text: str) -> str:
     verb = "kpi" if name == "stats" else name
     if verb != "logs" and _find_command_key(verb) is not None:  # In chat, `logs` is an advisor question.
         return f"{verb} {text}"
-    if (translated_command := load_extra("translate_command")(name, text)) is None:
+    translated_command = load_extra("translate_command")(name, text)
+    if translated_command is None:
         return ""
     mode, question = translated_command
     return f"ask @{mode} {question}" if mode else f"ask {question}"
@@ -124,8 +144,11 @@ def _parse_question(text: str) -> Command | Problem:
     if not text:
         return Problem("missing question; usage: ask QUESTION or ask @MODE")
     mode = text.split()[0]
-    names = [name for name, _ in _list_advisor_modes()] if mode.startswith("@") else [mode]
-    return Command("ask", text) if mode in names else Problem(f"unknown mode {mode}{_suggest_correction(mode, names)}")
+    if mode.startswith("@"):
+        names = [name for name, _ in _list_advisor_modes()]
+        if mode not in names:
+            return Problem(f"unknown mode {mode}{_suggest_correction(mode, names)}")
+    return Command("ask", text)
 
 
 def _parse_load(text: str) -> Command | Problem:
@@ -148,12 +171,17 @@ def _parse_number(verb: str, text: str, key: Key) -> Command | Problem:
 
 
 def _parse_component(verb: str, name: str, view: View) -> Command | Problem:
-    components = [n for n in list_targets(view) if n in view.cluster.instances or n in _list_components(view)]
+    components = _list_component_targets(view)
     if not name:
         return Problem(f"missing component; usage: {verb} COMPONENT")
     if name not in components:
         return Problem(f"unknown component {name}{_suggest_correction(name, components)}")
     return Command(verb, name, target=name)
+
+
+def _list_component_targets(view: View) -> list[str]:
+    """Return the targets that name a single component."""
+    return [name for name in list_targets(view) if name in view.cluster.instances or name in _list_components(view)]
 
 
 def _list_components(view: View) -> list[str]:
@@ -178,7 +206,9 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
     units = {**{p.name: p.unit for p in fault.params}, "duration": "s"}
     params: dict[str, float] = {}
     for option in options:
-        name, equals, value = option.partition("=") if "=" in option else ("duration", "", option)
+        name, equals, value = option.partition("=")
+        if not equals:
+            name, value = "duration", option
         if fault.kind == FaultWord.CUT_BETWEEN and option in valid_targets:
             return Problem(f"{kind} takes both sides as one argument: {target}~{option}")
         if hint := suggest_parameter(fault, option):
@@ -218,52 +248,78 @@ def _list_arguments(verb: str, before: Sequence[str], view: View) -> list[tuple[
     if verb == "ask":
         return _list_advisor_modes()
     if verb in ("details", "logs"):
-        return [(n, "") for n in list_targets(view) if n in view.cluster.instances or n in _list_components(view)]
+        return [(name, "") for name in _list_component_targets(view)]
     if verb in WORDS_BY_VERB:
         return [(word, "") for word in WORDS_BY_VERB[verb]]
     if verb == "revert":
-        return list({i.domain or i.component: f"{i.kind}, {i.state.label}" for i in view.active}.items())
+        hint_by_target = {}
+        for injection in view.active:
+            hint_by_target[injection.domain or injection.component] = f"{injection.kind}, {injection.state.label}"
+        return list(hint_by_target.items())
     return []
 
 
 def _list_advisor_modes() -> list[tuple[str, str]]:
     """Return the advisor modes and their titles. They are loaded from disk on first use."""
-    modes = load_extra("load_modes")().values()
-    return [(f"@{m.name}", f"{m.title}{' (FILE)' if m.takes == 'file' else ''}") for m in modes]
+    choices = []
+    for mode in load_extra("load_modes")().values():
+        suffix = " (FILE)" if mode.takes == "file" else ""
+        choices.append((f"@{mode.name}", f"{mode.title}{suffix}"))
+    return choices
+
+
+def _list_fault_types(view: View) -> list[tuple[str, str]]:
+    """Return (fault type, hint) pairs, with the available types first."""
+    available = []
+    unavailable = []
+    for entry in view.faults:
+        if entry.availability.ok:
+            available.append((entry.fault.kind, entry.fault.summary))
+        else:
+            unavailable.append((entry.fault.kind, f"unavailable: {entry.availability.reason}"))
+    return available + unavailable
 
 
 def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str, str]]:
     if not before:
-        return [
-            (e.fault.kind, e.fault.summary if e.availability.ok else f"unavailable: {e.availability.reason}")
-            for e in sorted(view.faults, key=lambda e: not e.availability.ok)
-        ]
+        return _list_fault_types(view)
     fault = _find_fault(view, before[0])
     if len(before) == 1:
         return [(n, "") for n in list_targets(view, fault)]
     if fault is None:
         return []
     given_names = {w.partition("=")[0] for w in before[2:]}
-    parameter_choices = [
-        (f"{p.name}={p.default:g}", f"{p.unit}  {p.low:.10g} to {p.high:.10g}  {p.help}") for p in fault.params
-    ]
-    seconds = [("60", "fault duration in seconds"), ("300", "")] if len(before) == 2 else []
-    return seconds + [r for r in parameter_choices if r[0].partition("=")[0] not in given_names]
+    choices = []
+    if len(before) == 2:
+        choices += [("60", "fault duration in seconds"), ("300", "")]
+    for param in fault.params:
+        if param.name not in given_names:
+            hint = f"{param.unit}  {param.low:.10g} to {param.high:.10g}  {param.help}"
+            choices.append((f"{param.name}={param.default:g}", hint))
+    return choices
 
 
 def _match_choices(word: str, head: str, choices: Sequence[tuple[str, str]]) -> list[Suggestion]:
     """Return the choices that match `word`, with prefix matches before substring matches."""
-    low = word.lower()
-    begin = [c for c in choices if c[0].lower().startswith(low)]
-    substring_matches = [c for c in choices if low in c[0].lower() and c not in begin]
-    return [Suggestion(head + name, name, hint) for name, hint in (*begin, *substring_matches)]
+    typed = word.lower()
+    prefix_matches = []
+    substring_matches = []
+    for name, hint in choices:
+        if name.lower().startswith(typed):
+            prefix_matches.append(Suggestion(head + name, name, hint))
+        elif typed in name.lower():
+            substring_matches.append(Suggestion(head + name, name, hint))
+    return prefix_matches + substring_matches
 
 
 def find_common_start(lines: Sequence[str]) -> str:
     """Return the longest common prefix of the lines, for tab completion."""
     if not lines:
         return ""
-    low = min(lines)
-    high = max(lines)
-    n = next((n for n, (a, b) in enumerate(zip(low, high, strict=False)) if a != b), min(len(low), len(high)))
-    return low[:n]
+    # A common prefix of the first and last lines in sort order is a prefix of every line between them.
+    first = min(lines)
+    last = max(lines)
+    for index, character in enumerate(first):
+        if character != last[index]:
+            return first[:index]
+    return first

@@ -70,7 +70,8 @@ def list_shown_records(view: View) -> list[FaultRecord]:
     While the cluster state is unknown, only injected faults are included.
     """
     records = [record for record in view.fault_records if record.injection or not build_cluster_status(view).is_unknown]
-    return [record for record in records if record.running] or records[-1:]
+    ongoing = [record for record in records if record.running]
+    return ongoing or records[-1:]
 
 
 def format_figure(record: FaultRecord, now: float) -> str:
@@ -81,11 +82,13 @@ def format_figure(record: FaultRecord, now: float) -> str:
     Returns `--` if the fault ended undetected, began before this session, or was not injected. In the last two cases
     its true start time is unknown.
     """
-    if record.before or not record.injection or (record.detected is None and not record.running):
+    if record.before or not record.injection:
         return "--"
-    if record.detected is None:
+    if record.detected is not None:
+        return f"{max(0.0, record.detected - record.began):.1f}"
+    if record.running:
         return str(max(0, int(now - record.began)))
-    return f"{max(0.0, record.detected - record.began):.1f}"
+    return "--"
 
 
 def describe_detection(record: FaultRecord, now: float) -> Figure:
@@ -97,7 +100,8 @@ def describe_client_impact(record: FaultRecord) -> Figure:
     """Return the duration of the most severe client impact."""
     impact = record.impact
     for impact_type, caption in _CAPTION_BY_IMPACT_TYPE.items():
-        if (period := impact.find_longest(impact_type)) is not None:
+        period = impact.find_longest(impact_type)
+        if period is not None:
             subject = "reads" if period.source is Source.PROBES else period.source.subject
             return Figure(f"{period.seconds:.0f}", caption.format(subject=subject), choose_impact_tone(impact))
     if impact.is_elsewhere:
@@ -110,13 +114,21 @@ def describe_client_impact(record: FaultRecord) -> Figure:
 def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
     """Return the time until each source detected the fault, until it was diagnosed, and until PD noticed it."""
     lane_times = dict(record.lanes)
-    times = [(_NAME_BY_LANE.get(v) or name_vantage(v.value, view.cluster), lane_times.get(v)) for v in Vantage]
+    lanes = []
+    for vantage in Vantage:
+        name = _NAME_BY_LANE.get(vantage) or name_vantage(vantage.value, view.cluster)
+        if name != PD_DATA:
+            lanes.append(_build_lane(record, name, lane_times.get(vantage)))
+    lanes.append(_build_lane(record, DIAGNOSED, record.diagnosed))
     pd_data = lane_times.get(Vantage.PD)
-    times = [pair for pair in times if pair[0] != PD_DATA]
-    times.append((DIAGNOSED, record.diagnosed))
-    if pd_data is not None and (record.pd_noticed is None or pd_data < record.pd_noticed - SAME_TIME_S):
-        times.append((PD_DATA, pd_data))
-    return [_build_lane(record, name, t) for name, t in (*times, (PD_NOTICED, record.pd_noticed))]
+    if pd_data is not None and _is_before_pd_noticed(record, pd_data):
+        lanes.append(_build_lane(record, PD_DATA, pd_data))
+    lanes.append(_build_lane(record, PD_NOTICED, record.pd_noticed))
+    return lanes
+
+
+def _is_before_pd_noticed(record: FaultRecord, t: float) -> bool:
+    return record.pd_noticed is None or t < record.pd_noticed - SAME_TIME_S
 
 
 def list_later_lanes(record: FaultRecord) -> list[Lane]:
@@ -177,6 +189,14 @@ def _describe_impact_in_words(record: FaultRecord) -> Line:
     return line((f"{figure.caption} {figure.seconds}s", figure.style))
 
 
+def _choose_track_scale(longest_s: float) -> float:
+    """Return the seconds that a full-width bar represents."""
+    for scale_s in _TRACK_SCALES_S:
+        if scale_s >= longest_s:
+            return scale_s
+    return longest_s
+
+
 class DetectionTimer(Pane):
     """Shows the detection time and client impact of each active fault or incident."""
 
@@ -189,7 +209,9 @@ class DetectionTimer(Pane):
         if not records:
             return [Row(line((text, "dim"))) for text in wrap(IDLE_TEXT, columns)]
         if len(records) > 1:
-            lines = [row for record in records for row in self._draw_in_words(record, columns, len(records))]
+            lines = []
+            for record in records:
+                lines += self._draw_in_words(record, columns, len(records))
         elif self.body_height >= DIGIT_ROWS and columns >= 2 * FIGURE_WIDTH:
             lines = self._draw_with_figures(records[0], columns)
         else:
@@ -218,10 +240,9 @@ class DetectionTimer(Pane):
         comparison = line(compare_with_pd(record))
         if not has_lanes:
             reached = _sort_lanes([lane for lane in list_lanes(record, self.view) if lane.seconds is not None])
-            by_priority = [
-                *reached[:1],
-                *sorted(reached[1:], key=lambda lane: lane.name not in (DIAGNOSED, PD_NOTICED)),
-            ]
+            milestones = [lane for lane in reached[1:] if lane.name in (DIAGNOSED, PD_NOTICED)]
+            other_sources = [lane for lane in reached[1:] if lane.name not in (DIAGNOSED, PD_NOTICED)]
+            by_priority = reached[:1] + milestones + other_sources
             return [*lines, comparison, _join_lanes(by_priority, columns)]
         lines += [EMPTY_LINE, comparison]
         lanes = list_lanes(record, self.view)
@@ -257,7 +278,9 @@ class DetectionTimer(Pane):
         else:
             value = ("not yet" if record.running else "never", "dim")
         width = room - NAME_WIDTH - VALUE_WIDTH
-        track = self._draw_track(lane, record, width) if width >= MIN_TRACK_WIDTH and not is_blind_spot else EMPTY_LINE
+        track = EMPTY_LINE
+        if width >= MIN_TRACK_WIDTH and not is_blind_spot:
+            track = self._draw_track(lane, record, width)
         return (*name, *pad(track, max(0, width)), (value[0].rjust(VALUE_WIDTH), value[1]))
 
     def _draw_track(self, lane: Lane, record: FaultRecord, width: int) -> Line:
@@ -268,7 +291,7 @@ class DetectionTimer(Pane):
         is_waiting = record.running and record.ended is None
         waited_s = max(0.0, self.view.now - record.began) if is_waiting else 0.0
         longest_s = max(waited_s, *(each.seconds or 0.0 for each in list_lanes(record, self.view)))
-        scale_s = next((seconds for seconds in _TRACK_SCALES_S if seconds >= longest_s), longest_s)
+        scale_s = _choose_track_scale(longest_s)
         if lane.seconds is None:
             return line(("╌" * round(waited_s / scale_s * (width - 1)), "faint"))
         return line(("━" * round(min(1.0, lane.seconds / scale_s) * (width - 1)) + "●", "info"))
@@ -282,20 +305,23 @@ class DetectionTimer(Pane):
         if record.detected is not None and not record.before:
             detection_line = line(("detected in ", "dim"), (f"{format_figure(record, self.view.now)}s", "strong"))
             return [detection_line, impact, line(compare_with_pd(record)), title]
-        waited_text = (
-            f" ({format_duration(self.view.now - record.began)})" if record.running and not record.before else ""
-        )
+        waited_text = ""
+        if record.running and not record.before:
+            waited_text = f" ({format_duration(self.view.now - record.began)})"
         return [line(compare_with_pd(record), (waited_text, "dim")), impact, title]
 
     def build_status(self) -> Line:
         records = list_shown_records(self.view)
-        has_lanes = len(records) == 1 and self.body_height >= DIGIT_ROWS  # Other layouts show the title in the body.
-        return line((clip(records[0].title, self.body_width - TITLE_WIDTH), "act")) if has_lanes else EMPTY_LINE
+        if len(records) != 1 or self.body_height < DIGIT_ROWS:
+            return EMPTY_LINE  # These layouts show the title in the body.
+        return line((clip(records[0].title, self.body_width - TITLE_WIDTH), "act"))
 
     def build_footer(self) -> Line:
         """Return the recovery and first-token timings if the pane body has no room for them."""
         records = list_shown_records(self.view)
-        later_lanes = list_later_lanes(records[0]) if len(records) == 1 else []
+        if len(records) != 1:
+            return EMPTY_LINE
+        later_lanes = list_later_lanes(records[0])
         if not later_lanes or self._has_room_for_later_lanes(records[0]):
             return EMPTY_LINE
         return _join_lanes(later_lanes, self.body_width - 2)

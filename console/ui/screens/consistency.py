@@ -37,7 +37,9 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
     cells = columns - LABEL_WIDTH
     end = check.ticks[-1].ended if check.ticks else check.began
     if evidence := check.analysis.evidence:  # Stop scrolling so that the violation stays visible.
-        end = min(end, max(evidence[0].began + cells * cell_s * 2 / 3, max(op.ended for op in evidence) + 2 * cell_s))
+        two_thirds_past_start = evidence[0].began + cells * cell_s * 2 / 3
+        just_past_end = max(op.ended for op in evidence) + 2 * cell_s
+        end = min(end, max(two_thirds_past_start, just_past_end))
     first = int(max(check.began, end - cells * cell_s) // cell_s) + 1
     began = first * cell_s
     indent = -first % AXIS_STEP
@@ -45,45 +47,63 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
     axis = line(*_label(""), ((" " * indent + times)[:cells], "dim"))
     rows = [axis, line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
     for client, lane in enumerate(check.draw_lanes(began, cell_s, cells)):
-        looks = groupby(LOOK_BY_CELL.get(cell, DONE_LOOK) for cell in lane)
-        rows.append(line(*_label(f"client {client}"), *((look[0] * len(list(run)), look[1]) for look, run in looks)))
-    legend = (line((g, style), (f" {word}", "dim")) for g, style, word in (DONE_LOOK, *LOOK_BY_CELL.values()) if word)
+        looks = (LOOK_BY_CELL.get(cell, DONE_LOOK) for cell in lane)
+        spans = [(glyph * len(list(run)), style) for (glyph, style, _), run in groupby(looks)]
+        rows.append(line(*_label(f"client {client}"), *spans))
+    legend = []
+    for glyph, style, word in (DONE_LOOK, *LOOK_BY_CELL.values()):
+        if word:
+            legend.append(line((glyph, style), (f" {word}", "dim")))
     return [*rows, line(*_label(""), *join_parts(legend, cells, ("  ", "t")))]
 
 
 def _draw_faults(view: View, began: float, end: float, cell_s: float) -> Line:
     """Draw a band for each period with an active fault, labeled with its injections."""
     row = EMPTY_LINE
-    depth = 0
-    since = 0.0
-    marks = sorted(mark for mark in view.marks if mark[1] in (ChartMark.FAULT, ChartMark.REVERTED) and mark[0] <= end)
-    for t, mark in (*marks, *[(end, ChartMark.REVERTED)] * len(marks)):
-        if mark == ChartMark.FAULT:
-            since = since if depth else t
-            depth = depth + 1
-        elif depth and not (depth := depth - 1) and t > began:
-            first, last = (int((max(at, began) - began) / cell_s) for at in (since, t))
-            injections = (i for i in view.injections if i.called is not None and since <= i.called <= t)
-            names = ", ".join(f"{i.kind} on {i.component}" for i in injections) or "fault"
-            row = (
-                *pad(row, first),
-                *pad(line((clip(f" {names}", last - first + 1), "chip-act")), last - first + 1, "chip-act"),
-            )
+    for since, until in _list_fault_periods(view, end):
+        if until <= began:
+            continue
+        first = int((max(since, began) - began) / cell_s)
+        last = int((until - began) / cell_s)
+        width = last - first + 1
+        injections = [i for i in view.injections if i.called is not None and since <= i.called <= until]
+        names = ", ".join(f"{i.kind} on {i.component}" for i in injections) or "fault"
+        band = pad(line((clip(f" {names}", width), "chip-act")), width, "chip-act")
+        row = (*pad(row, first), *band)
     return row
+
+
+def _list_fault_periods(view: View, end: float) -> list[tuple[float, float]]:
+    """Return the start and end of each period with at least one active fault. An ongoing period ends at `end`."""
+    marks = sorted(mark for mark in view.marks if mark[1] in (ChartMark.FAULT, ChartMark.REVERTED) and mark[0] <= end)
+    periods = []
+    active_count = 0
+    since = 0.0
+    for t, mark in marks:
+        if mark == ChartMark.FAULT:
+            if active_count == 0:
+                since = t
+            active_count += 1
+        elif active_count > 0:
+            active_count -= 1
+            if active_count == 0:
+                periods.append((since, t))
+    if active_count > 0:
+        periods.append((since, end))
+    return periods
 
 
 def draw_evidence(evidence: tuple[Operation, ...], columns: int) -> list[Line]:
     """Draw each operation as a bar from start to end. Only the order matters, so times are not to scale."""
-    times = sorted({t for op in evidence for t in (op.began, op.ended)})
+    times = sorted({op.began for op in evidence} | {op.ended for op in evidence})
     texts = [_describe_operation(op) for op in evidence]
     step = max(1, min(8, (columns - LABEL_WIDTH - max(map(len, texts)) - 2) // len(times)))
     rows = []
     for op, text in zip(evidence, texts, strict=True):
         first = times.index(op.began) * step
         last = times.index(op.ended) * step
-        bar = line(
-            " " * first, ("├" + "─" * (last - first - 1) + "┤", "bad" if op.outcome is OperationOutcome.DONE else "act")
-        )
+        style = "bad" if op.outcome is OperationOutcome.DONE else "act"
+        bar = line(" " * first, ("├" + "─" * (last - first - 1) + "┤", style))
         rows.append(line(*_label(f"client {op.client}"), *pad(bar, (len(times) - 1) * step + 3), text))
     return rows
 
@@ -104,7 +124,9 @@ def _describe_operation(op: Operation) -> str:
         OperationOutcome.UNKNOWN: ", unknown",
     }[op.outcome]
     description = f"{op.function} returned {value_text}" if op.found else f"{op.function} {value_text}"
-    return f"{description}{f' at {op.node}' if op.node else ''}{outcome}, {op.began:.3f} to {op.ended:.3f}s"
+    if op.node:
+        description += f" at {op.node}"
+    return f"{description}{outcome}, {op.began:.3f} to {op.ended:.3f}s"
 
 
 class Lanes(Listing):
@@ -119,9 +141,14 @@ class Lanes(Listing):
         check = self.view.cluster.consistency
         if self._chosen_zoom is not None:
             return self._chosen_zoom
-        length_s = check.ticks[-1].ended - check.began if check is not None and check.ticks else 0.0
+        length_s = 0.0
+        if check is not None and check.ticks:
+            length_s = check.ticks[-1].ended - check.began
         cells = self.body_width - LABEL_WIDTH
-        return next((n for n in range(MAX_OWN_ZOOM) if SECONDS_PER_CELL[n] * cells >= length_s), MAX_OWN_ZOOM)
+        for level in range(MAX_OWN_ZOOM):
+            if SECONDS_PER_CELL[level] * cells >= length_s:
+                return level
+        return MAX_OWN_ZOOM
 
     def change_zoom(self, steps: int) -> None:
         """Zoom out by `steps` levels, or in if `steps` is negative."""
@@ -145,7 +172,8 @@ class Lanes(Listing):
         rows = [*draw_lanes(self.view, check, SECONDS_PER_CELL[self.zoom], columns), EMPTY_LINE]
         if analysis.evidence:
             rows += draw_evidence(analysis.evidence, columns)
-        rows += (line((part, "bad" if analysis.evidence else "t")) for part in wrap(analysis.reason, columns) if part)
+        reason_style = "bad" if analysis.evidence else "t"
+        rows += [line((part, reason_style)) for part in wrap(analysis.reason, columns) if part]
         if analysis.reason:
             rows.append(EMPTY_LINE)
         facts = (
@@ -155,11 +183,9 @@ class Lanes(Listing):
             ("history", hide_private(check.history) if self.view.is_presented else check.history),
         )
         for label, text in facts:
-            rows += (
-                line(*_label("" if n else label), part)
-                for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
-                if part
-            )
+            for index, part in enumerate(wrap(text, columns - LABEL_WIDTH)):
+                if part:
+                    rows.append(line(*_label(label if index == 0 else ""), part))
         return [Row(row) for row in rows]
 
 
@@ -169,7 +195,10 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
     CSS_PATH = find_style_sheets("consistency")
     MAIN_LIST = Lanes
     BINDINGS = [
-        binding for where in (Where.DEMO, Where.REPLAY, Where.CHECK, Where.SCREEN) for binding in build_bindings(where)
+        *build_bindings(Where.DEMO),
+        *build_bindings(Where.REPLAY),
+        *build_bindings(Where.CHECK),
+        *build_bindings(Where.SCREEN),
     ]
 
     def compose_body(self) -> ComposeResult:

@@ -83,7 +83,9 @@ def build_summary_cell(ticket: Ticket | None) -> Cell:
 
 def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: int, *, evidence: bool) -> list[Line]:
     """Return a ticket's diagnosis, related objects and history, and optionally its evidence."""
-    rows = [*_build_labelled_lines("evidence", "\n".join(ticket.evidence), columns)] if evidence else []
+    rows = []
+    if evidence:
+        rows += _build_labelled_lines("evidence", "\n".join(ticket.evidence), columns)
     rows += _build_labelled_lines("diagnosis", ticket.narrative, columns)
     rows += _build_labelled_lines("injected", ticket.injection, columns)
     rows += _build_labelled_lines("run", ticket.run, columns)
@@ -96,19 +98,26 @@ def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: 
 
 
 def _build_labelled_lines(label: str, text: str, columns: int) -> list[Line]:
-    return [
-        r
-        for part in text.splitlines()
-        for r in _build_hanging_lines(line((f"{label:<{_LABEL_WIDTH}}", "head")), part, columns)
-    ]
+    head = line((f"{label:<{_LABEL_WIDTH}}", "head"))
+    rows = []
+    for part in text.splitlines():
+        rows += _build_hanging_lines(head, part, columns)
+    return rows
 
 
 def _build_hanging_lines(head: Line, text: str, columns: int) -> list[Line]:
     """Wrap text beside a label, with a hanging indent."""
-    parts = wrap(text, max(10, columns - measure_width(head)))
-    return [
-        line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (part, "t")) for n, part in enumerate(parts)
-    ]
+    return _indent_beside(head, wrap(text, max(10, columns - measure_width(head))))
+
+
+def _indent_beside(head: Line, parts: Sequence[str]) -> list[Line]:
+    """Put the first part beside `head`, and align the others below it."""
+    indent = pad(EMPTY_LINE, measure_width(head))
+    rows = []
+    for index, part in enumerate(parts):
+        prefix = head if index == 0 else indent
+        rows.append(line(*prefix, (part, "t")))
+    return rows
 
 
 class Findings(Listing):
@@ -146,21 +155,18 @@ class Findings(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if not self.incidents and self.ticket is None:
             return [Row(EMPTY_LINE), Row(line(("Select an incident to see its findings.", "dim")))]
-        ordered_findings = sorted((f for i in self.incidents for f in i.findings), key=lambda f: f.seen)
-        rows = [
-            Row(r)
-            for f in ordered_findings
-            for r in _build_finding(f, name_vantage(f.vantage.value, self._cluster), columns)
-        ]
-        if self.ticket is None:
-            return rows
-        ticket_lines = build_ticket_lines(self.ticket, self.entries, columns, evidence=not rows)
-        head = (
-            [Row(EMPTY_LINE), Row(line((f"Ticket {self.ticket.id}, {self.ticket.state.label}", "strong")))]
-            if rows
-            else []
-        )
-        return [*rows, *head, *(Row(r) for r in ticket_lines)]
+        findings: list[Finding] = []
+        for incident in self.incidents:
+            findings += incident.findings
+        lines = []
+        for finding in sorted(findings, key=lambda finding: finding.seen):
+            lines += _build_finding(finding, name_vantage(finding.vantage.value, self._cluster), columns)
+        if self.ticket is not None:
+            has_findings = bool(lines)
+            if has_findings:
+                lines += [EMPTY_LINE, line((f"Ticket {self.ticket.id}, {self.ticket.state.label}", "strong"))]
+            lines += build_ticket_lines(self.ticket, self.entries, columns, evidence=not has_findings)
+        return [Row(each) for each in lines]
 
 
 def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
@@ -170,8 +176,7 @@ def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
         (f"{vantage:<9}", "info"),
         (f"{finding.symptom.value:<18} ", "strong"),
     )
-    rows = wrap(f"{finding.text} ({end})", columns - measure_width(head))
-    return [line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (r, "t")) for n, r in enumerate(rows)]
+    return _indent_beside(head, wrap(f"{finding.text} ({end})", columns - measure_width(head)))
 
 
 class NotePrompt(Prompt):
@@ -234,7 +239,7 @@ def build_incident_cells(
         began = record.began
         detection_times = dict(record.lanes)
     values: dict[str, Cell] = {
-        "state": ("● open" if is_open else "○ ended", "bad" if is_open else "dim"),
+        "state": ("● open", "bad") if is_open else ("○ ended", "dim"),
         "id": (incident.id, "t"),
         "component": (incident.component if incident.domain is None else incident.domain.selector, "strong"),
         "ticket": build_summary_cell(ticket),
@@ -291,7 +296,10 @@ class IncidentList(Listing):
 
     def find_ticket(self, key: str) -> Ticket | None:
         """Return the ticket for a row key, which is an incident ID or a ticket ID."""
-        return next((t for t in self.tickets if key == t.id or key in t.incidents), None)
+        for ticket in self.tickets:
+            if key == ticket.id or key in ticket.incidents:
+                return ticket
+        return None
 
     def build_footer(self) -> Line:
         return line(("seconds from BEGAN to detection", "dim"))
@@ -409,10 +417,11 @@ class IncidentsScreen(LoadedScreen):
             listing.problem = problem
             listing.rebuild()
         wanted_ticket = listing.find_ticket(self.initial_row)
-        if wanted_ticket is not None and (
-            any(listing.select_row(key) for key in (*reversed(wanted_ticket.incidents), wanted_ticket.id))
-        ):
-            self.initial_row = ""
+        if wanted_ticket is not None:
+            for key in (*reversed(wanted_ticket.incidents), wanted_ticket.id):
+                if listing.select_row(key):
+                    self.initial_row = ""
+                    break
         self._show_selected()
 
     def action_diagnose(self) -> None:
@@ -429,8 +438,11 @@ class IncidentsScreen(LoadedScreen):
             return
         listing = self.query_one(IncidentList)
         key = listing.cursor
-        of = (i for i in self.view.incidents if (i.flicker if key == FLICKER_KEY else i.id == key))
-        self.query_one(Findings).show_incidents(tuple(of), listing.find_ticket(key), self.view.cluster)
+        if key == FLICKER_KEY:
+            selected = tuple(incident for incident in self.view.incidents if incident.flicker)
+        else:
+            selected = tuple(incident for incident in self.view.incidents if incident.id == key)
+        self.query_one(Findings).show_incidents(selected, listing.find_ticket(key), self.view.cluster)
 
     @on(TicketsChanged)
     def _reload_tickets(self) -> None:
@@ -466,10 +478,10 @@ class IncidentsScreen(LoadedScreen):
 
     @on(Listing.Chosen)
     def _open_chosen(self, message: Listing.Chosen) -> None:
-        incident = next((i for i in self.view.incidents if i.id == message.key), None)
-        if incident is not None and incident.components:
-            self.console.show_details(incident.components[0])
-        elif incident is not None:
-            self.console.show_notice("this incident has no single component", "info")
-        else:
+        matches = [incident for incident in self.view.incidents if incident.id == message.key]
+        if not matches:
             self.query_one(Findings).focus()
+        elif matches[0].components:
+            self.console.show_details(matches[0].components[0])
+        else:
+            self.console.show_notice("this incident has no single component", "info")
