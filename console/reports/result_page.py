@@ -37,7 +37,8 @@ _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 def build_page(results: Results) -> str:
     """Return the HTML page. Anything other than a single run gets an overview before the run details."""
     is_single = len(results.runs) == 1 and results.campaign is None and results.tuning is None and not results.problem
-    articles = [_build_run(run, n, "h1" if is_single else "h2") for n, (_, run) in enumerate(results.runs, 1)]
+    heading = "h1" if is_single else "h2"
+    articles = [_build_run(run, n, heading) for n, (_, run) in enumerate(results.runs, 1)]
     head = tag(
         "head",
         tag("meta", charset="utf-8"),
@@ -70,10 +71,14 @@ def _build_overview(results: Results) -> Element:
         for n, (name, run) in enumerate(results.runs, 1)
     ]
     rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
-    spendings = [] if record is None else list_spending(record)
-    budget = [(s.what.label, format_quantity(s.spent, s.unit), s.share) for s in spendings]
-    place = (f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id) if record else ()
-    worst_outage = worst.outage if worst else ""
+    if record is None:
+        budget = []
+        place = []
+        outage = worst.outage if worst else ""
+    else:
+        budget = [(s.what.label, format_quantity(s.spent, s.unit), s.share) for s in list_spending(record)]
+        place = [f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id]
+        outage = record.outage
     return tag(
         "article",
         tag("p", " · ".join(("Chaos Console", *place)), class_="origin"),
@@ -81,7 +86,7 @@ def _build_overview(results: Results) -> Element:
         _build_verdict(
             _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad"),
             f"{confirmed_count} of {total} confirmed" if total else "No result",
-            record.outage if record else worst_outage,
+            outage,
             results.problem,
         ),
         _build_section("Runs", _build_table((), rows, "runs")),
@@ -94,11 +99,10 @@ def _build_tuning(title: str, report: TuningReport) -> Element:
         cells = [(row.name, row.first, row.second, _BADGES_BY_BETTER.get(row.better, "")) for row in rows]
         return _build_table(("median (range)", "baseline", "candidate", ""), cells, "figures")
 
-    charts = (
-        _build_section(f"Throughput: {side.name}, median run", draw_chart(side.median_run.facts))
-        for side in (report.baseline, report.candidate)
-        if side.runs
-    )
+    charts = []
+    for side in (report.baseline, report.candidate):
+        if side.runs:
+            charts.append(_build_section(f"Throughput: {side.name}, median run", draw_chart(side.median_run.facts)))
     snippet = tag("pre", report.snippet) if report.snippet else None
     reason = f"{report.reason[:1].upper()}{report.reason[1:]}."
     return tag(
@@ -153,37 +157,46 @@ def _build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
 
 
 def _build_figures(run: StoredRun) -> Element:
-    seconds = {"Longest outage": run.outage_s, "Time to detect": run.detection_s, "Time to recover": run.recovery_s}
-    figures = {name: "–" if s is None else f"{s:.1f}s" for name, s in seconds.items()} | {"Rollback": run.rollback}
-    if run.outage_s == 0:
-        figures |= {"Longest outage": "none"}
+    figures = {
+        "Longest outage": "none" if run.outage_s == 0 else _format_seconds(run.outage_s),
+        "Time to detect": _format_seconds(run.detection_s),
+        "Time to recover": _format_seconds(run.recovery_s),
+        "Rollback": run.rollback,
+    }
     return tag("dl", *(tag("div", tag("dt", name), tag("dd", value)) for name, value in figures.items()))
+
+
+def _format_seconds(seconds: float | None) -> str:
+    return "–" if seconds is None else f"{seconds:.1f}s"
 
 
 def _build_legend(run: StoredRun) -> Element | None:
     levels = run.facts.get("series", {}).get("level", ())
-    keys = [
-        tag("span", tag("i", style=f"background:{c}"), level) for level, c in LEVEL_COLOURS.items() if level in levels
-    ]
-    return tag("p", "Shaded: from injection to verified revert. Level:", *keys, class_="legend") if keys else None
+    keys = []
+    for level, color in LEVEL_COLOURS.items():
+        if level in levels:
+            keys.append(tag("span", tag("i", style=f"background:{color}"), level))
+    if not keys:
+        return None
+    return tag("p", "Shaded: from injection to verified revert. Level:", *keys, class_="legend")
 
 
 def _build_consistency(run: StoredRun) -> Element | None:
-    if not (check := run.facts.get("consistency")):
+    check = run.facts.get("consistency")
+    if not check:
         return None
-    lanes = [
-        tag(
-            "div",
-            *(
-                tag("span", OwnText("".join(cells)), class_=tone or "")
-                for tone, cells in groupby(lane, _TONE_BY_CELL.get)
-            ),
-        )
-        for lane in check["lanes"]
-    ]
+    lanes = [_build_lane(lane) for lane in check["lanes"]]
     reason = tag("p", tag("b", check["reason"])) if check["reason"] else None
     legend = tag("p", LANES_LEGEND, class_="legend")
     return tag("div", tag("p", check["summary"]), reason, tag("pre", *lanes, class_="lanes"), legend)
+
+
+def _build_lane(lane: str) -> Element:
+    """Return one client's lane, with a span for each run of cells that share a color."""
+    spans = []
+    for tone, cells in groupby(lane, _TONE_BY_CELL.get):
+        spans.append(tag("span", OwnText("".join(cells)), class_=tone or ""))
+    return tag("div", *spans)
 
 
 def _build_crashes(crashes: Sequence[Mapping[str, Any]]) -> Element | None:
@@ -206,14 +219,14 @@ def _build_timeline(run: StoredRun) -> Element | None:
 
 
 def _build_medians(run: StoredRun) -> Element | None:
-    rows = [
-        (
-            ", ".join(filter(None, (MeasureKey.find_label(b["measure"]), b["unit"]))),
-            *(format_number(b[phase]) for phase in PHASES),
-        )
-        for b in run.facts.get("behaviour", ())
-        if any(b[phase] is not None for phase in PHASES)
-    ]
+    rows = []
+    for medians in run.facts.get("behaviour", ()):
+        if all(medians[phase] is None for phase in PHASES):
+            continue
+        label_parts = (MeasureKey.find_label(medians["measure"]), medians["unit"])
+        label = ", ".join(part for part in label_parts if part)
+        values = [format_number(medians[phase]) for phase in PHASES]
+        rows.append((label, *values))
     return _build_table(("", *PHASES), rows, "figures")
 
 
