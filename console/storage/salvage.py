@@ -76,7 +76,8 @@ def _parse_column(
         before = default.strip("'")
     else:
         before = float(default)
-    return SchemaColumn(kind, not (required or key), before, bool(key) and kind == "INTEGER" and single_key)
+    is_row_number = bool(key) and kind == "INTEGER" and single_key
+    return SchemaColumn(type=kind, nullable=not (required or key), default=before, is_row_number=is_row_number)
 
 
 def salvage_rows(image: bytes | bytearray) -> Salvaged:
@@ -89,14 +90,23 @@ def salvage_rows(image: bytes | bytearray) -> Salvaged:
             if row is not None:
                 salvaged.rows.setdefault(name, []).append(row)
                 break
-    read = {row[0] for row in salvaged.rows.get("injections", ())}
-    last: dict[str, tuple[int, str]] = {}  # the last step (seq, state) of each unreadable injection
-    for injection, seq, state, *_ in salvaged.rows.get("steps", ()):
-        if injection not in read:
-            last[str(injection)] = max(last.get(str(injection), (-1, "")), (int(str(seq)), str(state)))
-    salvaged.lost = tuple(sorted(i for i, (_, state) in last.items() if state not in _CLOSED_STATES))
-    salvaged.rows["steps"] = [s for s in salvaged.rows.get("steps", ()) if s[0] in read]
+    read_ids = {row[0] for row in salvaged.rows.get("injections", ())}
+    steps = salvaged.rows.get("steps", [])
+    orphaned_steps = [step for step in steps if step[0] not in read_ids]
+    salvaged.lost = _list_unreverted_ids(orphaned_steps)
+    salvaged.rows["steps"] = [step for step in steps if step[0] in read_ids]
     return salvaged
+
+
+def _list_unreverted_ids(steps: list[tuple[Value, ...]]) -> tuple[str, ...]:
+    """Return the sorted IDs of the injections whose last step is not in a closed state."""
+    last_steps: dict[str, tuple[int, str]] = {}  # (seq, state) by injection ID
+    for injection, seq, state, *_ in steps:
+        injection_id = str(injection)
+        step = (int(str(seq)), str(state))
+        last_steps[injection_id] = max(last_steps.get(injection_id, (-1, "")), step)
+    unreverted = [injection_id for injection_id, (_, state) in last_steps.items() if state not in _CLOSED_STATES]
+    return tuple(sorted(unreverted))
 
 
 def insert_rows(target: sqlite3.Connection, salvaged_data: Salvaged) -> None:
@@ -108,7 +118,7 @@ def insert_rows(target: sqlite3.Connection, salvaged_data: Salvaged) -> None:
         for name, rows in salvaged_data.rows.items():
             if rows and name not in _SKIPPED_TABLES:
                 marks = ", ".join("?" * len(rows[0]))
-                target.executemany(f"INSERT OR IGNORE INTO {name} VALUES ({marks})", rows)  # noqa: S608 - a name of our own
+                target.executemany(f"INSERT OR IGNORE INTO {name} VALUES ({marks})", rows)  # noqa: S608 - the name is from our schema
     target.execute("PRAGMA foreign_keys=ON")
 
 
@@ -125,7 +135,9 @@ def _fit_row(columns: tuple[SchemaColumn, ...], number: int, values: list[Value]
         else:
             return None
     defaults = [column.default for column in columns[len(values) :]]
-    return None if any(default is None for default in defaults) else (*row, *defaults)
+    if None in defaults:
+        return None
+    return (*row, *defaults)
 
 
 def _read_records(image: bytes) -> Iterator[tuple[int, list[Value]]]:
@@ -149,12 +161,7 @@ def _read_cell(image: bytes, offset: int, size: int, usable: int) -> tuple[int, 
     number, offset = _parse_varint(image, offset)
     if length > _MAX_ROW_BYTES:
         raise ValueError(length)
-    max_local = usable - 35
-    min_local = (usable - 12) * 32 // 255 - 23
-    local = length
-    if length > max_local:
-        local = min_local + (length - min_local) % (usable - 4)
-        local = local if local <= max_local else min_local
+    local = _count_local_bytes(length, usable)
     payload = bytearray(image[offset : offset + local])
     next_page = int.from_bytes(image[offset + local : offset + local + 4], "big") if length > local else 0
     while len(payload) < length:
@@ -164,6 +171,16 @@ def _read_cell(image: bytes, offset: int, size: int, usable: int) -> tuple[int, 
         payload += image[start + 4 : start + min(usable, 4 + length - len(payload))]
         next_page = int.from_bytes(image[start : start + 4], "big")
     return number, _parse_values(bytes(payload))
+
+
+def _count_local_bytes(length: int, usable: int) -> int:
+    """Return how many bytes of a payload are stored on the leaf page. The rest is on overflow pages."""
+    max_local = usable - 35
+    if length <= max_local:
+        return length
+    min_local = (usable - 12) * 32 // 255 - 23
+    local = min_local + (length - min_local) % (usable - 4)
+    return local if local <= max_local else min_local
 
 
 def _parse_values(payload: bytes) -> list[Value]:
@@ -190,7 +207,10 @@ def _parse_value(payload: bytes, kind: int, offset: int) -> tuple[Value, int]:
         raise ValueError(kind)
     if kind < _FIRST_BLOB_TYPE:
         return int.from_bytes(raw, "big", signed=True), offset + size
-    return (raw.decode("utf-8", "replace") if kind % 2 else raw), offset + size
+    is_text = kind % 2 == 1
+    if is_text:
+        return raw.decode("utf-8", "replace"), offset + size
+    return raw, offset + size
 
 
 def _parse_varint(data: bytes, offset: int) -> tuple[int, int]:
