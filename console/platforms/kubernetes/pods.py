@@ -49,7 +49,7 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Instanc
     labels = {str(k): str(v) for k, v in read_mapping(metadata.get("labels")).items()}
     name = str(metadata.get("name", ""))
     role, container = _find_main_container(labels, read_list(spec.get("containers")))
-    command = tuple(str(w) for key in ("command", "args") for w in read_list(container.get(key)))
+    command = _read_command(container)
     state = _find_status(status, str(container.get("name", "")))
     present = read_mapping(state.get("state"))
     running = read_mapping(present.get("running"))
@@ -91,6 +91,11 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Instanc
     )
 
 
+def _read_command(container: Mapping[str, Any]) -> tuple[str, ...]:
+    words = [*read_list(container.get("command")), *read_list(container.get("args"))]
+    return tuple(str(word) for word in words)
+
+
 def _find_reason(
     status: Mapping[str, Any],
     container: Mapping[str, Any],
@@ -100,19 +105,33 @@ def _find_reason(
     """Return why a container is not running, or an empty string if its program simply exited."""
     if _PAUSE_IMAGE.search(str(container.get("image"))):  # the exit code only shows that it failed to start
         return "was switched to a pause image"
-    conditions = [read_mapping(c) for c in read_list(status.get("conditions"))]
-    unscheduled_condition = next(
-        (c for c in conditions if (c.get("type"), c.get("status")) == ("PodScheduled", "False")), {}
-    )
-    for verb, cause in (
-        ("is Pending", unscheduled_condition),
-        ("was terminated", status if status.get("phase") == "Failed" else {}),
-        ("cannot start", waiting_state if waiting_state.get("reason") not in _BASELINE_WAITS else {}),
-        ("cannot start", last_state if last_state.get("reason") in ("StartError", "ContainerCannotRun") else {}),
-    ):
-        if cause.get("reason"):
-            return f"{verb} ({': '.join(str(cause[key]) for key in ('reason', 'message') if cause.get(key))})"
-    return "is Pending" if status.get("phase") == "Pending" and not last_state else ""
+    unscheduled_condition = _find_unscheduled_condition(status)
+    if unscheduled_condition.get("reason"):
+        return _describe_cause("is Pending", unscheduled_condition)
+    if status.get("phase") == "Failed" and status.get("reason"):
+        return _describe_cause("was terminated", status)
+    waiting_reason = waiting_state.get("reason")
+    if waiting_reason and waiting_reason not in _BASELINE_WAITS:
+        return _describe_cause("cannot start", waiting_state)
+    if last_state.get("reason") in ("StartError", "ContainerCannotRun"):
+        return _describe_cause("cannot start", last_state)
+    if status.get("phase") == "Pending" and not last_state:
+        return "is Pending"
+    return ""
+
+
+def _find_unscheduled_condition(status: Mapping[str, Any]) -> Mapping[str, Any]:
+    for entry in read_list(status.get("conditions")):
+        condition = read_mapping(entry)
+        if condition.get("type") == "PodScheduled" and condition.get("status") == "False":
+            return condition
+    return {}
+
+
+def _describe_cause(summary: str, cause: Mapping[str, Any]) -> str:
+    if cause.get("message"):
+        return f"{summary} ({cause['reason']}: {cause['message']})"
+    return f"{summary} ({cause['reason']})"
 
 
 def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
@@ -128,9 +147,9 @@ def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
 def get_container_name(pod: Mapping[str, Any]) -> str:
     """Return the name of a pod's main container."""
     labels = read_mapping(read_mapping(pod.get("metadata")).get("labels"))
-    return str(
-        _find_main_container(labels, read_list(read_mapping(pod.get("spec")).get("containers")))[1].get("name", "")
-    )
+    containers = read_list(read_mapping(pod.get("spec")).get("containers"))
+    _, container = _find_main_container(labels, containers)
+    return str(container.get("name", ""))
 
 
 def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -> tuple[Role, Mapping[str, Any]]:
@@ -138,24 +157,33 @@ def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -
     container_specs = [read_mapping(c) for c in containers]
     component = str(labels.get(COMPONENT_LABEL, ""))
     if component in ROLE_BY_FAMILY:
-        return ROLE_BY_FAMILY[component], next((c for c in container_specs if c.get("name") == component), {})
+        return ROLE_BY_FAMILY[component], _find_by_name(container_specs, component)
     for container in container_specs:
         ports = [read_mapping(p).get("containerPort") for p in read_list(container.get("ports"))]
-        command = [str(w) for key in ("command", "args") for w in read_list(container.get(key))]
+        command = _read_command(container)
         names = (component, str(container.get("name")), str(container.get("image")), *command[:3])
         if any(_OTHER_SERVER.fullmatch(name.rpartition("/")[2]) for name in names):
             continue
         # Do not match TiDB by port, because many other programs listen on 4000.
-        if role := next((r for port, r in ROLE_BY_CLIENT_PORT.items() if port in ports and r.traits.votes), None):
-            return role, container
-        if (role := find_program_role(str(container.get("image", "")), command)) is not Role.OTHER:
+        for port, role in ROLE_BY_CLIENT_PORT.items():
+            if port in ports and role.traits.votes:
+                return role, container
+        role = find_program_role(str(container.get("image", "")), command)
+        if role is not Role.OTHER:
             return role, container
     return Role.OTHER, container_specs[0] if container_specs else {}
 
 
+def _find_by_name(entries: Sequence[Mapping[str, Any]], name: str) -> Mapping[str, Any]:
+    for entry in entries:
+        if entry.get("name") == name:
+            return entry
+    return {}
+
+
 def _find_status(status: Mapping[str, Any], container: str) -> Mapping[str, Any]:
     states = [read_mapping(s) for s in read_list(status.get("containerStatuses"))]
-    return next((s for s in states if s.get("name") == container), {})
+    return _find_by_name(states, container)
 
 
 def _read_permissions(labels: Mapping[str, str], permissions: Mapping[str, str]) -> dict[str, str]:

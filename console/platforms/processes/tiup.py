@@ -123,13 +123,16 @@ class TiupLab(lab.ProcessLab):
         if container not in self.inventory.deployment.servers:
             return None
         responses = await self.list_host_units(self.get_instance(container).host, PATIENT_DEADLINE_S)
-        return next((unit.facts for unit in responses if unit.facts.id == container), None)
+        for unit in responses:
+            if unit.facts.id == container:
+                return unit.facts
+        return None
 
     async def _confirm_cluster_id(self, listed_instances: Iterable[InstanceFacts]) -> None:
         """Recheck the cluster ID if all PD processes are new, since the cluster may have been redeployed."""
         running = [c for c in listed_instances if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
-        if processes and not processes & self._confirmed_processes:
+        if processes and processes.isdisjoint(self._confirmed_processes):
             requests = [membership.request_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
             self._take_cluster_id(await asyncio.gather(*requests))
         if self.cluster_id:
@@ -138,12 +141,15 @@ class TiupLab(lab.ProcessLab):
     async def wait_for_cluster_id(self) -> None:
         if self.cluster_id:
             return
-        members = [self.get_instance(c.id) for c in await self.list_reachable() if c.role is Role.PD and c.running]
+        reachable = await self.list_reachable()
+        members = [self.get_instance(c.id) for c in reachable if c.role is Role.PD and c.running]
         if members and not self.cluster_id:
             self._take_cluster_id(await membership.wait_for_cluster_ids(self.pd, members))
 
     def _take_cluster_id(self, responses: Sequence[membership.ClusterIdResponse]) -> None:
-        best = next((response for response in responses if response.cluster_id), responses[0])
+        """Store the first cluster ID in the responses, or the first failure if none has an ID."""
+        successful = [response for response in responses if response.cluster_id]
+        best = successful[0] if successful else responses[0]
         self.cluster_id = best.cluster_id
         self.id_failure = best.failure
 
@@ -155,20 +161,19 @@ class TiupLab(lab.ProcessLab):
         blocks = lab.parse_blocks(await self.shells[host].run(script, deadline_s=deadline_s))
         if len(blocks) != len(unit_by_id) + 1:
             raise PlatformError(f"failed to parse the unit status from {host}")
-        of_host, *of_units = blocks
+        host_properties, *unit_properties = blocks
         with contextlib.suppress(ValueError):
-            self._clock_leads[host] = float(of_host.get("clock", "")) - time.time()
-        shown_by_id = dict(zip(unit_by_id, of_units, strict=True))
-        await self.inventory.note_units(
-            {key: units.read_pid(properties) != 0 for key, properties in shown_by_id.items()}
-        )
+            self._clock_leads[host] = float(host_properties.get("clock", "")) - time.time()
+        shown_by_id = dict(zip(unit_by_id, unit_properties, strict=True))
+        has_process_by_id = {key: units.read_pid(properties) != 0 for key, properties in shown_by_id.items()}
+        await self.inventory.note_units(has_process_by_id)
         responses = []
         for server_id, properties in shown_by_id.items():
-            if server_id in self.inventory.deployment.servers:  # the file may have changed during the query
-                facts = self.build_facts(self.get_instance(server_id))
-                responses.append(
-                    ShownUnit(units.add_unit_state(facts, unit_by_id[server_id], properties), of_host | properties)
-                )
+            if server_id not in self.inventory.deployment.servers:
+                continue  # the file changed during the query
+            facts = self.build_facts(self.get_instance(server_id))
+            facts = units.add_unit_state(facts, unit_by_id[server_id], properties)
+            responses.append(ShownUnit(facts, host_properties | properties))
         return responses
 
     async def read_clock_lead(self, host: str) -> float:
@@ -278,8 +283,8 @@ class _HostWatch:
         last_seen = [self._known_instances.get(server.id) or self._lab.build_facts(server) for server in servers]
         return [replace(facts, state="unobservable") for facts in last_seen]
 
-    async def _publish(self, host: str, of_host: Iterable[InstanceFacts]) -> None:
-        self._known_instances.update((facts.id, facts) for facts in of_host)
+    async def _publish(self, host: str, host_instances: Iterable[InstanceFacts]) -> None:
+        self._known_instances.update((facts.id, facts) for facts in host_instances)
         self._awaited_hosts.discard(host)
         if self._awaited_hosts:
             return
