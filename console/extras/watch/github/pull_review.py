@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote
 
@@ -49,7 +49,9 @@ def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
     pull = read_mapping(body.get("pull_request"))
     number = parse_int(pull.get("number"))
     head = str(read_mapping(pull.get("head")).get("sha") or "")
-    if body.get("action") not in REVIEWED_ACTIONS or pull.get("draft") or not number or not head.isalnum():
+    if body.get("action") not in REVIEWED_ACTIONS or pull.get("draft"):
+        return None
+    if not number or not head.isalnum():
         return None
     return PullRequest(number, head)
 
@@ -70,9 +72,14 @@ def review_pull_request(settings: GitHubSettings, token: str, pull: PullRequest)
         try:
             review = "\n\n".join(_review_file(settings, token, pull, file))
         except (ApiError, ValueError) as error:
-            unread.append(f"{_format_name(file)} was not read: {escape_markdown(str(error), 300)}.")
-            review = unread.pop() if _is_likely_reviewed(file) else ""
-        reviews += filter(None, [review])
+            note = f"{_format_name(file)} was not read: {escape_markdown(str(error), 300)}."
+            if _is_likely_reviewed(file):
+                reviews.append(note)  # warrants a comment even if no other file was reviewed
+            else:
+                unread.append(note)
+            continue
+        if review:
+            reviews.append(review)
     if not reviews:
         return ""
     head = "**Chaos Console** checked the cluster deployment files."
@@ -111,22 +118,27 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
         return
     change = f"--- a/{name}\n+++ b/{name}\n{file.get('patch') or ''}\n"
     known_weaknesses = {(w.what, w.gravity) for w in weaknesses}
-    weaknesses = [
-        *weaknesses,
-        *(w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known_weaknesses),
-    ]
+    diff_weaknesses = [w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known_weaknesses]
+    weaknesses = [*weaknesses, *diff_weaknesses]
     yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(weaknesses, checked)}"
-    if kind == FileKind.COMPOSE and (plan := diff_file.format_plan(change)):
-        yield plan
+    if kind == FileKind.COMPOSE:
+        plan = diff_file.format_plan(change)
+        if plan:
+            yield plan
+
+
+def _find_review_comment_id(comments: Iterable[Mapping[str, Any]]) -> int | None:
+    """Return the ID of the first comment that starts with the review marker."""
+    for comment in comments:
+        if str(comment.get("body", "")).startswith(COMMENT_MARK):
+            return parse_int(comment.get("id"))
+    return None
 
 
 def _write_comment(settings: GitHubSettings, token: str, pull: PullRequest, text: str) -> Any:
     """Update the existing review comment, or create one if there is none."""
     comments = f"issues/{pull.number}/comments"
-    earlier_comments = list_items(settings, token, comments)
-    own_comment_id = next(
-        (parse_int(c.get("id")) for c in earlier_comments if str(c.get("body", "")).startswith(COMMENT_MARK)), None
-    )
+    own_comment_id = _find_review_comment_id(list_items(settings, token, comments))
     if own_comment_id:
         try:
             return request_github(settings, token, "PATCH", f"issues/comments/{own_comment_id}", {"body": text})
