@@ -5,7 +5,7 @@ See docs/applications.md.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
 from msgspec import Struct
@@ -46,6 +46,7 @@ _PROBE_IGNORES_CLUSTER = (
     "the probe kept passing while the whole cluster was down, so either it does not use the cluster, or the app "
     "acknowledges writes before they commit"
 )
+_FAULT_MISSED_APP = "no probe failed or slowed down, so none of them used the hung TiDB server"
 _REJECTION_BY_ERROR_KIND = {
     ProbeErrorKind.RATE_LIMITED: "the app rate-limits the probes; allow four requests per second",
     ProbeErrorKind.UNAUTHORIZED: "the app rejects the probe's credentials; use a token that outlasts the test",
@@ -181,9 +182,11 @@ class FaultTrial(Struct, frozen=True):
 def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
     """Return the most severe exit code. A test in which no fault was judged counts as not run."""
     codes = {trial.exit_code for trial in trials}
-    ranking = (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED, ExitCode.REFUSED, ExitCode.NOT_RUN)
+    for code in (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED, ExitCode.REFUSED, ExitCode.NOT_RUN):
+        if code in codes:
+            return code
     has_survived = any(trial.verdict is Survival.SURVIVED for trial in trials)
-    return next((code for code in ranking if code in codes), ExitCode.OK if has_survived else ExitCode.NOT_RUN)
+    return ExitCode.OK if has_survived else ExitCode.NOT_RUN
 
 
 def evaluate_trial(
@@ -210,34 +213,33 @@ def evaluate_trial(
     cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
     outages = clip_periods(list_outages(application), watched)
     lease_s = find_lease(cluster)
-    lags = {outage: find_lag(cluster_outages, outage, lease_s) for outage in outages}
-    lag_s = max((lag.seconds for lag in lags.values()), default=0.0)
-    # Report the longest outage, preferring outages from which the app recovered late.
-    outage = max(outages, key=lambda each: (lags[each].seconds > application.within_s, each.seconds), default=None)
+    lags = {outage: find_lag(cluster_outages, outage, lease_s).seconds for outage in outages}
+    lag_s = max(lags.values(), default=0.0)
+    outage = _choose_reported_outage(lags, application.within_s)
     cluster_back = _find_matching_return(cluster_outages, outage, lease_s)
-    verdict, reason = _judge(fault, replace(cluster, application=application), injected, lag_s)
-    if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
-        verdict, reason = _judge_error_rate(fault, cluster, injected, baseline.counts) or (verdict, reason)
-    application_back_s = outage.ended - zero if outage else 0.0
     hang, hang_lag_s = find_worst_hang(cluster, watched) or (Period(zero, zero), 0.0)
-    if verdict in (Survival.SURVIVED, Survival.LATE) and hang_lag_s > max(lag_s, application.within_s):
+
+    # Judge by the probes, unless a hung request shows a longer lag than they do.
+    verdict, reason = _judge_probes(fault, cluster, application, injected, baseline, lag_s)
+    application_back_s = outage.ended - zero if outage else 0.0
+    is_hang_worse = hang_lag_s > max(lag_s, application.within_s)
+    if is_hang_worse and verdict in (Survival.SURVIVED, Survival.LATE):
         verdict, reason = _judge_hang(fault, hang, hang_lag_s, injected, application.within_s)
         lag_s = hang_lag_s
         application_back_s = hang.ended - zero
-    if verdict is not Survival.CRASHED and verdict.is_blame:
-        doubt = doubt or _find_probe_problem(measured, baseline, zero)
+
+    # Any doubt about the evidence makes the trial inconclusive.
     has_missed_app = False
-    if not doubt and verdict is Survival.SURVIVED and fault.hangs_connections:
-        has_missed_app = not hang.seconds and not _has_delayed_probes(measured, injected, baseline)
-    if has_missed_app:
-        doubt = "no probe failed or slowed down, so none of them used the hung TiDB server"
+    if not doubt:
+        has_missed_app = verdict is Survival.SURVIVED and _has_missed_app(fault, measured, hang, injected, baseline)
+        doubt = _FAULT_MISSED_APP if has_missed_app else _find_excuse(verdict, measured, baseline, zero)
     if doubt:
-        verdict = Survival.NOT_JUDGED
-        reason = doubt
+        verdict, reason = Survival.NOT_JUDGED, doubt
+
     stalls = clip_periods(list_stalls(application), watched)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
     has_recovered = is_serving(application) and verdict is not Survival.NEVER
-    has_failed_probe = measured.failures[-1:] > (zero,)
+    has_failed_probe = _has_failed_since(measured, zero)
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
@@ -254,6 +256,26 @@ def evaluate_trial(
         hung_s=round(hang.seconds, 1),
         has_missed_app=has_missed_app,
     )
+
+
+def _choose_reported_outage(lag_s_by_outage: Mapping[Period, float], within_s: float) -> Period | None:
+    """Return the longest outage, preferring outages from which the app recovered late."""
+    late_outages = [outage for outage, lag_s in lag_s_by_outage.items() if lag_s > within_s]
+    candidates = late_outages or list(lag_s_by_outage)
+    return max(candidates, key=lambda outage: outage.seconds, default=None)
+
+
+def _has_failed_since(application: ApplicationState, since: float) -> bool:
+    return bool(application.failures) and application.failures[-1] > since
+
+
+def _has_missed_app(
+    fault: ApplicationFault, application: ApplicationState, hang: Period, injected: Period, baseline: ProbeBaseline
+) -> bool:
+    """Return whether a fault that hangs connections had no effect on any request."""
+    if not fault.hangs_connections or hang.seconds:
+        return False
+    return not _has_delayed_probes(application, injected, baseline)
 
 
 def _has_delayed_probes(application: ApplicationState, period: Period, baseline: ProbeBaseline) -> bool:
@@ -274,8 +296,30 @@ def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | No
     if outage is None:
         return max(cluster_outages, key=lambda each: each.seconds, default=Period(0.0, 0.0)).ended
     lag = find_lag(cluster_outages, outage, lease_s)
-    limit = lag.ended if lag.seconds > MAX_APP_SILENCE_S and lag.began > outage.began else outage.ended
+    has_lag_after_start = lag.seconds > MAX_APP_SILENCE_S and lag.began > outage.began
+    limit = lag.ended if has_lag_after_start else outage.ended
     return max((each.ended for each in cluster_outages if each.began < limit), default=0.0)
+
+
+def _judge_probes(
+    fault: ApplicationFault,
+    cluster: Cluster,
+    discounted: ApplicationState,
+    injected: Period,
+    baseline: ProbeBaseline,
+    lag_s: float,
+) -> tuple[Survival, str]:
+    """Judge by the app's outages. A sustained error rate overrides a milder verdict.
+
+    Args:
+        discounted: The app's state with baseline errors discounted.
+    """
+    verdict, reason = _judge(fault, replace(cluster, application=discounted), injected, lag_s)
+    if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
+        by_error_rate = _judge_error_rate(fault, cluster, injected, baseline.counts)
+        if by_error_rate is not None:
+            return by_error_rate
+    return verdict, reason
 
 
 def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: float) -> tuple[Survival, str]:
@@ -337,14 +381,15 @@ def _judge_error_rate(
     return None
 
 
-def _find_probe_problem(application: ApplicationState, baseline: ProbeBaseline, since: float) -> str:
-    """Return why the probes themselves may have caused the outage, or an empty string."""
-    has_failed = application.failures[-1:] > (since,)
+def _find_excuse(verdict: Survival, application: ApplicationState, baseline: ProbeBaseline, since: float) -> str:
+    """Return why the probes themselves may have caused a failing verdict, or an empty string."""
+    if verdict is Survival.CRASHED or not verdict.is_blame:
+        return ""
+    has_failed = _has_failed_since(application, since)
     if has_failed and application.error_kind in _REJECTION_BY_ERROR_KIND:
         return _REJECTION_BY_ERROR_KIND[application.error_kind]
-    if baseline.latency_s > MAX_SERIAL_LATENCY_S and (
-        not has_failed or application.error_kind is ProbeErrorKind.TIMEOUT
-    ):
+    may_be_backlog = not has_failed or application.error_kind is ProbeErrorKind.TIMEOUT
+    if baseline.latency_s > MAX_SERIAL_LATENCY_S and may_be_backlog:
         latency = f"{baseline.latency_s:.1f}s"
         return f"the probe is too slow ({latency}) to tell a stuck app from a backlog of probes; use a faster request"
     return ""
@@ -360,17 +405,21 @@ def _find_dependence(
     if cluster_down is not None and cluster_down.seconds > MAX_APP_SILENCE_S:
         # An in-flight response may arrive just after the servers stop.
         return not count_probes(application, Period(cluster_down.began + MAX_APP_SILENCE_S, cluster_down.ended)).passed
-    return any(clip_periods(cluster_outages, outage) for outage in outages) or None
+    if any(clip_periods(cluster_outages, outage) for outage in outages):
+        return True
+    return None
 
 
 def withhold_untested_pass(trial: FaultTrial, *, uses_cluster: bool | None, are_stores_idle: bool) -> FaultTrial:
     """Change a pass to inconclusive if the evidence suggests that the probe does not depend on the cluster."""
-    if trial.verdict is not Survival.SURVIVED or uses_cluster or (uses_cluster is None and not are_stores_idle):
+    if trial.verdict is not Survival.SURVIVED or uses_cluster:
         return trial
-    reason = "the probe passed, but the stores received no requests; use a probe that reads or writes data"
-    return replace(
-        trial, verdict=Survival.NOT_JUDGED, reason=reason if uses_cluster is None else _PROBE_IGNORES_CLUSTER
-    )
+    if uses_cluster is False:
+        return replace(trial, verdict=Survival.NOT_JUDGED, reason=_PROBE_IGNORES_CLUSTER)
+    if are_stores_idle:
+        reason = "the probe passed, but the stores received no requests; use a probe that reads or writes data"
+        return replace(trial, verdict=Survival.NOT_JUDGED, reason=reason)
+    return trial
 
 
 def add_verification(trial: FaultTrial, verification: Verification) -> FaultTrial:

@@ -66,9 +66,12 @@ def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> lis
 
     A metric with no values counts as a reason, because an experiment needs a baseline.
     """
-    deviations = [message for m in measures.SAMPLED_MEASURES if (message := m.describe_deviation(samples, limits))]
-    open_ones = sorted({c for s in samples[-1:] for c in s.deviating})
-    return [*deviations, f"open incident: {', '.join(open_ones)}"] if open_ones else deviations
+    messages = [measure.describe_deviation(samples, limits) for measure in measures.SAMPLED_MEASURES]
+    deviations = [message for message in messages if message]
+    if samples and samples[-1].deviating:
+        components = sorted(set(samples[-1].deviating))
+        deviations.append(f"open incident: {', '.join(components)}")
+    return deviations
 
 
 class CriterionError(ValueError):
@@ -114,9 +117,14 @@ def _list_injected_samples(m: RunMeasures) -> list[Sample]:
     return [s for s in m.samples if s.phase == "fault" and (m.revert_began is None or s.t <= m.revert_began)]
 
 
+def _list_values(samples: Iterable[Sample], field: str) -> list[float]:
+    values = [getattr(sample, field) for sample in samples]
+    return [value for value in values if value is not None]
+
+
 def _build_fault_reader(field: str, pick: Callable[[Sequence[float]], float]) -> Callable[[RunMeasures], float | None]:
     def read_value(m: RunMeasures) -> float | None:
-        values = [v for s in m.samples if s.phase == "fault" and (v := getattr(s, field)) is not None]
+        values = _list_values([s for s in m.samples if s.phase == "fault"], field)
         return pick(values) if values else None
 
     return read_value
@@ -136,7 +144,7 @@ def _list_late_samples(m: RunMeasures) -> list[Sample]:
 
 def _build_late_reader(field: str, pick: Callable[[Sequence[float]], float]) -> Callable[[RunMeasures], float | None]:
     def read_value(m: RunMeasures) -> float | None:
-        values = [v for s in _list_late_samples(m) if (v := getattr(s, field)) is not None]
+        values = _list_values(_list_late_samples(m), field)
         return pick(values) if values else None
 
     return read_value
@@ -170,7 +178,7 @@ def _build_last_reader(field: str) -> Callable[[RunMeasures], float | None]:
     """Build a reader that returns a field's last value in the recovery phase."""
 
     def read_value(m: RunMeasures) -> float | None:
-        values = [v for s in m.samples if s.phase == "recovery" and (v := getattr(s, field)) is not None]
+        values = _list_values([s for s in m.samples if s.phase == "recovery"], field)
         return values[-1] if values else None
 
     return read_value
@@ -375,9 +383,8 @@ class Criterion(Struct, frozen=True):
         if metric.read_stall is not None and stalled_s:
             value = metric.read_stall(stalled_s)
             explanation = f"{metric.help}; read probes stalled for {stalled_s:.0f}s"
-            return CriterionVerdict(
-                str(self), _format_value(value, metric.unit), _compare(value, self.op, self.value), explanation
-            )
+            passed = _compare(value, self.op, self.value)
+            return CriterionVerdict(str(self), _format_value(value, metric.unit), passed, explanation)
         actual = metric.read_value(measures)
         meaning = metric.explain(measures) if metric.explain else metric.help
         passed = actual is not None and _compare(actual, self.op, self.value)
@@ -400,14 +407,10 @@ class Criterion(Struct, frozen=True):
         if measures.store_fault_s is not None and measures.store_fault_s < election_s:
             return f"PD takes up to {election_s:g}s to detect lost leaders, and the fault was shorter"
         for sample in list_decisive(measures):
-            covered_percent = sample.coverage_percent
-            outdated_percent = sample.outdated_percent
-            if (
-                covered_percent is not None
-                and outdated_percent
-                and not _compare(covered_percent - outdated_percent, self.op, self.value)
-            ):
-                return f"PD still reported {outdated_percent:.0f}% of region leaders on down stores"
+            if sample.coverage_percent is None or not sample.outdated_percent:
+                continue
+            if not _compare(sample.coverage_percent - sample.outdated_percent, self.op, self.value):
+                return f"PD still reported {sample.outdated_percent:.0f}% of region leaders on down stores"
         return ""
 
 
@@ -452,7 +455,9 @@ def parse_criterion(text: str) -> Criterion:
 
 def add_application_criteria(texts: Sequence[str], within_s: float, *, verifies: bool) -> tuple[str, ...]:
     """Add default criteria for app lag and data verification, unless already present. Raises CriterionError."""
-    defaults = [Criterion(LAG_METRIC, "<=", within_s), *([_DATA_CRITERION] if verifies else [])]
+    defaults = [Criterion(LAG_METRIC, "<=", within_s)]
+    if verifies:
+        defaults.append(_DATA_CRITERION)
     metrics = {parse_criterion(text).metric for text in texts}
     return (*texts, *(str(criterion) for criterion in defaults if criterion.metric not in metrics))
 
@@ -460,11 +465,11 @@ def add_application_criteria(texts: Sequence[str], within_s: float, *, verifies:
 def evaluate_verification(verification: Verification) -> CriterionVerdict:
     """Convert the verify command's result to a criterion verdict, for reports and JUnit."""
     meaning = CRITERION_METRICS[VERIFY_METRIC].help
-    if (failures := _FAILURES_BY_DATA_STATUS.get(verification.status)) is None:
+    failures = _FAILURES_BY_DATA_STATUS.get(verification.status)
+    if failures is None:
         return CriterionVerdict(str(_DATA_CRITERION), verification.status.label, None, meaning)
-    return CriterionVerdict(
-        str(_DATA_CRITERION), f"1: {verification.describe()}" if failures else "0", not failures, meaning
-    )
+    actual = f"1: {verification.describe()}" if failures else "0"
+    return CriterionVerdict(str(_DATA_CRITERION), actual, not failures, meaning)
 
 
 def list_oracles(texts: Iterable[str]) -> tuple[Oracle, ...]:
