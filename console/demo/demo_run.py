@@ -73,6 +73,21 @@ class DemoRun:
         self.marks.append(RunMark(t, chapter, line))
 
 
+class _FaultResult(Struct, frozen=True):
+    """The measurements of the demo's last fault. The defaults describe a demo that injected nothing."""
+
+    title: str = ""
+    detection_times: tuple[tuple[str, float], ...] = ()  # Seconds after the injection, by source.
+    detection_s: float | None = None
+    recovery_s: float | None = None
+    verdicts: tuple[CriterionVerdict, ...] = ()
+    deviated: tuple[str, ...] = ()
+    diagnosis_marks: str = ""
+    impact: ImpactSummary | None = None
+    steady_before: bool | None = None
+    steady_after: bool | None = None
+
+
 def _build_marks(demo: DemoRun, record: FaultRecord | None) -> tuple[RunMark, ...]:
     """Return the demo's lines, plus the injection and revert events that reports use for the fault duration."""
     marks = [*demo.marks]
@@ -85,8 +100,11 @@ def _build_marks(demo: DemoRun, record: FaultRecord | None) -> tuple[RunMark, ..
 
 def _build_samples(view: View, record: FaultRecord | None) -> tuple[Sample, ...]:
     """Build samples of client metrics and deviating components from before, during and after the fault."""
-    zero = record.began if record is not None else math.inf
-    revert_began = record.reverted if record is not None and record.reverted is not None else math.inf
+    zero = revert_began = math.inf
+    if record is not None:
+        zero = record.began
+        if record.reverted is not None:
+            revert_began = record.reverted
 
     def find_phase(t: float) -> str:
         if t < zero:
@@ -94,21 +112,27 @@ def _build_samples(view: View, record: FaultRecord | None) -> tuple[Sample, ...]
         return "fault" if t < revert_began else "recovery"
 
     def list_deviating(t: float) -> tuple[str, ...]:
-        at_the_time = (i for i in view.incidents if i.began <= t and (i.ended is None or t <= i.ended))
-        return tuple(sorted({c for i in at_the_time for c in i.components}))
+        components = set[str]()
+        for incident in view.incidents:
+            has_ended = incident.ended is not None and incident.ended < t
+            if incident.began <= t and not has_ended:
+                components.update(incident.components)
+        return tuple(sorted(components))
 
     load = view.cluster.workload
-    return tuple(
-        Sample(
+    samples = []
+    for interval in load.intervals:
+        latency_ms = None if interval.mean_us is None else interval.mean_us / 1000
+        sample = Sample(
             interval.t,
             find_phase(interval.t),
             interval.ops,
-            None if interval.mean_us is None else interval.mean_us / 1000,
+            latency_ms,
             deviating=list_deviating(interval.t),
             counted_by=load.counted_by,
         )
-        for interval in load.intervals
-    )
+        samples.append(sample)
+    return tuple(samples)
 
 
 def _evaluate_criteria(
@@ -130,54 +154,78 @@ def _decide_status(demo_end: DemoEnd, verdicts: Sequence[CriterionVerdict]) -> t
     return Status.CONFIRMED, "demo completed"
 
 
-async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, demo_end: DemoEnd) -> Run:
-    """Save the demo's database row and files. Raises StorageError or OSError."""
-    record = session.tracker.latest_injected
-    diagnosis = session.diagnoser.find_run(record.incident) if record is not None else None
-    reverts = demo_end.reverts
-    view = session.view()
-    zero = record.began if record is not None else 0.0
-    detection_times = (
-        tuple((lane, seconds - zero) for lane, seconds in record.lanes if seconds is not None)
-        if record is not None
-        else ()
-    )
+def _measure_fault(
+    session: Session, view: View, record: FaultRecord, samples: Sequence[Sample], demo_end: DemoEnd
+) -> _FaultResult:
+    detection_times = tuple((lane, t - record.began) for lane, t in record.lanes if t is not None)
     detection_s = min((delay_s for _, delay_s in detection_times), default=None)
-    recovery_s = (
-        None
-        if record is None or record.healthy is None or record.reverted is None
-        else max(0.0, record.healthy - record.reverted)
+
+    recovery_s = None
+    if record.healthy is not None and record.reverted is not None:
+        recovery_s = max(0.0, record.healthy - record.reverted)
+
+    deviated = set[str]()
+    for incident in view.incidents:
+        if incident.ended is None or incident.ended >= record.began:
+            deviated.update(incident.components)
+
+    diagnosis_marks = ""
+    diagnosis = session.diagnoser.find_run(record.incident)
+    if diagnosis is not None and diagnosis.score is not None:
+        diagnosis_marks = diagnosis.score.format_marks()
+
+    return _FaultResult(
+        title=record.title,
+        detection_times=detection_times,
+        detection_s=detection_s,
+        recovery_s=recovery_s,
+        verdicts=_evaluate_criteria(demo_end, samples, detection_s, recovery_s),
+        deviated=tuple(sorted(deviated)),
+        diagnosis_marks=diagnosis_marks,
+        impact=record.impact,
+        steady_before=True,
+        steady_after=record.healthy is not None,
     )
+
+
+def _build_experiment(session: Session, demo: DemoRun, demo_end: DemoEnd, target: str) -> Experiment:
+    return Experiment(
+        title=f"{DEMO_TITLE_PREFIX}{demo.title}",
+        description="Guided demo run by `chaos-console demo`.",
+        type="demo",
+        target=target,
+        hypothesis=DEMO_HYPOTHESIS if demo_end.app_trial is None else APP_HYPOTHESIS,
+        environment=session.mode.value.lower(),
+        max_targets=demo.max_targets,
+        duration_s=demo_end.fault_s,
+        rollback_plan=(),
+        method=(),
+        raw={"title": demo.title, "description": DEMO_HYPOTHESIS, "method": []},
+        source=demo.name,
+        failure_type="demo",
+    )
+
+
+def _build_run(session: Session, demo: DemoRun, demo_end: DemoEnd, recording: Path | None) -> Run:
+    record = session.tracker.latest_injected
+    view = session.view()
     samples = _build_samples(view, record)
-    verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if record is not None else ()
-    status, reason = _decide_status(demo_end, verdicts)
-    recording = session.recording.path if session.recording else None
+    fault = _FaultResult() if record is None else _measure_fault(session, view, record, samples, demo_end)
+    status, reason = _decide_status(demo_end, fault.verdicts)
+    reverts = demo_end.reverts
+    intended = set[str]()
+    for revert in reverts:
+        intended.update(revert.component.split(","))
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
-    recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
-    failing_components = {component for incident in recent for component in incident.components}
-    impact = None if record is None else record.impact
+    impact = fault.impact
     outage_s, outage = summarize_outage(impact)
     if demo_end.app_trial is None:
         advice = advise_on_outage(impact or ImpactSummary(), ElectionSettings.read(view.cluster))
     else:
         advice = list_advice([demo_end.app_trial])
-    run = Run(
+    return Run(
         id=create_run_id(demo.began_wall),
-        experiment=Experiment(
-            title=f"{DEMO_TITLE_PREFIX}{demo.title}",
-            description="Guided demo run by `chaos-console demo`.",
-            type="demo",
-            target=record.title if record is not None else "",
-            hypothesis=DEMO_HYPOTHESIS if demo_end.app_trial is None else APP_HYPOTHESIS,
-            environment=session.mode.value.lower(),
-            max_targets=demo.max_targets,
-            duration_s=demo_end.fault_s,
-            rollback_plan=(),
-            method=(),
-            raw={"title": demo.title, "description": DEMO_HYPOTHESIS, "method": []},
-            source=demo.name,
-            failure_type="demo",
-        ),
+        experiment=_build_experiment(session, demo, demo_end, fault.title),
         status=status,
         rollback=find_worst_outcome(reverts),
         why=reason,
@@ -186,26 +234,32 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         began_wall=demo.began_wall,
         ended_wall=demo.began_wall + length_s,  # Cluster time, which runs faster in a simulation.
         samples=samples,
-        verdicts=verdicts,
+        verdicts=fault.verdicts,
         marks=_build_marks(demo, record),
-        intended=tuple(sorted({c for r in reverts for c in r.component.split(",")})),
-        deviated=tuple(sorted(failing_components)) if record is not None else (),
+        intended=tuple(sorted(intended)),
+        deviated=fault.deviated,
         unexpected=(*demo_end.deviations, *demo_end.skipped, *describe_outage(impact)),
-        detection_s=detection_s,
-        seen=detection_times,
-        explained=diagnosis.score.format_marks() if diagnosis is not None and diagnosis.score is not None else "",
+        detection_s=fault.detection_s,
+        seen=fault.detection_times,
+        explained=fault.diagnosis_marks,
         advice=tuple(advice),
-        recovery_s=recovery_s,
+        recovery_s=fault.recovery_s,
         outage_s=outage_s,
         outage=outage,
         periods=() if impact is None else impact.periods,
-        steady_before=record is not None or None,
-        steady_after=None if record is None else record.healthy is not None,
+        steady_before=fault.steady_before,
+        steady_after=fault.steady_after,
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in reverts),
         record=str(recording or ""),
         rerun_command=demo.rerun_command,
         how=f"chaos-console {__version__}",
     )
+
+
+async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, demo_end: DemoEnd) -> Run:
+    """Save the demo's database row and files. Raises StorageError or OSError."""
+    recording = session.recording.path if session.recording else None
+    run = _build_run(session, demo, demo_end, recording)
     folder = home / "experiments" / run.id
     data = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, data, recording, (0.0, session.now()))
