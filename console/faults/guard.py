@@ -91,23 +91,22 @@ def _check_armed(situation: GuardInput) -> str | None:
 
 
 def _check_journal_writable(situation: GuardInput) -> str | None:
-    reason = f"the journal is not writable ({situation.unwritable}), so a fault could not be reverted after a crash"
-    return reason if situation.unwritable else None
+    if not situation.unwritable:
+        return None
+    return f"the journal is not writable ({situation.unwritable}), so a fault could not be reverted after a crash"
 
 
 def _check_availability(situation: GuardInput) -> str | None:
-    return (
-        None if situation.availability.ok else f"{situation.fault.kind} is unavailable: {situation.availability.reason}"
-    )
+    if situation.availability.ok:
+        return None
+    return f"{situation.fault.kind} is unavailable: {situation.availability.reason}"
 
 
 def _check_any_target(situation: GuardInput) -> str | None:
+    if situation.targets:
+        return None
     candidate_names = ", ".join(c.service for c in situation.instances if c.role in situation.fault.targets)
-    return (
-        None
-        if situation.targets
-        else f"{situation.selector!r} matches no target in this project; available: {candidate_names or 'none'}"
-    )
+    return f"{situation.selector!r} matches no target in this project; available: {candidate_names or 'none'}"
 
 
 def describe_forbidden(instances: Sequence[InstanceFacts], targets: Sequence[InstanceFacts], missing: str) -> str:
@@ -137,10 +136,9 @@ def _check_target_role(situation: GuardInput) -> str | None:
     if wrong:
         fits = " or ".join(situation.fault.target_words)
         return f"{situation.fault.kind} requires a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
-    if stranger := next(
-        (t for t in situation.targets if t.running and is_stranger(situation.cluster, t.service)), None
-    ):
-        return f"{stranger.service} is not a cluster member: PD does not list it"
+    for target in situation.targets:
+        if target.running and is_stranger(situation.cluster, target.service):
+            return f"{target.service} is not a cluster member: PD does not list it"
     if situation.fault.majority:
         group = [c for c in situation.instances if c.role in roles and not is_stranger(situation.cluster, c.service)]
         majority = len(group) // 2 + 1
@@ -159,15 +157,20 @@ def _check_network_owner(situation: GuardInput) -> str | None:
     for target in situation.targets:
         if target.network_mode == "host":
             return f"{target.service} uses host networking: {situation.fault.kind} would affect the entire host"
-        owner_id = target.network_mode.removeprefix("container:")
-        if owner_id != target.network_mode:
-            owner = next(
-                (c.service for c in situation.instances if c.id == owner_id or c.name == owner_id), owner_id[:12]
-            )
+        if target.network_mode.startswith("container:"):
+            owner = _name_container(situation.instances, target.network_mode.removeprefix("container:"))
             return f"{target.service} shares a network namespace with {owner}: {situation.fault.kind} would affect both"
         if not target.networks:
             return f"{target.service} is not connected to any network"
     return None
+
+
+def _name_container(instances: Sequence[InstanceFacts], id_or_name: str) -> str:
+    """Return a container's service name, or its short ID if it is not in the project."""
+    for instance in instances:
+        if id_or_name in (instance.id, instance.name):
+            return instance.service
+    return id_or_name[:12]
 
 
 def _check_parameters(situation: GuardInput) -> str | None:
@@ -200,17 +203,19 @@ def describe_wrong_duration(seconds: float) -> str | None:
 
 
 def _check_running(situation: GuardInput) -> str | None:
-    down_targets = [t for t in situation.targets if not t.running or t.paused]
-    return f"{down_targets[0].service} is already {down_targets[0].state_text}" if down_targets else None
+    for target in situation.targets:
+        if not target.running or target.paused:
+            return f"{target.service} is already {target.state_text}"
+    return None
 
 
 def _check_stuck_injections(situation: GuardInput) -> str | None:
-    stuck = [i for i in situation.live if i.state.stuck]
-    if stuck:
-        return (
-            f"injection {stuck[0].id} ({stuck[0].kind} on {stuck[0].component}) could not be "
-            "reverted; resolve that first"
-        )
+    for injection in situation.live:
+        if injection.state.stuck:
+            return (
+                f"injection {injection.id} ({injection.kind} on {injection.component}) could not be "
+                "reverted; resolve that first"
+            )
     return None
 
 
@@ -239,8 +244,11 @@ def _is_in_conflict(situation: GuardInput, injection: Injection) -> bool:
 
 def _list_faulted_ids(situation: GuardInput) -> set[str]:
     """Return the IDs of the instances that already count against the limit."""
-    counted = [i for i in situation.live if not i.state.undone and i.kind not in BACKGROUND_KINDS]
-    return {target.container_id for injection in counted for target in injection.targets}
+    faulted_ids = set[str]()
+    for injection in situation.live:
+        if not injection.state.undone and injection.kind not in BACKGROUND_KINDS:
+            faulted_ids.update(target.container_id for target in injection.targets)
+    return faulted_ids
 
 
 def _check_blast_radius(situation: GuardInput) -> str | None:
@@ -292,12 +300,16 @@ def _check_quorum(situation: GuardInput) -> str | None:
     # A sequential fault takes down one target at a time, so each target is evaluated separately.
     rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
     for targets in rounds:
-        if losses := quorums.find_losses([t.service for t in targets]):
+        losses = quorums.find_losses([t.service for t in targets])
+        if losses:
             if situation.domain and not situation.fault.one_by_one:
                 return _describe_domain_loss(situation, losses[0])
             return _describe_loss(situation.cluster, losses[0])
         stores = [t.service for t in targets if t.role is Role.STORE]
-        if stores and (doubt := quorums.doubt or _describe_reliance_on_unlisted(situation, stores)):
+        if not stores:
+            continue
+        doubt = quorums.doubt or _describe_reliance_on_unlisted(situation, stores)
+        if doubt:
             return f"{doubt}: a region may lose quorum without {format_names(stores)}"
     return None
 
@@ -340,7 +352,9 @@ def _describe_reliance_on_unlisted(situation: GuardInput, targets: Sequence[str]
         return ""
     visible_stores = {name: store for name, store in situation.placement.stores.items() if name not in unlisted}
     visible = replace(situation, placement=replace(situation.placement, stores=visible_stores), peers=RegionPeers())
-    return describe_unlisted(situation.cluster, Role.STORE) if _build_quorums(visible).find_losses(targets) else ""
+    if not _build_quorums(visible).find_losses(targets):
+        return ""
+    return describe_unlisted(situation.cluster, Role.STORE)
 
 
 GUARD_RULES: tuple[tuple[RefusalCode, Callable[[GuardInput], str | None]], ...] = (
@@ -376,9 +390,11 @@ def describe_quorum_effect(situation: GuardInput) -> str:
         return "one at a time; quorum holds"
     quorums = _build_quorums(situation)
     target_names = [t.service for t in situation.targets]
-    parts = [
-        f"{quorums.count_remaining(role, target_names)} of {len(quorums.list_voters(role))} {role.plural} remain"
-        for role in VOTING_ROLES
-        if any(t.role is role for t in situation.targets)
-    ]
-    return "; ".join(parts) + "; quorum holds" if parts else "quorum is unaffected"
+    parts = []
+    for role in VOTING_ROLES:
+        if any(t.role is role for t in situation.targets):
+            remaining = quorums.count_remaining(role, target_names)
+            parts.append(f"{remaining} of {len(quorums.list_voters(role))} {role.plural} remain")
+    if not parts:
+        return "quorum is unaffected"
+    return "; ".join(parts) + "; quorum holds"

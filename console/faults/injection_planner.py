@@ -80,7 +80,8 @@ class InjectionPlanner:
 
     async def preview(self, request: InjectionRequest, read_cluster: ClusterReader) -> Preview:
         """Return what the request would do and whether the guard allows it. Raises PlatformError."""
-        if (kind := self._choose_kind(request)) is None:
+        kind = self._choose_kind(request)
+        if kind is None:
             return Preview(
                 kind=request.kind,
                 targets=(),
@@ -107,7 +108,6 @@ class InjectionPlanner:
             )
         cluster = situation.cluster
         undos: list[Undo] = []
-        slows_store = kind.slows_store and any(t.role is not Role.PD for t in situation.targets)
         refused = guard.find_refusal(situation)
         if refused is None:
             spec = _build_spec("preview", situation)
@@ -116,11 +116,7 @@ class InjectionPlanner:
                 undos = [await kind.plan(self._lab.at_host(t.host), t, spec) | settings for t in situation.targets]
             except PlatformError as error:
                 refused = Refusal(RefusalCode.NOT_HERE, str(error))
-        revert_steps = []
-        for undo in undos:
-            revert_steps += [kind.describe_revert(undo), *describe_down_time(undo), *describe_log_limit(undo)]
-        if slows_store:
-            revert_steps.append(WARNING)
+        revert_steps = _describe_revert_steps(kind, undos, situation.targets)
         far_side = ", ".join(c.service for c in situation.far_side)
         return Preview(
             kind=request.kind,
@@ -129,7 +125,7 @@ class InjectionPlanner:
             signature=kind.predict_signs(cluster, [t.service for t in situation.targets], situation.params),
             quorum=guard.describe_quorum_effect(situation),
             expires_s=_choose_lifetime_s(situation),
-            undo="; ".join(dict.fromkeys(revert_steps)),  # Deduplicate steps shared by several targets.
+            undo=revert_steps,
             refusal=refused,
             current_load=describe_load(cluster, (t.service for t in situation.targets)),
             effect=await self._predict_effect(situation) if refused is None else Effect(),
@@ -153,19 +149,17 @@ class InjectionPlanner:
         stores = sum(c.role is Role.STORE for c in situation.instances)
         if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
             return Effect(f"No effect expected: each of the {stores} stores holds every region.", is_felt=False)
-        if (
-            len(situation.targets) == len(situation.far_side) == 1
-            and stores > 2
-            and situation.targets[0].role is Role.STORE
-        ):
+        cuts_one_link = len(situation.targets) == 1 and len(situation.far_side) == 1
+        if cuts_one_link and stores > 2 and situation.targets[0].role is Role.STORE:
             return Effect(
                 "Usually no symptoms: both sides reach the other stores, so every region keeps quorum.",
                 is_felt=False,
             )
         effects = []
         for target in situation.targets:
-            is_stress = situation.fault.kind == FaultWord.CPU_STRESS
-            cores = await self._lab.at_host(target.host).count_cores() if is_stress else None
+            cores = None
+            if situation.fault.kind == FaultWord.CPU_STRESS:
+                cores = await self._lab.at_host(target.host).count_cores()
             use = read_use(situation.cluster, target.service, cores)
             effects.append(predict_effect(situation.fault, situation.params, use))
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())
@@ -178,7 +172,8 @@ class InjectionPlanner:
             self._request_count += 1
 
     async def _plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
-        if (kind := self._choose_kind(request)) is None:
+        kind = self._choose_kind(request)
+        if kind is None:
             return self._refuse_unknown_kind(request.kind)
         try:
             await self._control.refresh()
@@ -201,13 +196,14 @@ class InjectionPlanner:
             return Refusal(RefusalCode.NOT_HERE, str(error))
         # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
         injections = [self._build_injection(situation, *each) for each in undos]
-        return InjectionPlan(injections, exceeded_limit=situation.limit if guard.is_over_limit(situation) else None)
+        exceeded_limit = situation.limit if guard.is_over_limit(situation) else None
+        return InjectionPlan(injections, exceeded_limit=exceeded_limit)
 
     async def _plan_settings(self, situation: GuardInput) -> SettingsUndo:
         targets = situation.targets
-        of_repair = await plan_down_time(self._lab, targets, situation.params.get(DOWN_TIME, 0), situation.live)
-        of_logs = await plan_log_limit(self._lab, targets, situation.params.get(LOG_LIMIT, 0), situation.live)
-        return of_repair | of_logs
+        down_time_undo = await plan_down_time(self._lab, targets, situation.params.get(DOWN_TIME, 0), situation.live)
+        log_limit_undo = await plan_log_limit(self._lab, targets, situation.params.get(LOG_LIMIT, 0), situation.live)
+        return down_time_undo | log_limit_undo
 
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
         if kind in FAULTS:
@@ -251,7 +247,8 @@ class InjectionPlanner:
         is_own_load = isinstance(kind, OwnLoadKind)
         if is_own_load:
             instances = [c for c in instances if c.role is not Role.LOAD]
-            if (own_load := find_own_load(self._lab)) is not None:
+            own_load = find_own_load(self._lab)
+            if own_load is not None:
                 instances.append(own_load)
         select = partial(
             select_targets,
@@ -266,10 +263,8 @@ class InjectionPlanner:
         else:
             targets = select(request.selector)
             far_side = []
-        if len(self._lab.hosts) > 1 and targets and not is_own_load:  # capabilities can differ between hosts
-            availability = await control.check_availability(request.kind, {t.host for t in targets})
-        if availability.ok and not is_own_load and kind is not self._kinds[request.kind]:
-            availability = await _check_variant(kind, self._lab, targets)
+        if not is_own_load:
+            availability = await self._check_on_target_hosts(kind, request, targets, availability)
         domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
         if request.exceed_limit and targets and not domain:
             raise SelectorError("--exceed-limit applies only to one host or zone, as in zone:a or host:b")
@@ -299,6 +294,20 @@ class InjectionPlanner:
             exceed_limit=request.exceed_limit and request.limit is None,
         )
 
+    async def _check_on_target_hosts(
+        self,
+        kind: FaultKind[Any, Any],
+        request: InjectionRequest,
+        targets: Sequence[InstanceFacts],
+        availability: Availability,
+    ) -> Availability:
+        """Refine a fault's general availability for the targets' hosts, and for its host or zone variant."""
+        if len(self._lab.hosts) > 1 and targets:  # capabilities can differ between hosts
+            availability = await self._control.check_availability(request.kind, {t.host for t in targets})
+        if availability.ok and kind is not self._kinds[request.kind]:
+            return await _check_variant(kind, self._lab, targets)
+        return availability
+
     async def _choose_limit(self, request: InjectionRequest, instance_count: int) -> int:
         """Return the blast radius that the guard enforces for a request. Raises PlatformError."""
         limit = self._control.policy.limit
@@ -321,7 +330,8 @@ class InjectionPlanner:
         undo = await kind.plan(self._lab.at_host(target.host), target, spec) | settings
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
-        if kind.writes_to_cluster or undo.keys() & SettingsUndo.__optional_keys__:
+        changes_settings = bool(undo.keys() & SettingsUndo.__optional_keys__)
+        if kind.writes_to_cluster or changes_settings:
             undo = {**undo, "cluster_id": await request_cluster_id(self._lab.pd)}
         if situation.far_side:
             undo = {**undo, FAR_SIDE: [other_target.service for other_target in situation.far_side]}
@@ -347,6 +357,15 @@ class InjectionPlanner:
             expires_boot=read_boot_clock() + lifetime_s,
             undo=undo,
         )
+
+
+def _describe_revert_steps(kind: FaultKind[Any, Any], undos: Sequence[Undo], targets: Sequence[InstanceFacts]) -> str:
+    steps = []
+    for undo in undos:
+        steps += [kind.describe_revert(undo), *describe_down_time(undo), *describe_log_limit(undo)]
+    if kind.slows_store and any(t.role is not Role.PD for t in targets):
+        steps.append(WARNING)
+    return "; ".join(dict.fromkeys(steps))  # Deduplicate steps shared by several targets.
 
 
 def _choose_lifetime_s(situation: GuardInput) -> float:
