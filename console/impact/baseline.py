@@ -27,6 +27,7 @@ from .thresholds import (
 )
 
 UPDATE_PERIOD_S = 5.0  # the medians are too slow to recompute for every sample
+_TIME_TOLERANCE_S = 1e-6  # absorbs floating-point error
 
 
 class Baseline(Struct, frozen=True):
@@ -85,8 +86,10 @@ class _BaselineLearner:
             self._drop_idle_samples()
         seconds = sample.ended - samples[0].began
         has_enough = len(samples) >= MIN_BASELINE_SAMPLES or seconds >= MIN_BASELINE_S
-        is_due = seconds <= 2 * UPDATE_PERIOD_S or sample.ended - self._updated_at >= UPDATE_PERIOD_S
-        if has_enough and (is_due or self.baseline.ops is None):
+        if not has_enough:
+            return
+        is_starting = self.baseline.ops is None or seconds <= 2 * UPDATE_PERIOD_S
+        if is_starting or sample.ended - self._updated_at >= UPDATE_PERIOD_S:
             self._update_baseline()
 
     def _is_abnormal(self, sample: RatedSample) -> bool:
@@ -150,12 +153,13 @@ def rate_samples(
             pending_faults.popleft()
         is_in_fault = bool(pending_faults) and pending_faults[0].began < sample.t
         max_gap_s = 0.0 if fixed_baseline else (MAX_MISSING_SAMPLES - 1) * sample.seconds
-        is_restarted = previous is not None and bisect_left(restarts, previous.ended) < bisect_left(restarts, sample.t)
-        if previous is not None and began - previous.ended <= max_gap_s + 1e-6 and not is_restarted:
+        if previous is None or _has_restart_between(restarts, previous.ended, sample.t):
+            runs.append([])
+        elif began - previous.ended <= max_gap_s + _TIME_TOLERANCE_S:
             began = previous.ended
         else:
             runs.append([])
-            if previous is not None and not (previous.is_in_fault or is_in_fault or is_restarted):
+            if not previous.is_in_fault and not is_in_fault:
                 learner = _BaselineLearner(source)  # the client was restarted, possibly at a different rate
         if sample.t <= began:
             continue
@@ -179,7 +183,14 @@ def rate_samples(
     return [run for run in runs if run]
 
 
+def _has_restart_between(restarts: Sequence[float], since: float, until: float) -> bool:
+    """Return whether any of the sorted restart times is at or after `since`, and before `until`."""
+    return bisect_left(restarts, since) < bisect_left(restarts, until)
+
+
 def _calculate_share(ops: float, baseline: Baseline, source: Source) -> float:
     if baseline.ops:
         return ops / baseline.ops
-    return 1.0 if ops > 0 or source.is_server_side else 0.0
+    if ops > 0 or source.is_server_side:
+        return 1.0
+    return 0.0

@@ -70,26 +70,30 @@ class ClientImpact(Struct, frozen=True):
 
     def find_ongoing(self, impact_type: ImpactType) -> ImpactPeriod | None:
         """Return the ongoing period of a type, if there is one."""
-        return next((each for each in reversed(self.periods) if each.is_ongoing and each.type is impact_type), None)
+        for period in reversed(self.periods):
+            if period.is_ongoing and period.type is impact_type:
+                return period
+        return None
 
     def add_expired(self, earlier: Iterable[ImpactPeriod]) -> tuple[ImpactPeriod, ...]:
         """Return the periods, preceded by those from an earlier result whose samples have since been discarded."""
         starts = {each.source: each.span.began for each in (self.traffic, self.probes) if each is not None}
-        expired = [
-            replace(each, is_ongoing=False) for each in earlier if each.began < starts.get(each.source, math.inf)
-        ]
+        expired = []
+        for period in earlier:
+            if period.began < starts.get(period.source, math.inf):
+                expired.append(replace(period, is_ongoing=False))
         until = max((each.ended for each in expired), default=-math.inf)
-        return (
-            *expired[-MAX_EXPIRED_PERIODS:],
-            *(each for each in self.periods if each.began >= until or each.is_ongoing),
-        )
+        current = [each for each in self.periods if each.began >= until or each.is_ongoing]
+        return (*expired[-MAX_EXPIRED_PERIODS:], *current)
 
 
 def list_fault_times(incidents: Iterable[Incident], injected: Iterable[Period] = ()) -> Faults:
     """Return the periods in which any incident or injected fault was active. Ongoing periods end at infinity."""
-    spans = [
-        Period(each.began, math.inf if each.ended is None else each.ended) for each in incidents if not each.flicker
-    ]
+    spans = []
+    for incident in incidents:
+        if not incident.flicker:
+            ended = math.inf if incident.ended is None else incident.ended
+            spans.append(Period(incident.began, ended))
     return tuple(merge_periods([*spans, *injected]))
 
 
@@ -113,16 +117,14 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
         shown_probes = probes if is_probing else None
         return ClientImpact(cluster.t, probe_periods, probes=probes, shown=shown_probes, has_tidb=has_tidb)
 
-    silence_s = cluster.t - traffic.samples[-1].t
-    max_silence_s = MAX_MISSING_SAMPLES * max(1.0, *(sample.seconds for sample in traffic.samples[-3:]))
-    is_paused = cluster.application is not None and cluster.application.is_paused
-    is_reporting = not cluster.workload.finished and (silence_s <= max_silence_s or is_paused)
-    is_reporting = is_reporting and not cluster.is_tool_down
+    expects_reports = not cluster.workload.finished and not cluster.is_tool_down
+    is_reporting = expects_reports and not _is_report_overdue(traffic, cluster)
     periods = list(_end_unless(traffic.periods, is_live=is_reporting))
     periods = add_downtimes(periods, _list_downtimes(cluster), traffic.samples, cluster.t)
-    if not is_reporting and not cluster.workload.finished and not cluster.is_tool_down:
+    if expects_reports and not is_reporting:
         periods.append(_describe_silence(traffic, cluster.t))
-    is_live = is_reporting and (traffic.baseline_ops is not None or not traffic.source.is_server_side)
+    has_no_clients = traffic.source.is_server_side and traffic.baseline_ops is None
+    is_live = is_reporting and not has_no_clients
     covered = Period(traffic.span.began, math.inf) if is_live else traffic.span
     periods = _add_probe_periods(periods, probe_periods, traffic.source, covered)
 
@@ -139,6 +141,14 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
         is_traffic_live=is_live,
         has_tidb=has_tidb,
     )
+
+
+def _is_report_overdue(traffic: Measurement, cluster: Cluster) -> bool:
+    if cluster.application is not None and cluster.application.is_paused:
+        return False
+    silence_s = cluster.t - traffic.samples[-1].t
+    report_period_s = max(1.0, *(sample.seconds for sample in traffic.samples[-3:]))
+    return silence_s > MAX_MISSING_SAMPLES * report_period_s
 
 
 class _Memoized(Generic[P, T]):
@@ -209,8 +219,9 @@ def _measure_traffic(cluster: Cluster, faults: Faults, probe_periods: Sequence[I
 
 
 def _list_downtimes(cluster: Cluster) -> tuple[ToolDowntime, ...]:
-    is_measured_by_tool = cluster.workload.counted_by == Source.CLIENT
-    return cluster.load_tool.downtimes if cluster.load_tool is not None and is_measured_by_tool else ()
+    if cluster.load_tool is None or cluster.workload.counted_by != Source.CLIENT:
+        return ()
+    return cluster.load_tool.downtimes
 
 
 def _measure_application(application: ApplicationState, intervals: Sequence[Interval], faults: Faults) -> Measurement:
@@ -239,7 +250,10 @@ def _measure_intervals(
     if source is Source.STORES:
         periods = [period for period in periods if _is_seen_by_all_stores(period, samples)]
     if source.is_server_side:
-        periods = [part for period in periods for part in _interpret_server_period(period, faults, probe_stalls)]
+        interpreted = []
+        for period in periods:
+            interpreted += _interpret_server_period(period, faults, probe_stalls)
+        periods = interpreted
     latest = runs[-1][-1]
     rated = [sample for run in runs for sample in run if sample.baseline.ops is not None]
     span = Period(rated[0].began, rated[-1].ended) if rated else Period(latest.ended, latest.ended)
@@ -253,8 +267,12 @@ def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[Interval]) ->
     """
     if period.type is not ImpactType.STALLED:
         return False
-    complete = (each for each in samples if each.scraped_at is not None and period.began < each.t <= period.ended)
-    return any(each.ops <= GAP_SHARE * (period.baseline_ops or 0.0) for each in complete)
+    max_ops = GAP_SHARE * (period.baseline_ops or 0.0)
+    for sample in samples:
+        is_in_period = period.began < sample.t <= period.ended
+        if sample.scraped_at is not None and is_in_period and sample.ops <= max_ops:
+            return True
+    return False
 
 
 def _interpret_server_period(
@@ -270,7 +288,8 @@ def _interpret_server_period(
     if not causes or period.began < causes[0].began - MAX_DETECTION_LAG_S:
         return []
     overdue_s = period.ended - causes[0].ended
-    if period.type is ImpactType.DEGRADED or overdue_s <= (HOLD_S if period.is_ongoing else MAX_RETURN_S):
+    max_overdue_s = HOLD_S if period.is_ongoing else MAX_RETURN_S
+    if period.type is ImpactType.DEGRADED or overdue_s <= max_overdue_s:
         return [period]
     # Only the part that the probes confirm is known to be a stall.
     confirmed = (each.ended for each in probe_stalls if each.began < causes[0].ended and period.began < each.ended)
@@ -293,7 +312,9 @@ def _describe_silence(traffic: Measurement, now: float) -> ImpactPeriod:
 
 
 def _end_unless(periods: Sequence[ImpactPeriod], *, is_live: bool) -> tuple[ImpactPeriod, ...]:
-    return tuple(period if is_live else replace(period, is_ongoing=False) for period in periods)
+    if is_live:
+        return tuple(periods)
+    return tuple(replace(period, is_ongoing=False) for period in periods)
 
 
 def _add_probe_periods(
@@ -302,12 +323,12 @@ def _add_probe_periods(
     """Merge the traffic periods, which were measured during `covered`, with the probe periods."""
     combined = list(periods)
     for probed in probe_periods:
+        if probed.type is ImpactType.UNKNOWN:
+            continue
         overlapping = [each for each in periods if measure_overlap(each.span, probed.span)]
         losses = [each for each in overlapping if each.type in _LOSS_TYPES]
         is_unmeasured = any(each.type in _UNMEASURED_TYPES and each.began <= probed.began for each in overlapping)
         is_covered = measure_overlap(covered, probed.span) > 0 and not is_unmeasured
-        if probed.type is ImpactType.UNKNOWN:
-            continue
         if not is_covered:
             combined.append(probed)
         elif probed.type is ImpactType.BLOCKED:
@@ -318,11 +339,17 @@ def _add_probe_periods(
             if source is Source.STORES and not losses:
                 combined.append(probed)
         elif not source.is_conclusive:
-            nearby = Period(probed.began - MIN_RESUMED_S, probed.ended)
-            losses = [each for each in combined if each.type in _LOSS_TYPES and measure_overlap(each.span, nearby)]
-            combined = [each for each in combined if each not in losses]
-            combined.append(_join_stalls(probed, [each for each in losses if each.type is ImpactType.STALLED]))
+            combined = _replace_losses(combined, probed)
     return combined
+
+
+def _replace_losses(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> list[ImpactPeriod]:
+    """Replace the throughput losses around a read probe stall with a single stall."""
+    nearby = Period(probed.began - MIN_RESUMED_S, probed.ended)
+    losses = [each for each in periods if each.type in _LOSS_TYPES and measure_overlap(each.span, nearby)]
+    stalls = [each for each in losses if each.type is ImpactType.STALLED]
+    others = [each for each in periods if each not in losses]
+    return [*others, _join_stalls(probed, stalls)]
 
 
 def _join_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> ImpactPeriod:
