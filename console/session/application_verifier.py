@@ -85,8 +85,10 @@ class DataVerifier:
             attempts: list[VerifyAttempt] = []
             while True:
                 began = clock.now()
-                attempts.append(await self._command.run(self._list_pd_endpoints(), self._get_sql_endpoint()))
-                if not attempts[-1].error or not attempts[-1].could_run or began >= deadline:
+                attempt = await self._command.run(self._list_pd_endpoints(), self._get_sql_endpoint())
+                attempts.append(attempt)
+                is_retryable = bool(attempt.error) and attempt.could_run
+                if not is_retryable or began >= deadline:
                     break
                 await clock.sleep(min(RETRY_PERIOD_S, deadline - clock.now()))
         verification = self._evaluate_attempts(attempts, began)
@@ -94,19 +96,22 @@ class DataVerifier:
         if status is not DataStatus.INCONCLUSIVE:
             self._covered_injections = injections
             self.is_failing = status is not DataStatus.PASSED
-        self._has_known_damage |= verification.shows_damage
         if status is DataStatus.PASSED:
             self._has_known_damage = False
             self._passing_s = clock.now() - began
-        self.has_passed |= status is DataStatus.PASSED
+            self.has_passed = True
+        elif verification.shows_damage:
+            self._has_known_damage = True
         self._feed(Observation(clock.now(), APPLICATION, VERIFY_KIND, msgspec.to_builtins(verification)))
-        if (actor := self._resources.actor) is not None:
+        actor = self._resources.actor
+        if actor is not None:
             await actor.record_action("verify", status=status.value, why=verification.reason, attempts=len(attempts))
         return verification
 
     def _evaluate_attempts(self, attempts: Sequence[VerifyAttempt], last_began: float) -> Verification:
         last = attempts[-1]
-        quoted = next((attempt for attempt in reversed(attempts) if attempt.error), last)
+        failed = [attempt for attempt in attempts if attempt.error]
+        quoted = failed[-1] if failed else last
         result = Verification(DataStatus.PASSED, quoted.error, quoted.output, len(attempts))
         if not last.error:
             return result
@@ -115,7 +120,8 @@ class DataVerifier:
         result = replace(result, was_app_down=is_app_down, has_timed_out=last.has_timed_out)
         if self._has_known_damage:
             return replace(result, status=DataStatus.STILL_FAILING)
-        if excuse := self._find_excuse(result, last_began) if last.could_run else "it did not start":
+        excuse = self._find_excuse(result, last_began) if last.could_run else "it did not start"
+        if excuse:
             return replace(result, status=DataStatus.INCONCLUSIVE, reason=f"{last.error}; {excuse}")
         if self.is_failing:
             caveat = "the previous verification also failed, so an earlier fault may be the cause"
@@ -128,10 +134,12 @@ class DataVerifier:
         rounds = (each for each in cluster.reads.rounds if each.t >= began - each.seconds)
         if any(each.is_stall or each.is_timestamp_stall for each in rounds):
             return "the cluster was unavailable"
-        if cluster.application and any(each.error for each in cluster.application.sql_rounds if each.t >= began):
-            return "TiDB was unavailable"
-        if result.was_app_down and cluster.application and cluster.application.error_kind in _REJECTIONS:
-            return "the app was rejecting requests"
+        application = cluster.application
+        if application is not None:
+            if any(each.error for each in application.sql_rounds if each.t >= began):
+                return "TiDB was unavailable"
+            if result.was_app_down and application.error_kind in _REJECTIONS:
+                return "the app was rejecting requests"
         if result.has_timed_out and self.is_failing:
             return "it also failed before this fault"
         if result.has_timed_out and self._passing_s > self._timeout_s / 2:  # The data grows after each fault.
@@ -173,4 +181,6 @@ class DataVerifier:
 
     def _list_injections(self) -> frozenset[str]:
         actor = self._resources.actor
-        return frozenset(() if actor is None else (injection.id for injection in actor.injections))
+        if actor is None:
+            return frozenset()
+        return frozenset(injection.id for injection in actor.injections)
