@@ -58,26 +58,33 @@ def find_ambiguity(hypotheses: Sequence[Hypothesis]) -> Ambiguity | None:
     if not hypotheses or hypotheses[0].fault == UNKNOWN_FAULT:
         return None
     best = hypotheses[0]
+    if best.fault == FaultWord.QUORUM_LOSS:
+        return None
+    rival = _find_strongest_rival(best, hypotheses[1:])
+    if rival is None:
+        return None
     parts = set(best.component.split(","))
-    rival = next(
-        (
-            h
-            for h in hypotheses[1:]
-            if h.fault != UNKNOWN_FAULT and h.fault != best.fault and h.confidence >= MIN_RIVAL_CONFIDENCE
-        ),
-        None,
-    )
-    if rival is None or (len(parts) > 1 and rival.component in parts) or best.fault == FaultWord.QUORUM_LOSS:
+    if len(parts) > 1 and rival.component in parts:
         return None  # the individual faults that make up a joint failure are not alternatives to it
     return _build_ambiguity(best, rival, ("", ""))
 
 
+def _find_strongest_rival(best: Hypothesis, rivals: Sequence[Hypothesis]) -> Hypothesis | None:
+    for rival in rivals:
+        if _is_plausible(rival) and rival.fault != best.fault:
+            return rival
+    return None
+
+
+def _is_plausible(hypothesis: Hypothesis) -> bool:
+    return hypothesis.fault != UNKNOWN_FAULT and hypothesis.confidence >= MIN_RIVAL_CONFIDENCE
+
+
 def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Ambiguity | None:
     """Return the ambiguity between the rule-based and model diagnoses, or None if they agree or either is unknown."""
-    if (rules.fault, rules.component) == (model.fault, model.component) or UNKNOWN_FAULT in (
-        rules.fault,
-        model.fault,
-    ):
+    if rules.fault == model.fault and rules.component == model.component:
+        return None
+    if UNKNOWN_FAULT in (rules.fault, model.fault):
         return None
     a = Hypothesis(rules.fault, rules.component, rules.confidence)
     b = Hypothesis(model.fault, model.component, model.confidence)
@@ -87,7 +94,8 @@ def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Ambiguity | None:
 def _build_ambiguity(a: Hypothesis, b: Hypothesis, prefixes: tuple[str, str]) -> Ambiguity:
     # Prefer a test that the console can run itself.
     signatures = load_signatures()
-    decider = next((h for h in (a, b) if h.fault in signatures and signatures[h.fault].probe), a)
+    testable = [h for h in (a, b) if h.fault in signatures and signatures[h.fault].probe]
+    decider = testable[0] if testable else a
     signature = signatures.get(decider.fault, signatures[UNKNOWN_FAULT])
     return Ambiguity(
         between=(f"{prefixes[0]}{a.fault} on {a.component}", f"{prefixes[1]}{b.fault} on {b.component}"),
@@ -119,11 +127,7 @@ def diagnose(
     signature = load_signatures()[fault].adapt_to(clues, cluster.traits)
     words = _build_words(names, incident, cluster, known_start)
     is_over = incident.cause_ended is not None
-    headline = (signature.after if is_over else signature.during).format(**words)
-    if incident.domain is not None and fault == FaultWord.KILL and not is_over:
-        headline = f"{words['c']} is down: its servers exited abruptly {words['age']} ago."
-    if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
-        headline = "Most likely " + (headline if signature.during.startswith("{") else _lower_first(headline))
+    headline = _write_headline(signature, fault, best.confidence, incident, words)
     if impact is None:
         impact = summarize_span(measure_impact(cluster, list_fault_times([incident])), incident.began, incident.ended)
     # Client performance is irrelevant to a consistency violation.
@@ -140,9 +144,9 @@ def diagnose(
         evidence=tuple(filter(None, (*reasons, *response))),
         impact=tuple(filter(None, (*clients, election))),
     )
-    repair = (
-        load_signatures()[rivals[0].fault].adapt_to((), cluster.traits) if fault == FaultWord.QUORUM_LOSS else signature
-    )
+    repair = signature
+    if fault == FaultWord.QUORUM_LOSS:
+        repair = load_signatures()[rivals[0].fault].adapt_to((), cluster.traits)
     return Diagnosis(
         fault=best.fault,
         component=best.component,
@@ -150,9 +154,7 @@ def diagnose(
         narrative=" ".join(filter(None, sentences)),
         hypotheses=hypotheses,
         action=signature.action.format(**words),
-        commands=tuple(
-            dict.fromkeys(c for name in names[:MAX_NAMED] for c in fill_commands(repair, find_component(name, cluster)))
-        ),
+        commands=_list_commands(repair, names, cluster),
         severity=_evaluate_severity(best, incident, cluster, impact, signature.severity),
         risks=signature.risks,
         affected=incident.components,
@@ -163,6 +165,29 @@ def diagnose(
         domain="" if incident.domain is None or fault == FaultWord.QUORUM_LOSS else incident.domain.selector,
         sections=sections,
     )
+
+
+def _write_headline(
+    signature: Signature, fault: str, confidence: float, incident: Incident, words: Mapping[str, str]
+) -> str:
+    if incident.cause_ended is not None:
+        headline = signature.after.format(**words)
+    elif incident.domain is not None and fault == FaultWord.KILL:
+        headline = f"{words['c']} is down: its servers exited abruptly {words['age']} ago."
+    else:
+        headline = signature.during.format(**words)
+    if confidence >= MIN_CERTAIN_CONFIDENCE or fault == FaultWord.UNKNOWN:
+        return headline
+    if signature.during.startswith("{"):  # a name keeps its case
+        return f"Most likely {headline}"
+    return f"Most likely {_lower_first(headline)}"
+
+
+def _list_commands(repair: Signature, names: list[str], cluster: Cluster) -> tuple[str, ...]:
+    commands = list[str]()
+    for name in names[:MAX_NAMED]:
+        commands += fill_commands(repair, find_component(name, cluster))
+    return tuple(dict.fromkeys(commands))
 
 
 def _name_cause(signature: Signature, confidence: float) -> str:
@@ -177,7 +202,10 @@ def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cl
     if incident.domain is None:
         return names
     role = ROLE_BY_FAMILY.get(best.component, Role.STORE) if best.fault == FaultWord.QUORUM_LOSS else Role.STORE
-    return [next((name for name in names if find_role(cluster, name) is role), names[0])]
+    for name in names:
+        if find_role(cluster, name) is role:
+            return [name]
+    return [names[0]]
 
 
 def _describe_domain(names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
@@ -221,23 +249,25 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
     This covers an unconfirmed symptom, a stop that may be a restart, extra load with no client impact, and unexplained
     slowness on a busy host.
     """
+    if not incident.sure:
+        return True
+    has_client_symptom = any(f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings)
+    if best_hypothesis.fault in LOAD_FAULTS and not has_client_symptom:
+        return True
+    if is_stop_unsettled(incident, cluster.t):
+        return True
     strong = {f.symptom for f in incident.findings if f.alone}
-    is_vague = all(SYMPTOMS[s].strength is EvidenceStrength.SPREAD and not s.has(Trait.STALL) for s in strong) and (
-        best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
-    )
-    is_unfelt = best_hypothesis.fault in LOAD_FAULTS and not any(
-        f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings
-    )
-    return (
-        not incident.sure or is_unfelt or is_stop_unsettled(incident, cluster.t) or (is_vague and is_host_busy(cluster))
-    )
+    is_vague = all(SYMPTOMS[s].strength is EvidenceStrength.SPREAD and not s.has(Trait.STALL) for s in strong)
+    is_unexplained = best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
+    return is_vague and is_unexplained and is_host_busy(cluster)
 
 
 def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_start: float | None) -> dict[str, str]:
     """Return the placeholder values for signature templates."""
     began = incident.began if known_start is None else known_start
     at_least = "at least " if incident.began_before_session and known_start is None else ""
-    duration = at_least + format_duration((cluster.t if incident.cause_ended is None else incident.cause_ended) - began)
+    ended = cluster.t if incident.cause_ended is None else incident.cause_ended
+    duration = at_least + format_duration(ended - began)
     role = find_role(cluster, names[0])
     members = (role if role in SERVER_ROLES else Role.STORE).plural
     if incident.domain is not None:
@@ -260,8 +290,10 @@ def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_s
 
 
 def _quote_crash_log(name: str, incident: Incident) -> str:
-    words = (f.other for f in incident.findings if f.symptom is Symptom.CRASHED and f.component == name)
-    return next(words, "").rstrip(".")
+    for finding in incident.findings:
+        if finding.symptom is Symptom.CRASHED and finding.component == name:
+            return finding.other.rstrip(".")
+    return ""
 
 
 def _lower_first(text: str) -> str:
@@ -281,23 +313,42 @@ def _describe_reasons(
     signature = load_signatures()[best_hypothesis.fault]
     is_recurring = best_hypothesis.fault in _RECURRING_FAULTS
     for name in names[:MAX_NAMED]:
-        findings = [
-            f
-            for f in list_findings(incident, name)
-            if f.symptom not in _DESCRIBED_APART
-            and not (f.symptom is Symptom.CRASHED and name == names[0] and "{crash_log}" in adapted.during)
-            and not (is_silent_end(f) and adapted.states_silent_end)
-            and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
-        ]
+        findings = []
+        for finding in list_findings(incident, name):
+            is_repeated = _is_described_elsewhere(finding, adapted, is_first_component=name == names[0])
+            if not is_repeated and _is_evidence(finding, incident, signature):
+                findings.append(finding)
         if is_recurring:  # the facts already describe the whole loop
             findings = [f for f in findings if f.fault] or findings
-        findings.sort(key=lambda f: (SYMPTOMS[f.symptom].strength, -signature.weights.get(f.symptom, 0.0)))
-        strongest: dict[object, Finding] = {}
-        for finding in findings:
-            strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].signal, finding)
-        for finding in list(strongest.values())[: MAX_REASONS if len(names) == 1 else 1]:
+        max_reasons = MAX_REASONS if len(names) == 1 else 1
+        for finding in _list_strongest_per_signal(findings, signature)[:max_reasons]:
             is_named = names == [finding.component] and "{c}" in signature.during and incident.domain is None
             yield _describe_finding(finding, incident, noun, is_named=is_named, is_recurring=is_recurring)
+
+
+def _is_described_elsewhere(finding: Finding, adapted: Signature, *, is_first_component: bool) -> bool:
+    if finding.symptom in _DESCRIBED_APART:
+        return True
+    if finding.symptom is Symptom.CRASHED and is_first_component and "{crash_log}" in adapted.during:
+        return True
+    return is_silent_end(finding) and adapted.states_silent_end
+
+
+def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> bool:
+    if finding.fault or (finding.alone and incident.facts):
+        return True
+    if finding.symptom in signature.weights:
+        return signature.weights[finding.symptom] > 0
+    return finding.alone
+
+
+def _list_strongest_per_signal(findings: Sequence[Finding], signature: Signature) -> list[Finding]:
+    ranked = sorted(findings, key=lambda f: (SYMPTOMS[f.symptom].strength, -signature.weights.get(f.symptom, 0.0)))
+    strongest: dict[object, Finding] = {}
+    for finding in ranked:
+        signal = finding.symptom if finding.fault else SYMPTOMS[finding.symptom].signal
+        strongest.setdefault(signal, finding)
+    return list(strongest.values())
 
 
 def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_named: bool, is_recurring: bool) -> str:
@@ -306,8 +357,11 @@ def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_nam
     is_past = is_counted or is_momentary or not finding.active or incident.cause_ended is not None
     text = describe_finding(finding, is_past=is_past, by_pronoun=is_named, noun=noun)
     starts_with_name = text.startswith(tuple(filter(None, (finding.component, finding.other))))
-    count = f" That happened {finding.times} times." if is_counted else ""
-    return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"
+    if not starts_with_name:
+        text = text[:1].upper() + text[1:]
+    if is_counted:
+        return f"{text}. That happened {finding.times} times."
+    return f"{text}."
 
 
 def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> list[str]:
@@ -347,9 +401,11 @@ def _describe_response(
     if before := incident.restarted_before:
         others_text = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
         yield f"It is part of a rolling restart, after {others_text}."
-    if incident.cause_ended is not None and incident.ended is None:
+    if incident.cause_ended is None:
+        return
+    if incident.ended is None:
         yield "The cause has cleared and the cluster is recovering."
-    elif incident.cause_ended is not None and incident.ended is not None and incident.ended - incident.cause_ended >= 1:
+    elif incident.ended - incident.cause_ended >= 1:
         yield f"Recovery took another {format_duration(incident.ended - incident.cause_ended)}."
 
 
@@ -359,7 +415,8 @@ def _describe_store_response(
     pd = cluster.stores[name].pd
     left = findings.get(Symptom.LEADERS_LEFT)
     if left is not None:
-        yield f"Its {'only leader' if left.value == 1 else f'{left.value:,.0f} leaders'} moved to {left.other}."
+        moved = "only leader" if left.value == 1 else f"{left.value:,.0f} leaders"
+        yield f"Its {moved} moved to {left.other}."
     elif lasts and pd is not None and (leaders := count_leaders(cluster, pd)) is not None:
         yield f"PD still reports {pluralize(leaders, 'leader')} on it." if leaders else "It has no leaders."
     if lasts and pd is not None and pd.state in ("Disconnected", "Down"):
@@ -414,13 +471,15 @@ def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) 
     """Describe the plausible alternative faults, or return an empty string."""
     if best_hypothesis.fault == FaultWord.QUORUM_LOSS or "," in best_hypothesis.component:
         return ""
-    plausible = (h for h in rivals if h.confidence >= MIN_RIVAL_CONFIDENCE and h.fault != FaultWord.UNKNOWN)
-    nouns = [
-        load_signatures()[h.fault].noun
-        + ("" if h.component in (best_hypothesis.component, UNKNOWN_COMPONENT) else f" on {h.component}")
-        for h in plausible
-    ][:MAX_REASONS]
-    also = (
-        "" if best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.component == UNKNOWN_COMPONENT else "also "
-    )
-    return f"It may {also}be {' or '.join(nouns)}." if nouns else ""
+    nouns = []
+    for rival in filter(_is_plausible, rivals):
+        noun = load_signatures()[rival.fault].noun
+        if rival.component not in (best_hypothesis.component, UNKNOWN_COMPONENT):
+            noun += f" on {rival.component}"
+        nouns.append(noun)
+    if not nouns:
+        return ""
+    alternatives = " or ".join(nouns[:MAX_REASONS])
+    if best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.component == UNKNOWN_COMPONENT:
+        return f"It may be {alternatives}."
+    return f"It may also be {alternatives}."
