@@ -40,23 +40,32 @@ class StoreLinksDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
         new_scrapes = self._samples.take_scrapes(cluster)
-        names = {str(s.pd.id): n for n, s in cluster.stores.items() if s.pd is not None} if new_scrapes else {}
+        if not new_scrapes:
+            return
+        names = {str(store.pd.id): name for name, store in cluster.stores.items() if store.pd is not None}
         for name, m in new_scrapes:
             self._reports[name] = m.at, self._find_bad_links(name, m, names)
             if m.rates.get("pd_failures"):
                 ledger.report(Symptom.PD_LOST, name, find_middle(m))
             else:
                 ledger.clear(Symptom.PD_LOST, name, find_middle(m))
-        if new_scrapes:
-            for symptom in (Symptom.PEERS_LOST, Symptom.PEERS_SLOW):
-                self._evaluate_links(symptom, find_middle(new_scrapes[-1][1]), cluster, ledger)
+        _, last_scrape = new_scrapes[-1]
+        for symptom in (Symptom.PEERS_LOST, Symptom.PEERS_SLOW):
+            self._evaluate_links(symptom, find_middle(last_scrape), cluster, ledger)
 
     def _find_bad_links(self, name: str, m: StoreMetrics, names: Mapping[str, str]) -> dict[str, Symptom]:
-        peers = (key.removeprefix("net_n/") for key in m.rates if key.startswith("net_n/"))
-        evaluated_links = (
-            (names[peer], self._evaluate_link(name, peer, m)) for peer in peers if names.get(peer, name) != name
-        )
-        return {peer: symptom for peer, symptom in evaluated_links if symptom is not None}
+        """Return the symptom of each bad link of a store, by peer name. `names` maps store IDs to names."""
+        bad_links = {}
+        for key in m.rates:
+            if not key.startswith("net_n/"):
+                continue
+            peer_id = key.removeprefix("net_n/")
+            if peer_id not in names or names[peer_id] == name:
+                continue
+            symptom = self._evaluate_link(name, peer_id, m)
+            if symptom is not None:
+                bad_links[names[peer_id]] = symptom
+        return bad_links
 
     def _evaluate_link(self, name: str, peer: str, m: StoreMetrics) -> Symptom | None:
         """Return a link's symptom, if any, based on its probe rate and mean probe duration."""
@@ -78,23 +87,34 @@ class StoreLinksDetector(Detector):
 
     def _evaluate_links(self, symptom: Symptom, t: float, cluster: Cluster, ledger: Ledger) -> None:
         """Report the store that all bad links have in common, if at least two stores report them."""
-        fresh = {
-            name: links
-            for name, (reported_at, links) in self._reports.items()
-            if cluster.t - reported_at < FRESH_SCRAPE_S
-        }
-        bad = {name: [peer for peer, s in links.items() if s is symptom] for name, links in fresh.items()}
-        links = {frozenset((name, peer)) for name, peers in bad.items() for peer in peers}
-        centre = find_common_store(links, cluster.stores) if sum(map(bool, bad.values())) > 1 else None
-        if centre is not None:
-            ledger.report(symptom, centre, t)
-        if ledger.active:
-            for name in cluster.stores:
-                if name != centre and sum(name in link for link in links) <= (0 if bad.get(name) else 1):
-                    ledger.clear(symptom, name, t)
+        links = set[Link]()
+        reporters = set[str]()
+        for name, (reported_at, bad_links) in self._reports.items():
+            if cluster.t - reported_at >= FRESH_SCRAPE_S:
+                continue
+            for peer, link_symptom in bad_links.items():
+                if link_symptom is symptom:
+                    links.add(frozenset((name, peer)))
+                    reporters.add(name)
+
+        common_store = find_common_store(links, cluster.stores) if len(reporters) > 1 else None
+        if common_store is not None:
+            ledger.report(symptom, common_store, t)
+        if not ledger.active:
+            return
+        for name in cluster.stores:
+            if name == common_store:
+                continue
+            # A single bad link that only the peer reports does not count against a store.
+            tolerated_links = 0 if name in reporters else 1
+            if sum(name in link for link in links) <= tolerated_links:
+                ledger.clear(symptom, name, t)
 
 
 def find_common_store(links: set[Link], stores: Collection[str]) -> str | None:
     """Return the store common to all bad links. Requires two bad links, or one in a two-store cluster."""
-    common = frozenset.intersection(*links) if links else frozenset()
-    return min(common) if len(common) == 1 and len(links) >= min(2, len(stores) - 1) else None
+    required_links = min(2, len(stores) - 1)
+    if not links or len(links) < required_links:
+        return None
+    common = frozenset.intersection(*links)
+    return min(common) if len(common) == 1 else None
