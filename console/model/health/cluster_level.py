@@ -63,9 +63,16 @@ def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
     if not confirmed_incidents:
         if is_load_stalled(cluster):
             return Level.ORANGE
-        return Level.YELLOW if list_failing(cluster) or find_health_problems(cluster) else Level.GREEN
-    is_noticed = any(f.active and f.symptom.has(Trait.CLIENT_IMPACT) for i in confirmed_incidents for f in i.findings)
-    return Level.ORANGE if is_noticed or len(confirmed_incidents) > 1 else Level.YELLOW
+        if list_failing(cluster) or find_health_problems(cluster):
+            return Level.YELLOW
+        return Level.GREEN
+    if any(map(_has_client_impact, confirmed_incidents)) or len(confirmed_incidents) > 1:
+        return Level.ORANGE
+    return Level.YELLOW
+
+
+def _has_client_impact(incident: Incident) -> bool:
+    return any(finding.active and finding.symptom.has(Trait.CLIENT_IMPACT) for finding in incident.findings)
 
 
 def list_open(incidents: Sequence[Incident]) -> list[Incident]:
@@ -84,11 +91,10 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
         reasons.append(HealthProblem(LOST_MAJORITY, "", _describe_lost_majority(lost_majority)))
     if is_load_stalled(cluster):
         reasons.append(HealthProblem("stalled", "", "no client requests are succeeding"))
-    reasons += [
-        HealthProblem(h.condition.value, h.name, f"{h.name} is {h.condition.label}: {h.why}")
-        for h in list_failing(cluster)
-        if h.name not in named_components
-    ]
+    for health in list_failing(cluster):
+        if health.name not in named_components:
+            text = f"{health.name} is {health.condition.label}: {health.why}"
+            reasons.append(HealthProblem(health.condition.value, health.name, text))
     return reasons + find_health_problems(cluster)
 
 
@@ -98,8 +104,9 @@ def explain_unknown_state(cluster: Cluster) -> UnknownReason:
         return UnknownReason(describe_console_delay(cluster), "host overloaded")
     if _is_majority_only_unheard(cluster):
         return UnknownReason("probes to most stores time out, but PD still gets their heartbeats", "probes time out")
-    if error := next((s.error for s in cluster.sources.values() if not s.ok and s.error), ""):
-        return UnknownReason(error, "sources failing")
+    for source in cluster.sources.values():
+        if not source.ok and source.error:
+            return UnknownReason(source.error, "sources failing")
     return UnknownReason("no stores discovered", "no stores")
 
 
@@ -148,11 +155,15 @@ def _describe_lost_majority(role: Role) -> str:
 def is_load_stalled(cluster: Cluster) -> bool:
     """Return whether clients send requests and none succeeds. A cluster without any load is not stalled."""
     load = cluster.workload
+    if load.finished or load.by_stores or cluster.is_tool_down:
+        return False
+    if not load.by_application and is_load_running(cluster) is False:
+        return False
     latest = load.intervals[-STALLED_INTERVALS:]
-    is_running = load.by_application or is_load_running(cluster) is not False
-    is_asking = is_running and not (load.finished or load.by_stores or cluster.is_tool_down)
-    is_fresh = len(latest) == STALLED_INTERVALS and cluster.t - latest[-1].t < latest[-1].seconds + MAX_INTERVAL_DELAY_S
-    return is_asking and is_fresh and not any(i.count for i in latest)
+    if len(latest) < STALLED_INTERVALS:
+        return False
+    is_fresh = cluster.t - latest[-1].t < latest[-1].seconds + MAX_INTERVAL_DELAY_S
+    return is_fresh and not any(interval.count for interval in latest)
 
 
 def count_well(cluster: Cluster, role: Role) -> int | None:
@@ -170,10 +181,10 @@ def is_unobservable(cluster: Cluster) -> bool:
     is unreachable only from the console. It also applies if no component has reported, or if no store is known, because
     PD alone cannot serve clients.
     """
+    if is_console_starved(cluster) and not has_fresh_answers(cluster):
+        return True
     sources = [s for s in cluster.sources.values() if s.name != "ycsb"]
-    if (is_console_starved(cluster) and not has_fresh_answers(cluster)) or (
-        len(sources) >= 2 and not any(s.ok for s in sources)
-    ):
+    if len(sources) >= 2 and not any(s.ok for s in sources):
         return True
     traits = cluster.traits
     if traits.is_proxied and not any(s.ok for s in sources if s.name == traits.source or s.name in cluster.members):
@@ -211,10 +222,16 @@ def has_fresh_answers(cluster: Cluster) -> bool:
     If so, the cluster's state is known even when the host is overloaded.
     """
     stores = [_find_last_response(cluster, s) for s in cluster.stores.values() if not is_down(cluster, s.name)]
-    members = [max((p.last_ok or 0.0 for p in cluster.get_probes(n).values()), default=0.0) for n in cluster.members]
+    members = [_find_last_member_response(cluster, name) for name in cluster.members]
     oldest = cluster.t - FRESH_S
-    is_pd_heard = not members or sum(t >= oldest for t in members) * 2 > len(members)
-    return bool(stores) and min(stores) >= oldest and is_pd_heard
+    if not stores or min(stores) < oldest:
+        return False
+    fresh_members = [t for t in members if t >= oldest]
+    return not members or len(fresh_members) * 2 > len(members)
+
+
+def _find_last_member_response(cluster: Cluster, name: str) -> float:
+    return max((probe.last_ok or 0.0 for probe in cluster.get_probes(name).values()), default=0.0)
 
 
 def _find_last_response(cluster: Cluster, store: Store) -> float:
@@ -253,5 +270,7 @@ def describe_console_delay(cluster: Cluster) -> str:
     if not is_console_delayed(cluster):
         return ""
     observer = cluster.observer
-    load_text = f", load {observer.load:.0f} per core" if observer.load is not None and observer.load > 2 else ""
-    return f"host overloaded: console lag {observer.late_ms / 1000:.1f}s{load_text}"
+    text = f"host overloaded: console lag {observer.late_ms / 1000:.1f}s"
+    if observer.load is not None and observer.load > 2:
+        text += f", load {observer.load:.0f} per core"
+    return text

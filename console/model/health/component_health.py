@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import lru_cache
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -75,7 +76,6 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
         return ComponentHealth(name, Role.STORE, Condition.LOST, "it was destroyed or replaced")
     if is_joining(store.pd) and _evaluate_instance(cluster, name) is None:
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "new store, no heartbeat yet")
-    state = store.pd.state if store.pd is not None else None
     port = _evaluate_store_port(cluster, store)
     if port is None and name not in cluster.instances:
         port = _evaluate_by_heartbeats(store.pd)
@@ -84,13 +84,17 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
     )
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
-    if state is None:  # a responsive port does not prove that the store is serving
+    pd = store.pd
+    if pd is None or pd.state is None:  # a responsive port does not prove that the store is serving
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, f"{why}, no status from PD")
-    if store.pd is not None and is_leaving(store.pd):
-        return ComponentHealth(name, Role.STORE, Condition.LEAVING, f"{store.pd.regions or 0} regions to move")
+    if is_leaving(pd):
+        return ComponentHealth(name, Role.STORE, Condition.LEAVING, f"{pd.regions or 0} regions to move")
     instance = cluster.instances.get(name)
-    started_at = instance.started_at - MAX_EVENT_DELAY_S if instance and instance.started_at is not None else None
-    if missing := find_missing_sign(StoreSigns(state, started_at, store.pd.beat_at if store.pd else None)):
+    started_at = None
+    if instance is not None and instance.started_at is not None:
+        started_at = instance.started_at - MAX_EVENT_DELAY_S
+    missing = find_missing_sign(StoreSigns(pd.state, started_at, pd.beat_at))
+    if missing:
         return ComponentHealth(name, Role.STORE, Condition.ILL, missing)
     return ComponentHealth(name, Role.STORE, Condition.WELL, "PD reports it as Up")
 
@@ -121,8 +125,10 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     condition, why = instance or port or _evaluate_by_others(cluster, name) or _NEVER_HEARD
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port responds, but not as PD")
-    if condition is not Condition.LOST and (doubting_members := _list_members_reporting_unhealthy(cluster, name)):
-        return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting_members, "unhealthy"))
+    if condition is not Condition.LOST:
+        doubting_members = _list_members_reporting_unhealthy(cluster, name)
+        if doubting_members:
+            return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting_members, "unhealthy"))
     return ComponentHealth(name, Role.PD, condition, why)
 
 
@@ -138,9 +144,11 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
     port = _evaluate_port(_choose_probe(cluster, name))
     health = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
     pd = cluster.stores[name].pd if name in cluster.stores else None  # set for TiFlash
-    if (health is None or health[0] is Condition.WELL) and pd is not None and pd.state in ("Disconnected", "Down"):
-        health = Condition.ILL, f"PD reports it as {pd.state}"
-    return ComponentHealth(name, role, *(health or _evaluate_unprobed(cluster, name, role)))
+    has_own_problem = health is not None and health[0] is not Condition.WELL
+    if not has_own_problem and pd is not None and pd.state in ("Disconnected", "Down"):
+        return ComponentHealth(name, role, Condition.ILL, f"PD reports it as {pd.state}")
+    condition, why = health or _evaluate_unprobed(cluster, name, role)
+    return ComponentHealth(name, role, condition, why)
 
 
 def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
@@ -148,9 +156,9 @@ def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Conditi
     instance = cluster.instances.get(name)
     server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
-        return (
-            (Condition.WELL, "its PD lease is active") if server.has_lease else (Condition.LOST, "its PD lease expired")
-        )
+        if server.has_lease:
+            return Condition.WELL, "its PD lease is active"
+        return Condition.LOST, "its PD lease expired"
     if instance is not None and instance.state == "restarting":
         return Condition.LOST, "its container is restarting"
     is_settled = role.traits.is_port_guessed or cluster.t >= FIRST_PROBE_S
@@ -176,8 +184,12 @@ def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | No
         return Condition.LOST, "PD reports it as Down"
     if is_leaving(store) and store.beat_at is None:  # PD reports Offline whether the store runs or not
         return Condition.LOST, "PD has no heartbeat from it"
-    age = store.at - store.beat_at if store.beat_at is not None else 0.0
-    return (Condition.LOST, f"no heartbeat to PD for {age:.0f}s") if age > MAX_HEARTBEAT_AGE_S else None
+    if store.beat_at is None:
+        return None
+    age_s = store.at - store.beat_at
+    if age_s > MAX_HEARTBEAT_AGE_S:
+        return Condition.LOST, f"no heartbeat to PD for {age_s:.0f}s"
+    return None
 
 
 def _evaluate_unobservable(
@@ -185,9 +197,12 @@ def _evaluate_unobservable(
 ) -> tuple[Condition, str] | None:
     """Return UNKNOWN for an unreachable component on an unobservable host, because it may still be running."""
     instance = cluster.instances.get(name)
-    if instance is None or instance.state != "unobservable" or port is None or port[0] is not Condition.LOST:
+    if instance is None or instance.state != "unobservable" or port is None:
         return None
-    return Condition.UNKNOWN, f"{port[1]}, and its host {instance.host} cannot be observed"
+    condition, why = port
+    if condition is not Condition.LOST:
+        return None
+    return Condition.UNKNOWN, f"{why}, and its host {instance.host} cannot be observed"
 
 
 def _describe_port(reach: Reach) -> str:
@@ -276,7 +291,7 @@ def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
 
     Either another program is listening on the port, or PD is rejecting the console's requests.
     """
-    member_probes = [p for k in ("stores", "members") if (p := probes.get(k)) is not None]
+    member_probes = [probes[kind] for kind in ("stores", "members") if kind in probes]
     return bool(member_probes) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in member_probes)
 
 
@@ -287,7 +302,8 @@ def _evaluate_by_others(cluster: Cluster, name: str) -> tuple[Condition, str] | 
 
 
 def _format_views(members: list[str], view: str) -> str:
-    return f"{', '.join(members)} report{'s' if len(members) == 1 else ''} it as {view}"
+    verb = "reports" if len(members) == 1 else "report"
+    return f"{', '.join(members)} {verb} it as {view}"
 
 
 def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
@@ -295,13 +311,12 @@ def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
 
     A majority is required because a partitioned member reports all others as unhealthy.
     """
-    views = {
-        other_member.name: other_member.health[name]
-        for other_member in cluster.members.values()
-        if other_member.name != name
-        and name in other_member.health
-        and not cluster.get_port_probe(other_member.name).lost
-    }
+    views = {}
+    for reporter in cluster.members.values():
+        if reporter.name == name or name not in reporter.health:
+            continue
+        if not cluster.get_port_probe(reporter.name).lost:
+            views[reporter.name] = reporter.health[name]
     doubting_members = sorted(n for n, healthy in views.items() if not healthy)
     return doubting_members if len(doubting_members) * 2 > len(views) else []
 
@@ -366,6 +381,18 @@ def _sort_names(names: frozenset[str]) -> tuple[str, ...]:
     return tuple(sorted(names, key=natural_sort_key))
 
 
+class _CachedStore(NamedTuple):
+    """A store's health and the inputs it was evaluated from, which are compared by identity."""
+
+    store: object
+    instance: object
+    probes: object
+    health: ComponentHealth
+
+    def has_inputs(self, store: object, instance: object, probes: object) -> bool:
+        return self.store is store and self.instance is instance and self.probes is probes
+
+
 class _HealthCache:
     """Caches the evaluations of the most recent cluster snapshot.
 
@@ -373,7 +400,7 @@ class _HealthCache:
     """
 
     last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
-    by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # store, instance, probes, result
+    by_store: Mapping[str, _CachedStore] = {}
 
 
 def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
@@ -401,20 +428,14 @@ def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth
     for name in names:
         store = cluster.stores.get(name)
         instance = cluster.instances.get(name)
-        known_health = before.get(name)
         probes = cluster.get_probes(name)
         is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
-        if (
-            is_silent
-            or known_health is None
-            or known_health[0] is not store
-            or known_health[1] is not instance
-            or known_health[2] is not probes
-        ):
-            known_health = store, instance, probes, evaluate_store(cluster, name)
-        healths[name] = known_health
+        cached = before.get(name)
+        if is_silent or cached is None or not cached.has_inputs(store, instance, probes):
+            cached = _CachedStore(store, instance, probes, evaluate_store(cluster, name))
+        healths[name] = cached
     _HealthCache.by_store = healths
-    return [health for *_, health in healths.values()]
+    return [cached.health for cached in healths.values()]
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:
@@ -431,5 +452,9 @@ def is_load_running(cluster: Cluster) -> bool | None:
     """Return whether the load generator is running, or None if there is none or it cannot be observed."""
     if cluster.load_tool is not None:
         return cluster.load_tool.is_on
-    instance = next((c for c in cluster.instances.values() if c.role is Role.LOAD), None)
-    return None if instance is None or instance.state == "unobservable" else instance.state == "running"
+    for instance in cluster.instances.values():
+        if instance.role is Role.LOAD:
+            if instance.state == "unobservable":
+                return None
+            return instance.state == "running"
+    return None
