@@ -84,10 +84,13 @@ def build_row(f: InstanceFacts) -> dict[str, Any]:
     }
     zone = f.zone or f.labels.get("zone", "")
     texts = {"host": f.host, "zone": zone, "namespace": f.namespace, "reason": f.reason}
-    row |= {name: text for name, text in texts.items() if text}
+    for name, text in texts.items():
+        if text:
+            row[name] = text
     if f.unhealthy:
         row["unhealthy"] = True
-    if advertised_ips := [a for a in list_advertised_addresses(f.command) if is_ip_address(get_host(a))]:
+    advertised_ips = [a for a in list_advertised_addresses(f.command) if is_ip_address(get_host(a))]
+    if advertised_ips:
         row["advertised_ips"] = advertised_ips[:MAX_ADDRESSES]  # with their ports
     return row
 

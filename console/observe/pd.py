@@ -203,7 +203,9 @@ class PdMemberProbe:
 
     def _choose_url(self) -> str | None:
         """Return the published URL, or the direct URL if the engine that serves the published port is down."""
-        return self._own() if self._refused and self._reach.answers else self._url()
+        if self._refused and self._reach.answers:
+            return self._own()
+        return self._url()
 
     async def _request_local(self) -> None:
         await self._request_all(LOCAL_POLLS)
@@ -268,11 +270,7 @@ class PdMemberProbe:
         elif poll.kind == "stores" and not response.ok:
             self._health.report_failure(response.failure)
         recorded_response["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
-        if (
-            poll.counted
-            and isinstance(recorded_response.get("body"), int)
-            and recorded_response["body"] >= LONG_LIST_ITEMS
-        ):
+        if poll.counted and _is_long_list(recorded_response.get("body")):
             self._skips_left[poll.kind] = LONG_LIST_FACTOR - 1
         if poll is ELECTION_POLL and response.status:
             self._skips_left[poll.kind] = ELECTION_POLL_FACTOR - 1
@@ -283,13 +281,15 @@ class PdMemberProbe:
         self._emit(Observation(self._clock.now(), self.name, kind, response))
 
 
+def _is_long_list(count: object) -> bool:
+    return isinstance(count, int) and count >= LONG_LIST_ITEMS
+
+
 def reduce_response(poll: PdPoll, response: PdResponse) -> dict[str, Any]:
     """Convert a response to its recording format."""
     if response.error:
-        return {
-            "error": response.error,
-            "msg": f"{poll.path}: {response.message}" if response.status else response.message,
-        }
+        message = f"{poll.path}: {response.message}" if response.status else response.message
+        return {"error": response.error, "msg": message}
     if response.status == 404 and poll.absent is not None:
         return {"status": 200, "body": poll.absent}
     if not response.ok:

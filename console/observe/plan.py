@@ -155,7 +155,11 @@ class Sources:
         self._is_eventful = is_eventful
         is_small = 0 < (cluster.regions.total or 0) <= SHORT_LIST_REGIONS
         placement = hash_placement(cluster) if is_small else None
-        if (is_eventful or placement not in (None, self._listed_placement)) and self._start_listing():
+        has_moved = placement not in (None, self._listed_placement)
+        if not is_eventful and not has_moved:
+            return
+        has_started = self._start_listing()
+        if has_started:
             self._listed_placement = placement
 
     def _start_listing(self) -> bool:
@@ -253,7 +257,9 @@ class Sources:
         while True:
             response = await self.pd.request_any("POST", SQL_POLL.path, SQL_POLL.post, api="")
             recorded_response = reduce_response(SQL_POLL, response)
-            if response.ok and (has_listed := has_listed or bool(recorded_response.get("body"))):
+            if response.ok and recorded_response.get("body"):
+                has_listed = True
+            if response.ok and has_listed:
                 self._emit(Observation(self._clock.now(), response.member, SQL_POLL.kind, recorded_response))
             await self._clock.sleep(SQL_LIST_PERIOD_S)
 

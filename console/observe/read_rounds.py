@@ -58,8 +58,8 @@ def choose_sample(leaders: Mapping[bytes, int]) -> dict[bytes, int]:
     for key, store in leaders.items():
         turns[key] = counts[store]
         counts[store] += 1
-    chosen_stores = sorted(leaders, key=turns.__getitem__)[:MAX_SAMPLED_REGIONS]
-    return {key: leaders[key] for key in chosen_stores}
+    chosen_keys = sorted(leaders, key=turns.__getitem__)[:MAX_SAMPLED_REGIONS]
+    return {key: leaders[key] for key in chosen_keys}
 
 
 class ReadRounds:
@@ -93,7 +93,10 @@ class ReadRounds:
 
     def set_sample(self, leaders: Mapping[bytes, int]) -> None:
         """Replace the sampled keys and their initial leaders. Existing keys keep their known leader."""
-        self._sample = {key: self._sample.get(key) or SampledRegion(key, store) for key, store in leaders.items()}
+        sample: dict[bytes, SampledRegion] = {}
+        for key, store in leaders.items():
+            sample[key] = self._sample.get(key) or SampledRegion(key, store)
+        self._sample = sample
         self._open = {key: read for key, read in self._open.items() if key in self._sample}
 
     def begin_round(self) -> None:

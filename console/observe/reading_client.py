@@ -121,7 +121,8 @@ class ReadingClient:
 
     async def _exchange_timestamp(self, member: str) -> None:
         try:
-            self._cluster_id = self._cluster_id or int(await request_cluster_id(self._pd))
+            if not self._cluster_id:
+                self._cluster_id = int(await request_cluster_id(self._pd))
             await self._timestamp_client.fetch_timestamp(member, self._cluster_id)
         except TimestampRefusedError as error:
             answer = TimestampAnswer.REFUSED
@@ -146,7 +147,9 @@ class ReadingClient:
         regions = await self._list_regions()
         if not regions:
             raise SourceError("PD lists no regions")
-        needed_stores = {store for key in self._take_sample(regions) for store in self._client.list_stores(key)}
+        needed_stores: set[int] = set()
+        for key in self._take_sample(regions):
+            needed_stores.update(self._client.list_stores(key))
         for store in sorted(needed_stores.intersection(stores)):
             try:
                 await self._client.connect(store)
@@ -164,7 +167,9 @@ class ReadingClient:
         """Return the next page of regions. Cycling through the pages eventually covers all stores."""
         path = f"/regions/key?limit={caps.MAX_LISTED_REGIONS}&key={quote(self._next_page, safe='')}"
         response = await self._pd.request_any("GET", path)
-        rows = read_list(read_mapping(response.body).get("regions"))[: caps.MAX_LISTED_REGIONS] if response.ok else []
-        regions = [region for region in map(parse_region, rows) if region is not None]
+        regions = []
+        if response.ok:
+            rows = read_list(read_mapping(response.body).get("regions"))[: caps.MAX_LISTED_REGIONS]
+            regions = [region for region in map(parse_region, rows) if region is not None]
         self._next_page = regions[-1].end if regions else b""
         return regions

@@ -67,8 +67,9 @@ class PackedObservations(Sequence[Observation]):
 
     def iterate_source(self, src: str) -> Iterator[Observation]:
         """Return the observations of one source, without decoding the others."""
-        word = msgspec.json.encode(src)
-        return (o for line in self._lines if word in line and (o := _decode_observation(line)).src == src)
+        encoded_src = msgspec.json.encode(src)
+        candidates = (_decode_observation(line) for line in self._lines if encoded_src in line)
+        return (observation for observation in candidates if observation.src == src)
 
     def __len__(self) -> int:
         return len(self._lines)
@@ -175,7 +176,9 @@ class _UnpackedBytes(io.RawIOBase):
 def find_file(path: Path) -> Path:
     """Resolve a recording path to its compressed file if the original has been replaced by one."""
     packed_path = path.with_name(path.name + PACKED_SUFFIX)
-    return packed_path if not path.exists() and packed_path.exists() else path
+    if not path.exists() and packed_path.exists():
+        return packed_path
+    return path
 
 
 def list_parts(first: Path) -> list[Path]:
@@ -195,9 +198,10 @@ def list_parts(first: Path) -> list[Path]:
 
 def list_records(folder: Path) -> list[Path]:
     """Return the first part of each recording in a directory, oldest first."""
-    names = {
-        p.name.removesuffix(PACKED_SUFFIX) for ending in ("", PACKED_SUFFIX) for p in folder.glob(f"*.jsonl{ending}")
-    }
+    names = set()
+    for ending in ("", PACKED_SUFFIX):
+        for path in folder.glob(f"*.jsonl{ending}"):
+            names.add(path.name.removesuffix(PACKED_SUFFIX))
     return [find_file(folder / name) for name in sorted(names) if name.count(".") == 1]
 
 

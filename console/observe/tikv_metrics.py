@@ -144,7 +144,8 @@ def reduce_metrics(text: str) -> dict[str, float]:
         except ValueError:
             continue
         for name in names:
-            if is_in_counter_range(total := out.get(name, 0.0) + number):
+            total = out.get(name, 0.0) + number
+            if is_in_counter_range(total):
                 out[name] = total
     return out
 
@@ -178,11 +179,15 @@ def reduce_sql_metrics(text: str) -> dict[str, float]:
         names = (name, "sql_errors") if _read_label(labels, "result") == "Error" else (name,)
         for each in names:
             with contextlib.suppress(ValueError):
-                if is_in_counter_range(total := out.get(each, 0.0) + float(value)):
+                total = out.get(each, 0.0) + float(value)
+                if is_in_counter_range(total):
                     out[each] = total
     # TiDB counts this about once per second for each statement that waits for a lock.
-    if (match := _LOCK_WAITS_LINE.search(text)) and (lock_waits := _parse_count(match[1])) is not None:
-        out["sql_lock_waits"] = lock_waits
+    match = _LOCK_WAITS_LINE.search(text)
+    if match:
+        lock_waits = _parse_count(match[1])
+        if lock_waits is not None:
+            out["sql_lock_waits"] = lock_waits
     return out
 
 
@@ -218,7 +223,8 @@ def _find_lines(text: str) -> Iterator[str]:
     for metric in _METRICS:
         start = f"\n{metric}"
         at = text.find(start, position)
-        at = text.find(start) if at < 0 else at
+        if at < 0:
+            at = text.find(start)
         if at >= 0 and metric == _REQUEST_METRIC:
             position = text.find("\n", text.rfind(start) + 1)
             yield from _drop_zeros(text, at + 1, position + 1)
@@ -226,13 +232,16 @@ def _find_lines(text: str) -> Iterator[str]:
         while at >= 0:
             position = text.find("\n", at + 1)
             yield text[at + 1 : position].rstrip("\r")
-            at = position if text.startswith(start, position) else -1
+            if not text.startswith(start, position):
+                break
+            at = position
 
 
 def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
     """Yield the nonzero lines, plus the first lines, which define the histogram buckets."""
     for _ in range(MAX_BUCKETS):
-        if (line_end := text.find("\n", start, end)) < 0:
+        line_end = text.find("\n", start, end)
+        if line_end < 0:
             return
         yield text[start:line_end]
         start = line_end + 1
