@@ -42,14 +42,22 @@ def read_service_name(row: Mapping[str, Any]) -> str:
     labels = row.get("labels")
     label = labels.get("com.docker.compose.service") if isinstance(labels, Mapping) else None
     given_name = row.get("service") or label or row.get("com.docker.compose.service")
-    return str(given_name) if given_name else extract_service_name(str(row.get("name", "")))
+    if given_name:
+        return str(given_name)
+    return extract_service_name(str(row.get("name", "")))
 
 
 def _find_component(cluster: Cluster, attributes: Mapping[str, Any]) -> str:
     """Return an event's component. Match by instance name first, because replicas of a service share a label."""
     name = str(attributes.get("name", ""))
-    component = next((s for s, c in cluster.instances.items() if c.name == name), None)
-    return component or read_service_name(attributes)
+    return _find_service(cluster, name) or read_service_name(attributes)
+
+
+def _find_service(cluster: Cluster, instance_name: str) -> str | None:
+    for service, instance in cluster.instances.items():
+        if instance.name == instance_name:
+            return service
+    return None
 
 
 def _read_role(row: Mapping[str, Any], service: str) -> Role:
@@ -128,7 +136,9 @@ def _read_number(value: Any) -> int | None:
 def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply an `event` observation, which is a raw Docker or Podman event."""
     data = obs.data
-    actor = data.get("Actor") if isinstance(data, Mapping) else None
+    if not isinstance(data, Mapping):
+        return cluster
+    actor = data.get("Actor")
     attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
     if not isinstance(attributes, Mapping):
         return cluster
@@ -165,7 +175,8 @@ def _add_event(cluster: Cluster, event: EngineEvent) -> Cluster:
 
 def _apply_event(instance: Instance, event: EngineEvent) -> Instance:
     state = _STATE_AFTER_ACTION.get(event.action, instance.state)
-    instance = replace(instance, state=state, since=instance.since if state == instance.state else event.t)
+    since = instance.since if state == instance.state else event.t
+    instance = replace(instance, state=state, since=since)
     if event.action == "die":
         return replace(instance, exit_code=event.exit_code, died=instance.died + 1, died_at=event.t, stats=None)
     if event.action == "start":
@@ -177,8 +188,16 @@ def _apply_event(instance: Instance, event: EngineEvent) -> Instance:
     return instance
 
 
+def _find_instance_by_id(cluster: Cluster, container_id: str) -> Instance | None:
+    """Match on the first 12 characters, which are the short form of a container ID."""
+    for instance in cluster.instances.values():
+        if instance.id and container_id.startswith(instance.id[:12]):
+            return instance
+    return None
+
+
 def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: str, network: str) -> Cluster:
-    instance = next((c for c in cluster.instances.values() if c.id and container_id.startswith(c.id[:12])), None)
+    instance = _find_instance_by_id(cluster, container_id)
     if instance is None:
         return cluster
     networks = tuple(n for n in instance.networks or () if n != network)
@@ -198,7 +217,8 @@ def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
     instance = cluster.instances.get(str(data.get("service")))
     if instance is None:
         return cluster
-    ended_at = _find_end(cluster, instance, min(read_finite(data.get("noticed")) or obs.t, obs.t))
+    noticed_at = read_finite(data.get("noticed")) or obs.t
+    ended_at = _find_end(cluster, instance, min(noticed_at, obs.t))
     if data.get("shutdown") is True:
         instance = replace(instance, shut_down_at=ended_at)
         return replace(cluster, instances={**cluster.instances, instance.service: instance})
@@ -222,7 +242,9 @@ def _find_end(cluster: Cluster, instance: Instance, noticed_at: float) -> float:
 def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply a `stats/<container>` observation of cumulative counters, and compute rates from the previous sample."""
     name = obs.kind.split("/", 1)[1]
-    service = next((s for s, c in cluster.instances.items() if c.name == name), extract_service_name(name))
+    service = _find_service(cluster, name)
+    if service is None:
+        service = extract_service_name(name)
     instance = cluster.instances.get(service)
     if instance is None or not isinstance(obs.data, Mapping):
         return cluster
@@ -267,10 +289,11 @@ def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
     def drop(known_entries: Mapping[str, T]) -> dict[str, T]:
         return {name: value for name, value in known_entries.items() if name != obs.data}
 
-    members = {
-        name: replace(member, health=drop(member.health), health_since=drop(member.health_since))
-        for name, member in drop(cluster.members).items()
-    }
+    members = {}
+    for name, member in drop(cluster.members).items():
+        members[name] = replace(member, health=drop(member.health), health_since=drop(member.health_since))
+    sources = drop(cluster.sources)
+    sources.pop(f"{obs.data} metrics", None)
     return replace(
         cluster,
         instances=drop(cluster.instances),
@@ -278,7 +301,7 @@ def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
         members=members,
         sql_servers=drop(cluster.sql_servers),
         probes=drop(cluster.probes),
-        sources={name: s for name, s in drop(cluster.sources).items() if name != f"{obs.data} metrics"},
+        sources=sources,
     )
 
 

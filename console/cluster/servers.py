@@ -41,12 +41,15 @@ def fold_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     if not isinstance(obs.data, Mapping):
         return cluster
     store = cluster.stores.get(obs.src) or Store(obs.src)
-    return add_served_interval(add_store(cluster, replace(store, metrics=_read_metrics(store.metrics, obs))), obs.t)
+    store = replace(store, metrics=_read_metrics(store.metrics, obs))
+    return add_served_interval(add_store(cluster, store), obs.t)
 
 
 def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply one TiDB server's `{series: value}` metrics. Unknown servers are ignored."""
-    if not isinstance(obs.data, Mapping) or (obs.src not in cluster.sql_servers and obs.src not in cluster.instances):
+    if not isinstance(obs.data, Mapping):
+        return cluster
+    if obs.src not in cluster.sql_servers and obs.src not in cluster.instances:
         return cluster
     server = cluster.sql_servers.get(obs.src) or SqlServer()
     metrics = _read_metrics(server.metrics, obs)
@@ -63,29 +66,44 @@ def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
     listed_servers = HttpResponse.parse(obs.data).body
     if not isinstance(listed_servers, list):
         return cluster
-    rows = {str(row["addr"]): row for row in map(read_mapping, listed_servers[: caps.MAX_STORES]) if row.get("addr")}
+    rows = {}
+    for listed_server in listed_servers[: caps.MAX_STORES]:
+        row = read_mapping(listed_server)
+        if row.get("addr"):
+            rows[str(row["addr"])] = row
     is_served = any(row.get("alive") is True for row in rows.values())
     counts = Counter(map(name_by_address, rows))
     known = {s.address: name for name, s in cluster.sql_servers.items()}
     servers = {}
     for address, row in rows.items():
-        short_name = name_by_address(address)
         has_lease = row.get("alive") is True
-        name = known.get(address) or (
-            short_name if guess_role(short_name) is Role.TIDB and counts[short_name] == 1 else address
-        )
+        name = known.get(address) or _name_sql_server(address, counts)
         before = cluster.sql_servers.get(name) or SqlServer(is_former=is_served)
         status_address = str(row.get("status_addr") or "")
         servers[name] = SqlServer(
             before.metrics, address, status_address, has_lease, before.is_former and not has_lease
         )
     # A server that has been probed stays listed for the rest of the session, like its probes.
-    kept_servers = {n: replace(s, has_lease=False) for n, s in cluster.sql_servers.items() if n in cluster.probes}
+    kept_servers = {}
+    for name, server in cluster.sql_servers.items():
+        if name in cluster.probes:
+            kept_servers[name] = replace(server, has_lease=False)
     return replace(cluster, sql_servers=kept_servers | servers)
 
 
+def _name_sql_server(address: str, short_name_counts: Mapping[str, int]) -> str:
+    """Return the server's short name if it is unique and looks like a TiDB name, otherwise its address."""
+    short_name = name_by_address(address)
+    if guess_role(short_name) is Role.TIDB and short_name_counts[short_name] == 1:
+        return short_name
+    return address
+
+
 def _read_metrics(old_metrics: StoreMetrics | None, obs: Observation) -> StoreMetrics:
-    values = {str(k): float(v) for k, v in obs.data.items() if isinstance(v, (int, float)) and not isinstance(v, bool)}
+    values = {}
+    for series, value in obs.data.items():
+        if isinstance(value, (int, float)) and not isinstance(value, bool):
+            values[str(series)] = float(value)
     if old_metrics is None:
         return StoreMetrics(obs.t, values, {})
     is_restarted = values.get("process_start_time_seconds") != old_metrics.values.get("process_start_time_seconds")
@@ -97,11 +115,11 @@ def _calculate_rates(old_metrics: StoreMetrics, values: Mapping[str, float], t: 
     seconds = t - old_metrics.at
     if seconds <= 0:
         return dict(old_metrics.rates)
-    return {
-        k: (v - old_metrics.values.get(k, 0.0)) / seconds
-        for k, v in values.items()
-        if k in old_metrics.values or k in _EVENT_COUNTERS
-    }
+    rates = {}
+    for series, value in values.items():
+        if series in old_metrics.values or series in _EVENT_COUNTERS:
+            rates[series] = (value - old_metrics.values.get(series, 0.0)) / seconds
+    return rates
 
 
 MIN_INTERVAL_S = 4.5  # stores are scraped every 5s, at staggered times
@@ -119,7 +137,9 @@ def add_sql_intervals(cluster: Cluster, t: float) -> Cluster:
         seconds = total.ended - total.began
         counts = total.counts
         if not load.by_sql:
-            if counts.statements < MIN_SERVED * seconds or (not load.by_stores and _is_client_heard(cluster, t)):
+            if counts.statements < MIN_SERVED * seconds:
+                continue
+            if not load.by_stores and _is_client_heard(cluster, t):
                 continue
             load = start_anew(load, by_stores=True, by_sql=True)
         mean_us = 1e6 * counts.spent_s / counts.timed if counts.timed else None
@@ -144,11 +164,14 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
     if latest is not None and t - latest < MIN_INTERVAL_S:
         return cluster
     counted_metrics = _list_counted(cluster, t)
-    if not counted_metrics or (t < SCRAPED_S and len(counted_metrics) < len(cluster.stores)):
+    if not counted_metrics:
         return cluster
-    interval = _sum_up(
-        counted_metrics, t, t - latest if latest is not None else max(m.seconds for m in counted_metrics)
-    )
+    if t < SCRAPED_S and len(counted_metrics) < len(cluster.stores):
+        return cluster  # wait until every store has been scraped twice
+    if latest is None:
+        interval = _sum_up(counted_metrics, t, max(metrics.seconds for metrics in counted_metrics))
+    else:
+        interval = _sum_up(counted_metrics, t, t - latest)
     if len(counted_metrics) == sum(store.metrics is not None for store in cluster.stores.values()):
         interval = replace(interval, scraped_at=fmean(metrics.at for metrics in counted_metrics))
     if not load.by_stores:
@@ -165,18 +188,24 @@ def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster
     if load.by_sql and _has_sql_client(cluster):
         # The user's traffic takes precedence. TiDB also counts the check's statements, so reset the baseline.
         has_changed = was_recording != (check.phase is CheckPhase.RECORDING)
-        return replace(cluster, workload=start_anew(load, by_stores=True, by_sql=True)) if has_changed else cluster
+        if has_changed:
+            return replace(cluster, workload=start_anew(load, by_stores=True, by_sql=True))
+        return cluster
     if check.phase is not CheckPhase.RECORDING:
-        return replace(cluster, workload=replace(load, finished=True)) if load.by_check else cluster
-    tick = check.ticks[-1] if check.ticks else None
-    if tick is None or tick.served is None or not MIN_TICK_S <= tick.ended - tick.began < math.inf:
+        if load.by_check:
+            return replace(cluster, workload=replace(load, finished=True))
+        return cluster
+    if not check.ticks:
+        return cluster
+    tick = check.ticks[-1]
+    seconds = tick.ended - tick.began
+    if tick.served is None or not MIN_TICK_S <= seconds < math.inf:
         return cluster
     is_generator_heard = not (load.by_stores or load.by_check or load.finished) and _is_client_heard(cluster, t)
     if is_generator_heard:
         return cluster
     if not load.by_check or load.finished:
         load = replace(start_anew(load, by_stores=False), by_check=True)
-    seconds = tick.ended - tick.began
     mean_us = 1e6 * tick.served_s / tick.served if tick.served else None
     interval = _build_interval(t, seconds, tick.tested / seconds, (tick.tested - tick.served) / seconds, mean_us)
     interval = replace(interval, error_codes=read_error_codes(tick.error_codes))
@@ -204,14 +233,21 @@ def _is_client_heard(cluster: Cluster, t: float) -> bool:
         return True
     if not is_load_running(cluster) or (source is not None and not source.ok):
         return False
-    return load.last_summary is not None or (load.not_understood < MAX_UNREAD_LINES and t < CLIENT_SILENT_S)
+    if load.last_summary is not None:
+        return True
+    return load.not_understood < MAX_UNREAD_LINES and t < CLIENT_SILENT_S
 
 
 def _list_counted(cluster: Cluster, t: float) -> list[StoreMetrics]:
     """Return the current metrics of the stores that are not down."""
     lost_stores = {h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST}
-    known_metrics = (s.metrics for s in cluster.stores.values() if s.name not in lost_stores)
-    return [metrics for metrics in known_metrics if metrics is not None and _is_current(metrics, t)]
+    current_metrics = []
+    for store in cluster.stores.values():
+        if store.name in lost_stores or store.metrics is None:
+            continue
+        if _is_current(store.metrics, t):
+            current_metrics.append(store.metrics)
+    return current_metrics
 
 
 def _is_current(metrics: StoreMetrics, t: float) -> bool:
@@ -258,10 +294,8 @@ def find_request_start(t: float, response: HttpResponse) -> float:
 
 def add_answer(cluster: Cluster, obs: Observation, endpoint: str, response: HttpResponse) -> Cluster:
     """Record a probe response. Responses from unknown components are ignored, which bounds the number of probes."""
-    if not any(
-        obs.src in components
-        for components in (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)
-    ):
+    known_components = (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)
+    if not any(obs.src in components for components in known_components):
         return cluster
     probes = cluster.get_probes(obs.src)
     probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, response)
@@ -272,7 +306,6 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
     """Return the probe state updated with a new response."""
     if response.reach is Reach.UNKNOWN:  # no information, so keep the previous state
         return replace(probe, at=t if probe.reach is Reach.UNKNOWN else probe.at, detail=response.detail)
-    ok = response.reach is Reach.OK
     start = find_request_start(t, response)
     if response.reach is probe.reach:
         since = probe.since
@@ -280,25 +313,45 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
         since = start
     else:
         since = max(start, probe.since)  # a slow request may have started before the previous state began
-    first_miss = start if probe.down_since is None else probe.down_since
-    baseline = probe.baseline_rtt_ms
-    rtt = response.rtt_ms
-    if ok and rtt is not None:
-        baseline = rtt if baseline is None else baseline + (rtt - baseline) * NEW_RTT_WEIGHT
+    resent = probe.resent + response.resent
+    path_ms = probe.path_ms if response.path_ms is None else response.path_ms
+    if response.reach is Reach.OK:
+        return Probe(
+            reach=response.reach,
+            since=since,
+            at=t,
+            last_ok=t,
+            rtt_ms=response.rtt_ms,
+            baseline_rtt_ms=_update_rtt_baseline(probe.baseline_rtt_ms, response.rtt_ms),
+            detail="",
+            misses=0,
+            down_since=None,
+            missed_at=probe.missed_at,
+            resent=resent,
+            path_ms=path_ms,
+        )
     return Probe(
         reach=response.reach,
         since=since,
         at=t,
-        last_ok=t if ok else probe.last_ok,
-        rtt_ms=rtt if ok else probe.rtt_ms,
-        baseline_rtt_ms=baseline,
-        detail="" if ok else response.detail[:200],
-        misses=0 if ok else probe.misses + 1,
-        down_since=None if ok else first_miss,
-        missed_at=probe.missed_at if ok else t,
-        resent=probe.resent + response.resent,
-        path_ms=response.path_ms if response.path_ms is not None else probe.path_ms,
+        last_ok=probe.last_ok,
+        rtt_ms=probe.rtt_ms,
+        baseline_rtt_ms=probe.baseline_rtt_ms,
+        detail=response.detail[:200],
+        misses=probe.misses + 1,
+        down_since=start if probe.down_since is None else probe.down_since,
+        missed_at=t,
+        resent=resent,
+        path_ms=path_ms,
     )
+
+
+def _update_rtt_baseline(baseline_ms: float | None, rtt_ms: float | None) -> float | None:
+    if rtt_ms is None:
+        return baseline_ms
+    if baseline_ms is None:
+        return rtt_ms
+    return baseline_ms + (rtt_ms - baseline_ms) * NEW_RTT_WEIGHT
 
 
 def add_store(cluster: Cluster, store: Store) -> Cluster:

@@ -99,10 +99,11 @@ def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Work
 
 def _add_unknown_line(load: Workload, line: str) -> Workload:
     """Count an unrecognized line, such as a truncated summary. Known boilerplate is ignored."""
-    is_known = (
-        load.finished or not line.strip() or (line.startswith(_KNOWN_PREFIXES) and not _OTHER_FIGURES.search(line))
-    )
-    return load if is_known else replace(load, not_understood=load.not_understood + 1)
+    if load.finished or not line.strip():
+        return load
+    if line.startswith(_KNOWN_PREFIXES) and not _OTHER_FIGURES.search(line):
+        return load
+    return replace(load, not_understood=load.not_understood + 1)
 
 
 def fold_suppressed(cluster: Cluster, obs: Observation) -> Cluster:
@@ -163,8 +164,10 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
         interval = intervals.pop()
     else:
         if row.active_s is not None:
-            load = _add_errors(load, _drop_assumed_reports(intervals, after=t - row.active_s + _SAME_INTERVAL_S))
-        interval = _start_interval(load, intervals[-1] if intervals else None, t, row)
+            dropped_codes = _pop_assumed_reports(intervals, after=t - row.active_s + _SAME_INTERVAL_S)
+            load = _add_errors(load, dropped_codes)
+        previous = intervals[-1] if intervals else None
+        interval = _start_interval(load, previous, t, row)
     return replace(
         _set_intervals(load, [*intervals, _add_row(interval, row)]),
         last_summary=t,
@@ -174,13 +177,16 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     )
 
 
-def _drop_assumed_reports(intervals: list[Interval], after: float) -> ErrorCodes:
+def _pop_assumed_reports(intervals: list[Interval], after: float) -> ErrorCodes:
     """Remove trailing empty intervals that end after `after`, and return their error codes.
 
     `add_skipped_report` adds such intervals when a report is merely late.
     """
     codes = list[ErrorCodes]()
-    while intervals and not intervals[-1].count and not intervals[-1].errors and intervals[-1].t > after:
+    while intervals:
+        last = intervals[-1]
+        if last.count or last.errors or last.t <= after:
+            break
         codes.append(intervals.pop().error_codes)
     return sum_error_codes(codes)
 
@@ -224,15 +230,20 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
         interval,
         seconds=seconds,
         count=total,
-        ops=(interval.ops * interval.seconds + row.ops * active_s) / seconds
-        if row.active_s
-        else interval.ops + row.ops,
+        ops=_combine_ops(interval, row, seconds),
         percentile=row.percentile,
         mean_us=spent_us / total if total and spent_us else None,
         errors=interval.errors + round(row.errors * active_s),
         spent_us=spent_us,
         idle_s=min(interval.idle_s, seconds - active_s) if count else interval.idle_s,
     )
+
+
+def _combine_ops(interval: Interval, row: IntervalRow, seconds: float) -> float:
+    """Return the ops/s of an interval plus a row. A row with its own duration is weighted by that duration."""
+    if not row.active_s:
+        return interval.ops + row.ops
+    return (interval.ops * interval.seconds + row.ops * row.active_s) / seconds
 
 
 def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
@@ -245,7 +256,8 @@ def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
         return cluster
     period_s = _estimate_report_period(load)
     due = load.intervals[-1].t + period_s
-    if not due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S or not _can_report(cluster):
+    is_overdue = due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S
+    if not is_overdue or not _can_report(cluster):
         return cluster
     empty = Interval(t=due, seconds=period_s, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None)
     load = replace(_set_intervals(load, [*load.intervals, empty]), last_summary=due)
@@ -257,15 +269,19 @@ def _can_report(cluster: Cluster) -> bool:
     if cluster.load_tool is not None:
         return cluster.load_tool.phase is ToolPhase.RUNNING
     source = cluster.sources.get(YCSB)
+    if source is not None and not source.ok:
+        return False
     tools = [instance for instance in cluster.instances.values() if instance.role is Role.LOAD]
-    return (source is None or source.ok) and (not tools or any(tool.state == "running" for tool in tools))
+    return not tools or any(tool.state == "running" for tool in tools)
 
 
 def compare_throughput(load: Workload, since: float) -> tuple[float, float] | None:
     """Return the median ops/s before `since` and the latest ops/s, or None if either was not measured."""
     before = [i.ops for i in load.intervals if i.t < since][-BASELINE_INTERVALS:]
     after = [i.ops for i in load.intervals if i.t - i.seconds >= since][-RECENT_INTERVALS:]
-    return (median(before), median(after)) if len(before) >= MIN_BASELINE_INTERVALS and after else None
+    if len(before) < MIN_BASELINE_INTERVALS or not after:
+        return None
+    return median(before), median(after)
 
 
 def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Instance]) -> Workload:
@@ -276,8 +292,10 @@ def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Insta
         service = resolve_component(place[1], instances)
         if _HEALTHY_ANSWER in line:
             return _remove_complaints(load, service)
-        kind = next((kind for text, kind in _COMPLAINT_BY_TEXT if text in line), None)
-        return load if kind is None else _add_complaint(load, t, service, kind, place[1])
+        for text, kind in _COMPLAINT_BY_TEXT:
+            if text in line:
+                return _add_complaint(load, t, service, kind, place[1])
+        return load
     pd = _PD_ADDRESS.search(line)
     if pd and "[pd]" in line and ("error" in line or "cannot" in line):
         return _add_complaint(load, t, resolve_component(pd[1], instances), ClientErrorKind.PD_ERROR, pd[1])
@@ -287,7 +305,9 @@ def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Insta
 def _remove_complaints(load: Workload, service: str) -> Workload:
     """Clear the client errors for a component that has responded."""
     kept_complaints = {k: v for k, v in load.complaints.items() if k[0] != service}
-    return load if len(kept_complaints) == len(load.complaints) else replace(load, complaints=kept_complaints)
+    if len(kept_complaints) == len(load.complaints):
+        return load
+    return replace(load, complaints=kept_complaints)
 
 
 def _add_complaint(load: Workload, t: float, service: str, kind: ClientErrorKind, address: str) -> Workload:
