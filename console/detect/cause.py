@@ -128,8 +128,10 @@ class Cause:
         if self.is_stated:
             return self.root.finding.onset
         is_logged = self.root.row.signal is Signal.CLIENT  # clients log errors long after they stall
-        strong = [episode for episode in self.episodes if episode.finding.alone]
-        dating_episodes = [self.root, *(episode for episode in strong if is_logged or not episode.is_rest)]
+        dating_episodes = [self.root]
+        for episode in self.episodes:
+            if episode.finding.alone and (is_logged or not episode.is_rest):
+                dating_episodes.append(episode)
         first = min(e.finding.onset for e in dating_episodes if e.is_own)
         # A leader without quorum serves reads until its lease expires, so reads can stall long after the cause.
         exact_ones = [e for e in dating_episodes if e.row.timing.is_exact and e.row.signal is not Signal.READS]
@@ -138,15 +140,22 @@ class Cause:
 
     def find_end(self) -> float:
         """Return when the cause ended, or infinity while it is active."""
-        return max(e.end for e in self.own if e.strength is EvidenceStrength.FACT) if self.is_stated else self.until
+        if self.is_stated:
+            return max(e.end for e in self.own if e.strength is EvidenceStrength.FACT)
+        return self.until
 
     def is_between_turns(self, t: float) -> bool:
         """Return whether the cause is a recurring failure, such as flapping, whose next cycle may still come."""
-        own_episodes = self.own if t - self.until < LOOP_GAP_S else []
-        return any(
-            a.is_short and sum(b.finding.key == a.finding.key for b in own_episodes) > 1
-            for a in own_episodes[-MAX_TURNS:]
-        )
+        if t - self.until >= LOOP_GAP_S:
+            return False
+        own_episodes = self.own
+        for episode in own_episodes[-MAX_TURNS:]:
+            if not episode.is_short:
+                continue
+            occurrences = sum(other.finding.key == episode.finding.key for other in own_episodes)
+            if occurrences > 1:
+                return True
+        return False
 
     def find_recovery(self, t: float) -> float | None:
         """Return when the component and the clients recovered, or None until recovery is confirmed.
@@ -163,17 +172,26 @@ class Cause:
 
         A symptom that only one source sees for a second or two may be noise from the host.
         """
-        strong = (e for e in self.episodes if e.finding.alone and (e is self.root or not e.is_rest))
-        durations = [(e, min(e.end, t) - e.finding.seen) for e in strong if not e.is_aftermath]
-        is_firm = any(e.is_own and max(seconds, 0.0) >= e.row.timing.needs_s for e, seconds in durations)
-        return is_firm or len({e.finding.vantage for e, seconds in durations if seconds >= MIN_CONFIRMED_S}) > 1
+        confirming_sources = set()
+        for episode in self.episodes:
+            if not episode.finding.alone or episode.is_aftermath:
+                continue
+            if episode.is_rest and episode is not self.root:
+                continue
+            seconds = min(episode.end, t) - episode.finding.seen
+            if episode.is_own and max(seconds, 0.0) >= episode.row.timing.needs_s:
+                return True
+            if seconds >= MIN_CONFIRMED_S:
+                confirming_sources.add(episode.finding.vantage)
+        return len(confirming_sources) > 1
 
     def build_incident(self, identity: Identity, t: float) -> Incident:
         """Build the current incident, with one merged finding per symptom and component."""
         findings: dict[object, Finding] = {}
         for episode in sorted(self.episodes, key=lambda e: e.finding.onset):
             finding = episode.finding
-            if (earlier_finding := findings.get(finding.key)) is not None:
+            earlier_finding = findings.get(finding.key)
+            if earlier_finding is not None:
                 finding = _merge_episode(earlier_finding, episode)
             elif episode is not self.root:
                 finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_rest)
@@ -196,16 +214,21 @@ class Cause:
 def _merge_episode(earlier_finding: Finding, episode: Episode) -> Finding:
     """Merge two occurrences of a finding, keeping the earlier onset and the later end and values."""
     later_finding = episode.finding
-    if earlier_finding.is_left_over and not episode.is_rest and not episode.is_aftermath:
-        return later_finding
     came_again = not episode.is_rest and not episode.is_aftermath
+    if earlier_finding.is_left_over and came_again:
+        return later_finding
+    times = earlier_finding.times
+    again = earlier_finding.again
+    if came_again:
+        times += later_finding.times
+        again = later_finding.again or later_finding.seen
     return replace(
         later_finding,
         onset=earlier_finding.onset,
         seen=earlier_finding.seen,
         alone=earlier_finding.alone or later_finding.alone,
-        times=earlier_finding.times + later_finding.times if came_again else earlier_finding.times,
-        again=(later_finding.again or later_finding.seen) if came_again else earlier_finding.again,
+        times=times,
+        again=again,
         is_aftermath=earlier_finding.is_aftermath,
         is_left_over=earlier_finding.is_left_over,
     )

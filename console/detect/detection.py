@@ -82,9 +82,9 @@ def _reduce_event(obs: Observation) -> Observation | None:
         return None
     actor = data.get("Actor")
     attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
-    kept_attributes = (
-        {k: v for k, v in attributes.items() if k in _KEPT_ATTRIBUTES} if isinstance(attributes, Mapping) else {}
-    )
+    kept_attributes = {}
+    if isinstance(attributes, Mapping):
+        kept_attributes = {k: v for k, v in attributes.items() if k in _KEPT_ATTRIBUTES}
     reduced_event = {"Type": "container", "Action": data["Action"], "Actor": {"Attributes": kept_attributes}}
     return Observation(obs.t, obs.src, obs.kind, reduced_event)
 
@@ -149,13 +149,17 @@ class Detection:
         self._count = self._count + 1
         visible_obs = reduce_to_data_plane(obs) if self.blind else obs
         if visible_obs is None:
-            return self._run_detectors() if obs.t - self._last_run_t >= self._choose_interval() else False
+            if obs.t - self._last_run_t >= self._choose_interval():
+                return self._run_detectors()
+            return False
         if not self.cluster.sparse and 0 < self.cluster.t < obs.t - MAX_PAUSE_S:
             # A gap in all sources means that the console stalled, so the next responses will appear late.
             gap = {"lag_ms": (obs.t - self.cluster.t) * 1000}
             self._fold_observation(Observation(obs.t, CONSOLE, "tick", gap))
         # Detectors must see each probe result before the next one replaces it.
-        has_changed = (obs.src, obs.kind) in self._answered and self._run_detectors()
+        has_changed = False
+        if (obs.src, obs.kind) in self._answered:
+            has_changed = self._run_detectors()
         if obs.kind in PROBE_KINDS:
             self._answered.add((obs.src, obs.kind))
         self._fold_observation(visible_obs)
@@ -163,7 +167,8 @@ class Detection:
             self._ledger.clear_component(obs.data)
         if obs.kind in ("event", CRASH_LOG_KIND):  # evaluate exits immediately, even in large clusters
             self._last_full_run_t = -math.inf
-        self._has_news = self._urgency.is_urgent(obs) or self._has_news
+        if self._urgency.is_urgent(obs):
+            self._has_news = True
         self._has_store_news = self._has_store_news or _is_store_news(obs)
         if obs.t - self._last_run_t < self._choose_interval():
             return has_changed
@@ -181,11 +186,9 @@ class Detection:
         has_changed = False
         settled_at = self._last_observation_t + MAX_DETECTOR_WAIT_S
         while t - self.cluster.t > TICK_S:
-            lag = (
-                {"lag_ms": (self.cluster.t - self._last_observation_t) * 1000}
-                if self._is_record_paused(self.cluster.t)
-                else {}
-            )
+            lag = {}
+            if self._is_record_paused(self.cluster.t):
+                lag["lag_ms"] = (self.cluster.t - self._last_observation_t) * 1000
             step = self.cluster.t + TICK_S
             self._fold_observation(Observation(step if step < settled_at else t, CONSOLE, "tick", lag))
             has_changed |= self._run_detectors()
@@ -195,7 +198,8 @@ class Detection:
         try:
             self.cluster = fold(self.cluster, obs)
         except Exception as error:  # report the failure and continue with the next observation
-            if (name := f"fold of {obs.kind.partition('/')[0]}") not in self.failed_parts:
+            name = f"fold of {obs.kind.partition('/')[0]}"
+            if name not in self.failed_parts:
                 LOG.exception("%s failed; further failures are not logged", name)
                 self._report_failure(name, obs.t, error)
 
@@ -256,4 +260,6 @@ def _is_store_news(obs: Observation) -> bool:
     """Return whether an observation carries more store data than a liveness result."""
     if obs.kind == "stores" and isinstance(obs.data, dict):
         return obs.data.get("body") != []
-    return obs.kind.endswith("metrics") or (obs.src not in (YCSB, LOAD_TOOL) and is_urgent(obs))
+    if obs.kind.endswith("metrics"):
+        return True
+    return obs.src not in (YCSB, LOAD_TOOL) and is_urgent(obs)

@@ -103,7 +103,8 @@ class Fusion:
     def _take_finding(self, finding: Finding, role: RoleOf) -> None:
         episode = self._active.pop(finding.key, None)
         if episode is None:
-            episode = Episode(finding, None if finding.component is None else role(finding.component))
+            component_role = None if finding.component is None else role(finding.component)
+            episode = Episode(finding, component_role)
             episode.domains = tuple(domain for domain in self.domains if finding.component in domain.servers)
             self._recent.append(episode)
         elif episode.is_rest:
@@ -124,7 +125,8 @@ class Fusion:
                 by_component[component].append(cause)
         for episode in sorted(self._recent, key=_rank_episode):
             name = episode.finding.component
-            matched_rule, new_cause = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
+            candidates = (*by_component[name], *self._causes[-MAX_RIVALS:])
+            matched_rule, new_cause = _choose_cause(episode, candidates, t)
             if new_cause is None and _can_be_root(episode, t):
                 matched_rule = MatchRule.OWN
                 new_cause = Cause(episode)
@@ -149,7 +151,9 @@ class Fusion:
             if successor is not None and successor.identity in (None, old_cause.identity):
                 successor.identity = old_cause.identity
             elif old_cause.identity is not None:
-                has_merged |= self._incidents.pop(old_cause.identity.id, None) is not None
+                removed_incident = self._incidents.pop(old_cause.identity.id, None)
+                if removed_incident is not None:
+                    has_merged = True
         self._causes.sort(key=lambda cause: cause.root.finding.onset)
         for cause in self._causes:
             if cause.identity is None:
@@ -212,18 +216,25 @@ class Fusion:
         restarted.
         """
         onset = cause.root.finding.onset
-        earlier_incidents = (
-            i for i in reversed(self._incidents.values()) if i.id != own_id and i.sure and i.began < onset
-        )
-        last = next(earlier_incidents, None)
-        if last is None or last.cause_ended is None or not 0 <= onset - last.cause_ended <= ROLLING_PAUSE_S:
+        last = self._find_previous_incident(own_id, onset)
+        if last is None or last.cause_ended is None:
+            return ()
+        if not 0 <= onset - last.cause_ended <= ROLLING_PAUSE_S:
             return ()
         restarted_components = (*last.restarted_before, *last.components)
-        is_orderly = bool(last.facts) and all(f.fault in ORDERLY_ENDS for f in last.facts)
-        is_next = cause.components.isdisjoint(restarted_components) and all(
-            role(c) is cause.root.role for c in restarted_components
-        )
-        return restarted_components if is_orderly and is_next else ()
+        was_graceful = bool(last.facts) and all(f.fault in ORDERLY_ENDS for f in last.facts)
+        if not was_graceful or not cause.components.isdisjoint(restarted_components):
+            return ()
+        if all(role(name) is cause.root.role for name in restarted_components):
+            return restarted_components
+        return ()
+
+    def _find_previous_incident(self, own_id: str, onset: float) -> Incident | None:
+        """Return the newest other confirmed incident that began before `onset`."""
+        for incident in reversed(self._incidents.values()):
+            if incident.id != own_id and incident.sure and incident.began < onset:
+                return incident
+        return None
 
     def _retire_old(self, t: float) -> None:
         """Stop reassigning old episodes, and drop causes that can no longer gain any."""

@@ -59,11 +59,11 @@ def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule
     announcing_symptoms = [Symptom.STOPPING, *list_symptoms(Trait.PROCESS_END)]
     if finding.fault is FaultWord.MEMORY:
         announcing_symptoms.append(Symptom.MEMORY_LIMITED)
-    earlier_episodes = (e for e in cause.own if e.finding.component == finding.component and e.end >= finding.onset)
-    is_announced = any(
-        e.finding.symptom in announcing_symptoms and e.finding.key != finding.key for e in earlier_episodes
-    )
-    return MatchRule.OWN if is_announced else None
+    for earlier in cause.own:
+        is_concurrent = earlier.finding.component == finding.component and earlier.end >= finding.onset
+        if is_concurrent and earlier.finding.symptom in announcing_symptoms and earlier.finding.key != finding.key:
+            return MatchRule.OWN
+    return None
 
 
 def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -74,11 +74,14 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
     deaths = [
         e for e in cause.own if e.finding.symptom.has(Trait.PROCESS_END) and e.finding.component == finding.component
     ]
-    if not deaths or deaths[-1].finding.fault in ORDERLY_ENDS or finding.onset - deaths[-1].end > DEATH_GAP_S:
+    if not deaths:
         return None
-    if (finding.fault is FaultWord.CRASH) != (deaths[-1].finding.fault is FaultWord.CRASH):
+    last_death = deaths[-1]
+    if last_death.finding.fault in ORDERLY_ENDS or finding.onset - last_death.end > DEATH_GAP_S:
+        return None
+    if (finding.fault is FaultWord.CRASH) != (last_death.finding.fault is FaultWord.CRASH):
         return None  # a kill and a crash are separate causes
-    is_automatic = deaths[-1].is_short or any(e.finding.symptom is Symptom.RESTARTING for e in deaths)
+    is_automatic = last_death.is_short or any(e.finding.symptom is Symptom.RESTARTING for e in deaths)
     return MatchRule.OWN if is_automatic or is_own_exit(finding) else None
 
 
@@ -91,20 +94,24 @@ def split_stronger(episode: Episode, cause: Cause, _t: float) -> MatchRule | Non
 def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """Split off symptoms that this kind of cause cannot produce, or that are on components it cannot affect."""
     row = episode.row
+    if _can_affect(cause, episode) and (row.shows | row.follows) & cause.kinds:
+        return None
+    return MatchRule.SPLIT
+
+
+def _can_affect(cause: Cause, episode: Episode) -> bool:
+    """Return whether a cause can affect the episode's component."""
     name = episode.finding.component
-    if name in cause.components:
-        is_reached = True
-    elif name is None or not cause.components:  # any cause can affect clients, and load affects all stores
-        is_reached = (
-            name is None or episode.strength >= EvidenceStrength.SPREAD or cause.root.strength is EvidenceStrength.LOAD
-        )
-    elif row.strength is EvidenceStrength.SPREAD:
-        is_reached = episode.role in cause.roles
-    else:
-        is_reached = row.strength >= EvidenceStrength.ECHO and any(
-            e.finding.component == name for e in _list_strong(cause)
-        )
-    return None if is_reached and (row.shows | row.follows) & cause.kinds else MatchRule.SPLIT
+    if name is None or name in cause.components:  # any cause can affect clients
+        return True
+    if not cause.components:  # load affects all stores
+        return episode.strength >= EvidenceStrength.SPREAD or cause.root.strength is EvidenceStrength.LOAD
+    strength = episode.row.strength
+    if strength is EvidenceStrength.SPREAD:
+        return episode.role in cause.roles
+    if strength < EvidenceStrength.ECHO:
+        return False
+    return any(e.finding.component == name for e in _list_strong(cause))
 
 
 def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -118,7 +125,8 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None
     is_same_outage = (
         finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED) and episode.end > first.finding.onset
     )
-    was_seen_before = finding.seen < first.finding.onset - (slack_s if finding.alone else 0.0) and not is_same_outage
+    seen_slack_s = slack_s if finding.alone else 0.0
+    was_seen_before = finding.seen < first.finding.onset - seen_slack_s and not is_same_outage
     # A short episode may be the first cycle of an inferred cause. A long one that ends now had another cause.
     if first.row.timing.is_exact:
         gap_s = MOMENT_S
@@ -127,9 +135,10 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None
     else:
         gap_s = -MOMENT_S
     was_over = episode.end < first.finding.onset - gap_s - first.row.timing.unseen_s
-    return (
-        MatchRule.SPLIT if was_seen_before or was_over or early_s > max(slack_s, episode.row.timing.slack_s) else None
-    )
+    began_too_early = early_s > max(slack_s, episode.row.timing.slack_s)
+    if was_seen_before or was_over or began_too_early:
+        return MatchRule.SPLIT
+    return None
 
 
 def join_lasting(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -140,7 +149,10 @@ def join_lasting(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     timing = episode.row.timing
     is_together = timing.is_exact and finding.onset - cause.root.finding.onset <= timing.slack_s
     is_sign = _is_sign_of(episode, cause) and (is_together or episode.row.shows & cause.kinds)
-    return MatchRule.OWN if is_sign or (finding.symptom in STARTING_SYMPTOMS and finding.alone) else MatchRule.EFFECT
+    is_starting = finding.symptom in STARTING_SYMPTOMS and finding.alone
+    if is_sign or is_starting:
+        return MatchRule.OWN
+    return MatchRule.EFFECT
 
 
 def join_next_turn(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -180,7 +192,11 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], MatchRule | None], ...] = 
 
 def evaluate_episode(episode: Episode, cause: Cause, t: float) -> MatchRule:
     """Apply the fusion rules in order, and return how an episode relates to a cause at time `t`."""
-    return next((matched_rule for rule in FUSION_RULES if (matched_rule := rule(episode, cause, t))), MatchRule.SPLIT)
+    for rule in FUSION_RULES:
+        match = rule(episode, cause, t)
+        if match is not None:
+            return match
+    return MatchRule.SPLIT
 
 
 def _list_strong(cause: Cause) -> list[Episode]:
@@ -193,4 +209,8 @@ def _is_sign_of(episode: Episode, cause: Cause) -> bool:
         return False
     first = cause.root
     is_peer = episode.strength is first.strength or first.strength >= EvidenceStrength.ECHO
-    return is_peer and episode.finding.component in (cause.components or (None,))
+    if not is_peer:
+        return False
+    if cause.components:
+        return episode.finding.component in cause.components
+    return episode.finding.component is None

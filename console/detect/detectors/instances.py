@@ -59,20 +59,20 @@ class InstanceDetector(Detector):
     def _evaluate_instance(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
         name = c.service
         events = [e for e in cluster.events if e.service == c.service]
-        # In a crash loop, an instance in the `restarting` state is still down.
-        is_down = c.state in _DOWN_STATES or (c.state == "restarting" and (c.died > 0 or bool(c.reason)))
+        is_down = _is_down(c)
         if not is_down:
             self._ran.add(name)
         self._evaluate_stop_request(c, events, is_down, cluster.t, ledger)
         self._evaluate_exit(c, events, is_down and not self._is_end_harmless(c, cluster), cluster, ledger)
-        is_cut = c.networks == () and c.state in ("running", "paused")
-        cut_at = _find_latest(events, "connect", "disconnect")
+        is_partitioned = c.networks == () and c.state in ("running", "paused")
+        network_event_at = _find_latest(events, "connect", "disconnect")
+        network_changed_at = network_event_at if cluster.t - network_event_at < MOMENT_S else cluster.t
         pause = FaultWord.CLIENT_PAUSED if c.role is Role.LOAD else FaultWord.PAUSE
         for symptom, fault, is_present, t in (
             (Symptom.PAUSED, pause, c.state == "paused", c.since),
             (Symptom.RESTARTING, FaultWord.CRASH_LOOP, c.state == "restarting" and not c.reason, c.since),
             (Symptom.OOM, FaultWord.MEMORY, c.oom and is_down, c.since),
-            (Symptom.NO_NETWORK, FaultWord.PARTITION, is_cut, cut_at if cluster.t - cut_at < MOMENT_S else cluster.t),
+            (Symptom.NO_NETWORK, FaultWord.PARTITION, is_partitioned, network_changed_at),
         ):
             if is_present:
                 ledger.report(symptom, name, t, fault=fault)
@@ -95,13 +95,10 @@ class InstanceDetector(Detector):
         known_finding = ledger.find(Symptom.EXITED, c.service)
         has_died_again = c.died > self._deaths.get(name, c.died)
         self._deaths[name] = c.died
-        if (
-            known_finding is not None
-            and has_died_again
-            and c.started_at is not None
-            and c.started_at > known_finding.onset
-        ):
-            ledger.clear(Symptom.EXITED, name, c.started_at)
+        restarted_at = c.started_at if has_died_again else None
+        if known_finding is not None and restarted_at is not None and restarted_at > known_finding.onset:
+            # The instance ran between the two exits, so the earlier one is over.
+            ledger.clear(Symptom.EXITED, name, restarted_at)
             known_finding = None
         if known_finding is None and not is_down:
             return
@@ -122,10 +119,7 @@ class InstanceDetector(Detector):
             fault = FaultWord.STOP
         if fault is not FaultWord.MEMORY and any(x.component == name and x.t >= died_at for x in cluster.crashes):
             fault = FaultWord.CRASH
-        end_text = _REMOVED_TEXT if code is None and c.state == "removed" else _EXITED_TEXT
-        detail = reason or end_text if code is None else f"{end_text} with code {code:.0f}"
-        if code in CRASH_SIGNALS:
-            detail += f" ({CRASH_SIGNALS[code]})"
+        detail = _describe_exit(c, code, reason)
         ledger.report(Symptom.EXITED, name, died_at, value=code, other=detail, fault=fault)
         # Events that identify a restart or a replacement arrive only after the start, so wait for them.
         if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S and not is_log_awaited:
@@ -140,14 +134,35 @@ class InstanceDetector(Detector):
         return is_old and (is_unheard or is_leftover(cluster, c.service))
 
 
+def _is_down(c: Instance) -> bool:
+    if c.state == "restarting":  # in a crash loop, a restarting instance is still down
+        return c.died > 0 or bool(c.reason)
+    return c.state in _DOWN_STATES
+
+
+def _describe_exit(c: Instance, code: float | None, reason: str) -> str:
+    if code is not None:
+        detail = f"{_EXITED_TEXT} with code {code:.0f}"
+        if code in CRASH_SIGNALS:
+            detail += f" ({CRASH_SIGNALS[code]})"
+        return detail
+    if reason:
+        return reason
+    return _REMOVED_TEXT if c.state == "removed" else _EXITED_TEXT
+
+
 def _read_exit_status(c: Instance, known_finding: Finding | None) -> tuple[float | None, str]:
     """Return the exit code, or None and a reason if there is no code. The first known status is kept."""
     if known_finding and known_finding.value is not None:
         return known_finding.value, ""
-    reason = known_finding.other if known_finding and known_finding.other not in _PLAIN_ENDS else c.reason
-    if not reason and c.exit_code == _EXIT_CODE_OF_FAILED_START:
-        reason = f"failed to start (code {_EXIT_CODE_OF_FAILED_START})"
-    return None if reason else c.exit_code, reason
+    reason = c.reason
+    if known_finding and known_finding.other not in _PLAIN_ENDS:
+        reason = known_finding.other
+    if reason:
+        return None, reason
+    if c.exit_code == _EXIT_CODE_OF_FAILED_START:
+        return None, f"failed to start (code {_EXIT_CODE_OF_FAILED_START})"
+    return c.exit_code, reason
 
 
 def _may_be_interrupted_pd(
@@ -157,7 +172,9 @@ def _may_be_interrupted_pd(
 
     Repeated exits indicate a crash loop, so the log is not needed.
     """
-    if (c.role, code) != (Role.PD, _EXIT_CODE_OF_INTERRUPTED_PD) or t - died_at >= MOMENT_S:
+    if c.role is not Role.PD or code != _EXIT_CODE_OF_INTERRUPTED_PD:
+        return False
+    if t - died_at >= MOMENT_S:
         return False
     return not any(e.action == "die" and 0 < died_at - e.t < MAX_STOPPING_S for e in events)
 
@@ -167,7 +184,8 @@ def _find_latest(events: list[EngineEvent], *actions: str) -> float:
 
 
 def _find_stop_request(events: list[EngineEvent]) -> float:
-    return _find_latest([e for e in events if e.signal_name in _STOP_SIGNALS or e.action != "kill"], "kill", "shutdown")
+    graceful_events = [e for e in events if e.signal_name in _STOP_SIGNALS or e.action != "kill"]
+    return _find_latest(graceful_events, "kill", "shutdown")
 
 
 def _name_exit(
@@ -185,7 +203,8 @@ def _name_exit(
         return FaultWord.MEMORY
     if code in CRASH_SIGNALS:
         return FaultWord.CRASH
-    if c.recreated_at is not None and c.recreated_at >= died_at and (was_asked or not was_signalled):
+    was_recreated = c.recreated_at is not None and c.recreated_at >= died_at
+    if was_recreated and (was_asked or not was_signalled):
         return FaultWord.PLANNED
     if _find_latest(run, "restart") >= died_at:
         return FaultWord.RESTART
@@ -306,14 +325,19 @@ class LimitDetector(Detector):
         if not any(s.throttled_pct for s in list(samples)[-MIN_THROTTLED_SAMPLES:]):
             last_at = throttled_samples[-1].at if throttled_samples else cluster.t
             ledger.clear(Symptom.THROTTLED, name, _find_update(name, cluster, last_at))
-        elif len(throttled_samples) >= MIN_THROTTLED_SAMPLES and throttled_pct_sum >= max(
-            MIN_THROTTLED_SHARE * (throttled_pct_sum + ran), MIN_THROTTLED_PERCENT * len(throttled_samples)
-        ):
+            return
+        if len(throttled_samples) < MIN_THROTTLED_SAMPLES:
+            return
+        runnable_pct_sum = throttled_pct_sum + ran
+        threshold = max(MIN_THROTTLED_SHARE * runnable_pct_sum, MIN_THROTTLED_PERCENT * len(throttled_samples))
+        if throttled_pct_sum >= threshold:
             onset = _find_update(name, cluster, throttled_samples[0].at)
-            ledger.report(Symptom.THROTTLED, name, onset, value=100 * throttled_pct_sum / (throttled_pct_sum + ran))
+            ledger.report(Symptom.THROTTLED, name, onset, value=100 * throttled_pct_sum / runnable_pct_sum)
 
 
 def _find_update(name: str, cluster: Cluster, t: float) -> float:
     """Return the time of a limit update shortly before `t`, or `t` if there was none."""
-    updates = (e.t for e in reversed(cluster.events) if e.service == name and e.action == "update")
-    return next((updated_at for updated_at in updates if 0 <= t - updated_at < MAX_UPDATE_AGE_S), t)
+    for event in reversed(cluster.events):
+        if event.service == name and event.action == "update" and 0 <= t - event.t < MAX_UPDATE_AGE_S:
+            return event.t
+    return t

@@ -12,9 +12,10 @@ from msgspec import Struct
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import WITHDRAWN, Detector, Ledger
 from console.detect.symptoms import MOMENT_S, Signal
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, InstanceStats
 from console.model.component import Role
 from console.model.consistency import CheckPhase
+from console.model.incident import Finding
 from console.model.vocabulary import Symptom
 
 from .clients import find_newer_intervals
@@ -59,11 +60,11 @@ class _Meter:
         if ledger.noise.is_void(self.signal) and not ratios.is_unusual:
             return
         baseline_total = median(r.total for r in self._baseline) if self._baseline else 0.0
-        has_grown = now.total >= max(
-            baseline_total * (1 if ratios.is_unusual else MIN_TOTAL_GROWTH), baseline_total + MIN_INCREASE
-        )
+        min_growth = 1 if ratios.is_unusual else MIN_TOTAL_GROWTH
+        has_grown = now.total >= max(baseline_total * min_growth, baseline_total + MIN_INCREASE)
         ratio = now.total / max(now.own, 1.0)
-        ratio = ratio if has_grown or not ratios.deviates(ratio) else ratios.expected or ratio
+        if not has_grown and ratios.deviates(ratio):
+            ratio = ratios.expected or ratio  # a slower client is not foreign load
         if not ratios.add_value(now.t, ratio):
             ledger.clear(Symptom.FOREIGN_LOAD, None, ratios.since, self.signal)
         elif ratios.expected:
@@ -92,17 +93,27 @@ class _Meter:
             ledger.report(Symptom.ALL_BUSY, None, excess.onset)
 
     def _find_shares(self) -> dict[str, float]:
-        names = self._baseline[-1].served if self._baseline else ()
-        return {n: median(r.served.get(n, 0.0) / r.total for r in self._baseline) for n in names}
+        if not self._baseline:
+            return {}
+        shares = {}
+        for name in self._baseline[-1].served:
+            shares[name] = median(r.served.get(name, 0.0) / r.total for r in self._baseline)
+        return shares
 
     def _find_hot_store(self, now: _Round) -> str:
         """Return the store that receives a disproportionate share of the extra load, or an empty string."""
         shares = self._find_shares()
-        own_ops = now.own * median(r.total / max(r.own, 1.0) for r in self._baseline) if shares else 0.0
+        own_ops = 0.0
+        if shares:
+            own_ops = now.own * median(r.total / max(r.own, 1.0) for r in self._baseline)
         added_ops = {name: max(0.0, rate - shares.get(name, 0.0) * own_ops) for name, rate in now.served.items()}
-        first = max(added_ops, key=added_ops.__getitem__)
+        busiest = max(added_ops, key=added_ops.__getitem__)
         total = sum(added_ops.values())
-        return first if total - added_ops[first] < MAX_COLD_SHARE * (1 - shares.get(first, 0.0)) * total else ""
+        added_to_others = total - added_ops[busiest]
+        normal_share_of_others = 1 - shares.get(busiest, 0.0)
+        if added_to_others < MAX_COLD_SHARE * normal_share_of_others * total:
+            return busiest
+        return ""
 
 
 class ForeignLoadDetector(Detector):
@@ -116,21 +127,31 @@ class ForeignLoadDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate each meter once all stores have a new sample."""
-        check = cluster.consistency
-        # The consistency check adds load, which is steady only in its recording phase.
-        is_unsteady = check is not None and check.phase in (CheckPhase.STARTING, CheckPhase.FINISHING)
-        run = cluster.workload.counters.restarts, check and (check.run, check.phase), is_unsteady and cluster.t
+        run = _identify_run(cluster)
         if run != self._run:
             self._run = run
             self._meters = _Meter(Signal.REQUESTS, REQUESTS_PER_OP), _Meter(Signal.TRAFFIC, BYTES_PER_BYTE)
             ledger.clear_all(self.raises)
         for meter, read_round in zip(self._meters, (_read_requests, _read_bytes), strict=True):
-            if (now := read_round(cluster, meter.evaluated_at)) is not None:
+            now = read_round(cluster, meter.evaluated_at)
+            if now is not None:
                 meter.evaluate_round(now, ledger)
             elif cluster.t - meter.evaluated_at > 2 * FRESH_SCRAPE_S:
                 ledger.clear(Symptom.FOREIGN_LOAD, None, meter.evaluated_at, meter.signal)
         # Byte counters cannot locate a hot spot, because writes are replicated to other stores.
         self._meters[0].report_spread(ledger)
+
+
+def _identify_run(cluster: Cluster) -> object:
+    """Return a value that changes whenever the monitored load does, which invalidates the baselines."""
+    restarts = cluster.workload.counters.restarts
+    check = cluster.consistency
+    if check is None:
+        return (restarts,)
+    # The consistency check adds load, which is steady only in its recording phase.
+    if check.phase in (CheckPhase.STARTING, CheckPhase.FINISHING):
+        return restarts, check.run, check.phase, cluster.t
+    return restarts, check.run, check.phase
 
 
 def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
@@ -152,7 +173,8 @@ def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
     # Bias toward the peak rate, because the scrapes may cover only the client's busiest seconds.
     own_ops = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
     served_ops = {name: max(0.0, m.rates["grpc_n"] - _rate_own_requests(cluster, name)) for name, m in scrapes.items()}
-    return _Round(find_middle(scrapes[max(served_ops, key=served_ops.__getitem__)]), ended_at, own_ops, served_ops)
+    busiest = max(served_ops, key=served_ops.__getitem__)
+    return _Round(find_middle(scrapes[busiest]), ended_at, own_ops, served_ops)
 
 
 def _rate_own_requests(cluster: Cluster, store: str) -> float:
@@ -167,15 +189,25 @@ def _rate_own_requests(cluster: Cluster, store: str) -> float:
 
 def _read_bytes(cluster: Cluster, after_time: float) -> _Round | None:
     """Return the stores' inbound byte rates, if the client has a sample after `after_time`."""
-    client = next((c.stats for c in cluster.instances.values() if c.role is Role.LOAD and c.stats), None)
+    client = _find_client_stats(cluster)
     if client is None or client.at <= after_time or not client.tx_rate:
         return None
     if cluster.consistency is not None and cluster.consistency.is_running:
         return None  # the check's bytes cannot be separated from the rest
-    received_rates = {
-        n: c.stats.rx_rate or 0.0 for n, c in cluster.instances.items() if c.role is Role.STORE and c.stats
-    }
-    return _Round(client.at - 1.0, client.at, client.tx_rate, received_rates) if received_rates else None
+    received_rates = {}
+    for name, instance in cluster.instances.items():
+        if instance.role is Role.STORE and instance.stats:
+            received_rates[name] = instance.stats.rx_rate or 0.0
+    if not received_rates:
+        return None
+    return _Round(client.at - 1.0, client.at, client.tx_rate, received_rates)
+
+
+def _find_client_stats(cluster: Cluster) -> InstanceStats | None:
+    for instance in cluster.instances.values():
+        if instance.role is Role.LOAD and instance.stats:
+            return instance.stats
+    return None
 
 
 MIN_SENT_RATE = 20_000.0  # total bytes/s of all stores; heartbeats and Raft alone stay below this
@@ -198,23 +230,38 @@ class HotStoreDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Learn each store's share of traffic or leaders while healthy, and report the hot store during impact."""
-        read_finding = next(filter(None, (ledger.find(symptom, None) for symptom in self.reads)), None)
-        if read_finding is None:
+        impact = self._find_client_impact(ledger)
+        if impact is None:
             ledger.clear(Symptom.CARRIES_ALL, None, cluster.t)
             self._learn_shares(cluster)
             return
-        sent_rates = {
-            name: series.expected for name, series in self._sent_baselines.items() if series.expected is not None
-        }
-        is_sampled = len(sent_rates) == len(cluster.stores)
-        shares = sent_rates if is_sampled else self._leaders
-        share_sum = sum(shares.values())
-        if (
-            len(shares) > 1
-            and share_sum >= (MIN_SENT_RATE if is_sampled else 1)
-            and max(shares.values()) >= MAX_SHARE * share_sum
-        ):
-            ledger.report(Symptom.CARRIES_ALL, None, read_finding.onset, other=max(shares, key=shares.__getitem__))
+        hot_store = self._find_hot_store(cluster)
+        if hot_store is not None:
+            ledger.report(Symptom.CARRIES_ALL, None, impact.onset, other=hot_store)
+
+    def _find_client_impact(self, ledger: Ledger) -> Finding | None:
+        for symptom in self.reads:
+            finding = ledger.find(symptom, None)
+            if finding is not None:
+                return finding
+        return None
+
+    def _find_hot_store(self, cluster: Cluster) -> str | None:
+        """Return the store with nearly all traffic, or with nearly all leaders if traffic samples are missing."""
+        sent_rates = {}
+        for name, baseline in self._sent_baselines.items():
+            if baseline.expected is not None:
+                sent_rates[name] = baseline.expected
+        if len(sent_rates) == len(cluster.stores):
+            shares, min_total = sent_rates, MIN_SENT_RATE
+        else:
+            shares, min_total = self._leaders, 1
+        if len(shares) < 2:
+            return None
+        total = sum(shares.values())
+        if total >= min_total and max(shares.values()) >= MAX_SHARE * total:
+            return max(shares, key=shares.__getitem__)
+        return None
 
     def _learn_shares(self, cluster: Cluster) -> None:
         sampled_at = self._sampled_at

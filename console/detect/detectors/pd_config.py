@@ -59,7 +59,10 @@ class PdConfigDetector(Detector):
                 ledger.report(Symptom.EVICTED, name, cluster.t, fault=FaultWord.EVICTION)
             else:
                 ledger.clear(Symptom.EVICTED, name, cluster.t)
-            if store.pd is not None and (rates := _read_part(limits, str(store.pd.id))):
+            if store.pd is None:
+                continue
+            rates = _read_part(limits, str(store.pd.id))
+            if rates:
                 self._evaluate_store_limit(name, store.pd.id, rates, cluster.t, ledger)
         self._evaluate_placement(cluster, ledger)
 
@@ -67,9 +70,11 @@ class PdConfigDetector(Detector):
         self, name: str, store_id: int, rates: Mapping[str, Any], t: float, ledger: Ledger
     ) -> None:
         for kind, value in rates.items():
-            if (rate := read_finite(value)) is None:
+            rate = read_finite(value)
+            if rate is None:
                 continue
-            baseline = self._highest_rates[store_id, kind] = max(rate, self._highest_rates.get((store_id, kind), 0.0))
+            baseline = max(rate, self._highest_rates.get((store_id, kind), 0.0))
+            self._highest_rates[store_id, kind] = baseline
             if rate < min(MAX_CRAWL_RATE, MAX_CRAWL_SHARE * baseline):
                 ledger.report(
                     Symptom.STORE_LIMITED, name, t, value=rate, baseline=baseline, fault=FaultWord.STORE_LIMIT
@@ -85,9 +90,15 @@ class PdConfigDetector(Detector):
         if "evicting" in cluster.config:
             listed_ids = _read_part(cluster.config, "evicting").get("stores")
             return listed_ids if isinstance(listed_ids, (list, tuple)) else ()
-        matches = filter(None, map(_EVICTION_PATTERN.match, cluster.operators))
-        named_ids = {parse_int(match[1]) for match in matches}
-        for pd in (s.pd for s in cluster.stores.values() if s.pd is not None):
+        named_ids = set()
+        for operator in cluster.operators:
+            match = _EVICTION_PATTERN.match(operator)
+            if match:
+                named_ids.add(parse_int(match[1]))
+        for store in cluster.stores.values():
+            pd = store.pd
+            if pd is None:
+                continue
             if pd.leaders is not None and (pd.id in named_ids or pd.leaders <= self._fewest_leaders.get(pd.id, -1)):
                 self._fewest_leaders[pd.id] = pd.leaders
             else:
@@ -129,15 +140,15 @@ class SlowHoldDetector(Detector):
         """Report evicted stores that have had no other symptom for `SETTLED_S`."""
         if "slow" not in cluster.config:
             return
-        self._other_symptom_at.update((name, cluster.t) for _, s, name in ledger.active if s not in _HOLD_SYMPTOMS)
+        for _, symptom, component in ledger.active:
+            if symptom not in _HOLD_SYMPTOMS:
+                self._other_symptom_at[component] = cluster.t
         named_ids = _read_part(cluster.config, "slow").get("stores")
         is_named = isinstance(named_ids, list)
         held_ids = named_ids if isinstance(named_ids, list) else self._infer_held(cluster)
-        names = (
-            {name for name, s in cluster.stores.items() if s.pd is not None and s.pd.id in held_ids}
-            if held_ids
-            else set()
-        )
+        names: set[str] = set()
+        if held_ids:
+            names = {name for name, s in cluster.stores.items() if s.pd is not None and s.pd.id in held_ids}
         ledger.clear_all(self.raises, but=names)
         for name in names:
             if cluster.t - self._other_symptom_at.get(name, -SETTLED_S) >= SETTLED_S:
@@ -146,10 +157,14 @@ class SlowHoldDetector(Detector):
 
     def _infer_held(self, cluster: Cluster) -> Collection[Any]:
         """Infer the IDs of stores that PD evicted as slow. A store stays in the result until it has leaders again."""
-        idle = [s.pd for s in cluster.stores.values() if s.pd and s.pd.leaders == 0 and not s.pd.engine]
-        self._inferred_store_ids = {
-            pd.id for pd in idle if pd.id in self._inferred_store_ids or may_be_held(pd.slow_score, pd.leaders)
-        }
+        held_ids = set()
+        for store in cluster.stores.values():
+            pd = store.pd
+            if pd is None or pd.leaders != 0 or pd.engine:
+                continue
+            if pd.id in self._inferred_store_ids or may_be_held(pd.slow_score, pd.leaders):
+                held_ids.add(pd.id)
+        self._inferred_store_ids = held_ids
         return self._inferred_store_ids
 
 

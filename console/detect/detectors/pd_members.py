@@ -29,16 +29,23 @@ class PdMemberDetector(Detector):
         """Evaluate the probes and health reports of each PD member."""
         for name, member in cluster.members.items():
             member_probes = [p for k, p in cluster.get_probes(name).items() if k in _MEMBER_ENDPOINTS]
-            if refusal_times := [_find_down_since(p) for p in member_probes if p.reach is Reach.REFUSED]:
-                ledger.report(Symptom.REFUSED, name, min(refusal_times), signal=Signal.MEMBERS)
-            elif answer_times := [p.at for p in member_probes if p.reach.answered]:
-                ledger.clear(Symptom.REFUSED, name, max(answer_times), Signal.MEMBERS)
+            _evaluate_refusal(name, member_probes, ledger)
             if any(p.reach is Reach.ERROR and _CLOSING_MESSAGE in p.detail for p in member_probes):
                 ledger.report(Symptom.CLOSING, name, cluster.t)
             else:
                 ledger.clear(Symptom.CLOSING, name, cluster.t)
             _evaluate_silence(member, cluster, ledger)
             _evaluate_health(name, cluster, ledger)
+
+
+def _evaluate_refusal(name: str, probes: list[Probe], ledger: Ledger) -> None:
+    refusal_times = [_find_down_since(p) for p in probes if p.reach is Reach.REFUSED]
+    if refusal_times:
+        ledger.report(Symptom.REFUSED, name, min(refusal_times), signal=Signal.MEMBERS)
+        return
+    response_times = [p.at for p in probes if p.reach.answered]
+    if response_times:
+        ledger.clear(Symptom.REFUSED, name, max(response_times), Signal.MEMBERS)
 
 
 def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
@@ -51,13 +58,23 @@ def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
     ping = cluster.get_port_probe(m.name)
     if probe.reach.answered:
         ledger.clear(Symptom.SILENT, m.name, probe.at, Signal.MEMBERS)
+    if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE):
+        return
     # A member that responds to pings is alive. The timeout comes from the leader that it forwards requests to.
-    if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or (ping.reach.answered and ping.at > since):
+    if ping.reach.answered and ping.at > since:
         return
     # A sparse recording stores a continuing timeout only once, and an old success may hide a pending request.
-    other_probes = (cluster.get_probe(name, "stores") for name in cluster.members if name != m.name)
-    fine = [o.since for o in other_probes if o.reach is Reach.OK and (not cluster.sparse or o.at > since)]
-    is_long = fine and (cluster.t if cluster.sparse else probe.at) - max(since, min(fine)) >= MOMENT_S
+    others_ok_since = []
+    for name in cluster.members:
+        if name == m.name:
+            continue
+        other = cluster.get_probe(name, "stores")
+        if other.reach is Reach.OK and (not cluster.sparse or other.at > since):
+            others_ok_since.append(other.since)
+    if not others_ok_since:
+        return
+    silent_until = cluster.t if cluster.sparse else probe.at
+    is_long = silent_until - max(since, min(others_ok_since)) >= MOMENT_S
     if is_long and not ledger.noise.is_void(Signal.TIMEOUT):
         ledger.report(Symptom.SILENT, m.name, since, signal=Signal.MEMBERS)
 
@@ -99,16 +116,14 @@ class PdLeaderDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Check for leader loss and leader changes."""
         _evaluate_leader_loss(cluster, ledger)
-        failed = (f for f in ledger.active.values() if f.alone and f.component in cluster.members)
-        self._failed_at.update((f.component, cluster.t) for f in failed)
-        if cluster.leader and self._leader is None:
-            self._leader = cluster.leader
-        elif (
-            cluster.leader
-            and self._leader not in (None, cluster.leader)
-            and cluster.t - cluster.leader_since >= SETTLED_S
-        ):
-            self._evaluate_change(self._leader or "", cluster.leader, cluster.leader_since, ledger)
+        for finding in ledger.active.values():
+            if finding.alone and finding.component in cluster.members:
+                self._failed_at[finding.component] = cluster.t
+        if cluster.leader:
+            if self._leader is None:
+                self._leader = cluster.leader
+            elif self._leader != cluster.leader and cluster.t - cluster.leader_since >= SETTLED_S:
+                self._evaluate_change(self._leader, cluster.leader, cluster.leader_since, ledger)
         if self._transfers and cluster.t - self._transfers[-1][0] >= CALM_S:
             ledger.clear(Symptom.LEADER_UNSTABLE, WHOLE_PD, self._transfers[-1][0])
             self._transfers.clear()
@@ -118,12 +133,9 @@ class PdLeaderDetector(Detector):
         way_back = self._way_back
         self._way_back = None
         is_unstable = ledger.find(Symptom.LEADER_UNSTABLE, WHOLE_PD) is not None
-        if (
-            (old_leader, new_leader) == way_back
-            and self._transfers
-            and t - self._transfers[-1][0] < MAX_TRANSFER_S
-            and not is_unstable
-        ):
+        is_moving_back = (old_leader, new_leader) == way_back
+        follows_transfer = bool(self._transfers) and t - self._transfers[-1][0] < MAX_TRANSFER_S
+        if is_moving_back and follows_transfer and not is_unstable:
             return
         failed = {name for name, failed_at in self._failed_at.items() if failed_at >= t - SETTLED_S}
         if old_leader not in failed:
@@ -146,17 +158,17 @@ def _evaluate_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
         member_probes += [probes[kind] for kind in _LEADER_ENDPOINTS if kind in probes]
     symptoms = Symptom.LEADER_LOST, Symptom.LEADER_GONE
     lost_components = [f.component for f in ledger.active.values() if f.symptom in symptoms]
-    if ok_since_times := [p.since for p in member_probes if p.reach is Reach.OK]:
+    ok_since_times = [p.since for p in member_probes if p.reach is Reach.OK]
+    if ok_since_times:
         for name in lost_components:
             for symptom in symptoms:
                 ledger.clear(symptom, name, max(ok_since_times))
     elif member_probes and not ledger.noise.is_void(Signal.TIMEOUT):
         leader = lost_components[0] if lost_components else cluster.leader
-        onset = max(
-            [min(map(_find_down_since, member_probes)), *(p.last_ok for p in member_probes if p.last_ok is not None)]
-        )
-        ledger.report(
-            Symptom.LEADER_LOST, leader, onset, alone=cluster.t - max(p.since for p in member_probes) >= LEADER_LOST_S
-        )
+        first_failure = min(_find_down_since(p) for p in member_probes)
+        last_successes = [p.last_ok for p in member_probes if p.last_ok is not None]
+        onset = max([first_failure, *last_successes])
+        unresponsive_s = cluster.t - max(p.since for p in member_probes)
+        ledger.report(Symptom.LEADER_LOST, leader, onset, alone=unresponsive_s >= LEADER_LOST_S)
         if any(p.reach is Reach.ERROR for p in member_probes):
             ledger.report(Symptom.LEADER_GONE, leader, onset)
