@@ -75,12 +75,20 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
     """
     if incident.components:
         return incident.components
-    client = next((c.service for c in cluster.instances.values() if c.role is Role.LOAD), "ycsb")
-    carriers = [f.other for f in incident.findings if f.symptom is Symptom.CARRIES_ALL]
-    slow = [
-        f.component for f in incident.findings if f.component and SYMPTOMS[f.symptom].strength < EvidenceStrength.HINT
-    ]
-    return tuple(dict.fromkeys((*carriers, *slow, UNKNOWN_COMPONENT, client)))
+    hot_stores = [f.other for f in incident.findings if f.symptom is Symptom.CARRIES_ALL]
+    slow_components = []
+    for finding in incident.findings:
+        if finding.component and SYMPTOMS[finding.symptom].strength < EvidenceStrength.HINT:
+            slow_components.append(finding.component)
+    candidates = (*hot_stores, *slow_components, UNKNOWN_COMPONENT, _find_load_client(cluster))
+    return tuple(dict.fromkeys(candidates))
+
+
+def _find_load_client(cluster: Cluster) -> str:
+    for instance in cluster.instances.values():
+        if instance.role is Role.LOAD:
+            return instance.service
+    return "ycsb"
 
 
 def list_findings(incident: Incident, component: str) -> list[Finding]:
@@ -88,10 +96,14 @@ def list_findings(incident: Incident, component: str) -> list[Finding]:
 
     Aftermath is excluded. Findings left over from a previous cause count only if they are cluster-wide.
     """
-    local_findings = (
-        f for f in incident.findings if f.component is None or (f.component == component and not f.is_left_over)
-    )
-    return [f for f in local_findings if not f.is_aftermath]
+    findings = []
+    for finding in incident.findings:
+        if finding.is_aftermath:
+            continue
+        is_cluster_wide = finding.component is None
+        if is_cluster_wide or (finding.component == component and not finding.is_left_over):
+            findings.append(finding)
+    return findings
 
 
 def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evidence:
@@ -102,13 +114,12 @@ def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evide
     evidence = Evidence(component, role, max(0.0, end - incident.began), platform=platform)
     for finding in list_findings(incident, component):
         _add_finding(evidence, finding, incident.began, end)
-    for clue, is_present in (
-        (Clue.ON_PD, evidence.role is Role.PD),
-        (Clue.ON_LOAD, evidence.role is Role.LOAD),
-        (Clue.NOWHERE, component == UNKNOWN_COMPONENT),
-    ):
-        if is_present:
-            evidence.add_clue(clue)
+    if role is Role.PD:
+        evidence.add_clue(Clue.ON_PD)
+    if role is Role.LOAD:
+        evidence.add_clue(Clue.ON_LOAD)
+    if component == UNKNOWN_COMPONENT:
+        evidence.add_clue(Clue.NOWHERE)
     return evidence
 
 
@@ -166,7 +177,8 @@ def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
         ((Signal.READS,), cluster.reads.find_present_round(cluster.t) is not None),
         ((Signal.CLIENT,), len(cluster.workload.intervals) >= MIN_BASELINE_INTERVALS),
     ):
-        evidence.signals.update(signals if is_present else ())
+        if is_present:
+            evidence.signals.update(signals)
     if not cluster.traits.shows_networks:
         evidence.impossible.add(Symptom.NO_NETWORK)
 
@@ -192,11 +204,12 @@ def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> No
     comparison = compare_throughput(cluster.workload, began) if evidence.elapsed > MOMENT_S else None
     is_felt = any(symptom in clues for symptom in list_symptoms(Trait.CLIENT_IMPACT))
     if comparison is not None and not is_felt and comparison[1] >= HEALTHY_THROUGHPUT * comparison[0]:
-        by_servers = "server request rates are unchanged"
-        evidence.add_clue(
-            Clue.CLIENTS_FINE, by_servers if cluster.workload.by_stores else "client throughput is unchanged"
-        )
-    if (store := cluster.stores.get(name)) is None:
+        if cluster.workload.by_stores:
+            evidence.add_clue(Clue.CLIENTS_FINE, "server request rates are unchanged")
+        else:
+            evidence.add_clue(Clue.CLIENTS_FINE, "client throughput is unchanged")
+    store = cluster.stores.get(name)
+    if store is None:
         return
     is_missed = any(symptom in clues for symptom in (*_OUTAGE_SYMPTOMS, Symptom.PATCHY))
     if not is_missed and _is_answering(store, cluster) and evidence.elapsed >= MOMENT_S:
@@ -233,19 +246,21 @@ MAX_OBSERVED_S = 30.0
 def _add_shape(evidence: Evidence, incident: Incident, cluster: Cluster, end: float) -> None:
     """Add clues for the level and variability of the reduced throughput."""
     falls = [f for f in incident.findings if f.symptom in (Symptom.FALLEN, Symptom.STALLED) and not f.is_aftermath]
-    if not falls or (comparison := compare_throughput(cluster.workload, incident.began)) is None:
+    if not falls:
         return
+    comparison = compare_throughput(cluster.workload, incident.began)
+    if comparison is None:
+        return
+    baseline_ops, _ = comparison
     onset = min(f.onset for f in falls)
     until = min(end, onset + MAX_OBSERVED_S, max(f.cleared or math.inf for f in falls) - 1.0)
     fault_intervals = [i for i in cluster.workload.intervals if onset + 0.5 < i.t - i.seconds and i.t < until]
     # go-ycsb rounds times to 0.1s, which adds 5% noise to a single interval, so use pairs of intervals.
-    rates = [
-        (a.count + b.count) / (a.seconds + b.seconds)
-        for a, b in zip(fault_intervals[::2], fault_intervals[1::2], strict=False)
-    ]
-    if len(rates) < MIN_PAIRS or not any(rates) or not comparison[0]:
+    pairs = zip(fault_intervals[::2], fault_intervals[1::2], strict=False)
+    rates = [(a.count + b.count) / (a.seconds + b.seconds) for a, b in pairs]
+    if len(rates) < MIN_PAIRS or not any(rates) or not baseline_ops:
         return
-    share = fmean(rates) / comparison[0]
+    share = fmean(rates) / baseline_ops
     spread = pstdev(rates) / fmean(rates)
     is_trickle = share < NEXT_TO_NOTHING and median(rates) >= TRICKLE_OPS
     for clue, is_present, text in (

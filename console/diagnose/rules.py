@@ -95,13 +95,19 @@ def calibrate_confidence(probability: float, incident: Incident, *, is_settled: 
     """
     strong = [f for f in incident.findings if f.alone and not f.is_aftermath]
     is_conclusive = any(SYMPTOMS[f.symptom].timing.needs_s == 0 for f in strong)
-    vantages = len(_LIMIT_BY_VANTAGES) if is_conclusive else len({f.vantage for f in strong})
+    vantages = len({f.vantage for f in strong})
+    if is_conclusive:
+        vantages = len(_LIMIT_BY_VANTAGES)
     if may_be_contention:
         vantages = min(vantages, 1)
-    limit = _LIMIT_BY_VANTAGES[min(vantages, len(_LIMIT_BY_VANTAGES) - 1)] if incident.sure else MAX_UNSURE_CONFIDENCE
-    return round(
-        FITTED_LINE(min(probability, MAX_PROBABILITY)) * (limit if is_settled else min(limit, MAX_UNSETTLED)), 3
-    )
+
+    limit = MAX_UNSURE_CONFIDENCE
+    if incident.sure:
+        limit = _LIMIT_BY_VANTAGES[min(vantages, len(_LIMIT_BY_VANTAGES) - 1)]
+    if not is_settled:
+        limit = min(limit, MAX_UNSETTLED)
+    calibrated = FITTED_LINE(min(probability, MAX_PROBABILITY))
+    return round(calibrated * limit, 3)
 
 
 def _may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
@@ -135,9 +141,10 @@ def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) ->
     stores_first = sorted(names, key=lambda name: find_role(cluster, name) is not Role.STORE)
     singles = [_explain_components((name,), incident, cluster, blind)[0] for name in stores_first[:MAX_LINES]]
     deciding_role = find_role(cluster, stores_first[0])
-    deciding = [
-        each for name, each in zip(stores_first, singles, strict=False) if find_role(cluster, name) is deciding_role
-    ]
+    deciding = []
+    for name, single in zip(stores_first, singles, strict=False):
+        if find_role(cluster, name) is deciding_role:
+            deciding.append(single)
     confidence = min(each.confidence for each in deciding)
     evidence = tuple(each.supporting[0] for each in singles if each.supporting)
     joint = replace(singles[0], component=",".join(names), confidence=confidence, supporting=evidence)
@@ -167,23 +174,30 @@ def _explain_components(
         ranked = rank_signatures([gather_evidence(incident, cluster, name, blind=blind) for name in names])
         is_open_to_change = cluster.t - incident.began < ranked[0].signature.settle_s
     weights = [math.exp(scored_signature.score - ranked[0].score) for scored_signature in ranked]
-    hypotheses = [
-        Hypothesis(
-            fault=s.signature.fault,
-            component=HOST_COMPONENT if s.signature.fault is FaultWord.BUSY_HOST else s.evidence.component,
-            confidence=calibrate_confidence(
-                weight / sum(weights),
-                incident,
-                is_settled=not is_open_to_change,
-                may_be_contention=_may_be_contention(incident, cluster, s.evidence.component),
-            ),
-            supporting=s.supporting,
-            against=s.against,
-            test=s.signature.adapt_to(s.evidence.clues, cluster.traits).confirm,
+    total_weight = sum(weights)
+    hypotheses = []
+    for scored, weight in zip(ranked[:MAX_HYPOTHESES], weights, strict=False):
+        confidence = calibrate_confidence(
+            weight / total_weight,
+            incident,
+            is_settled=not is_open_to_change,
+            may_be_contention=_may_be_contention(incident, cluster, scored.evidence.component),
         )
-        for s, weight in zip(ranked[:MAX_HYPOTHESES], weights, strict=False)
-    ]
-    return (hypotheses[0], *(h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE))
+        hypotheses.append(_build_hypothesis(scored, confidence, cluster))
+    alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]
+    return (hypotheses[0], *alternatives)
+
+
+def _build_hypothesis(scored: ScoredSignature, confidence: float, cluster: Cluster) -> Hypothesis:
+    fault = scored.signature.fault
+    return Hypothesis(
+        fault=fault,
+        component=HOST_COMPONENT if fault is FaultWord.BUSY_HOST else scored.evidence.component,
+        confidence=confidence,
+        supporting=scored.supporting,
+        against=scored.against,
+        test=scored.signature.adapt_to(scored.evidence.clues, cluster.traits).confirm,
+    )
 
 
 def is_stop_unsettled(incident: Incident, t: float) -> bool:
@@ -213,47 +227,66 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
 def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
     """Score all (fault, component) pairs, plus a single `unknown`, and return them best first."""
     signatures = load_signatures()
-    scored_hypotheses = [score_signature(s, e) for e in evidences for s in signatures.values() if s.holds_for(e.role)]
-    main_evidence = next((e for e in evidences if e.component == UNKNOWN_COMPONENT), evidences[0])
-    seen_lines = (
-        line
-        for clue, line in main_evidence.clues.items()
-        if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].strength < EvidenceStrength.HINT
-    )
-    unknown = ScoredSignature(
-        signatures[FaultWord.UNKNOWN], main_evidence, UNKNOWN_SCORE, tuple(seen_lines)[:MAX_LINES]
-    )
-    return sorted(_raise_lookalike([*scored_hypotheses, unknown]), key=lambda s: -s.score)
+    scored = []
+    for evidence in evidences:
+        for signature in signatures.values():
+            if signature.holds_for(evidence.role):
+                scored.append(score_signature(signature, evidence))
+    scored.append(_score_unknown(signatures[FaultWord.UNKNOWN], _find_main_evidence(evidences)))
+    return sorted(_raise_lookalike(scored), key=lambda s: -s.score)
+
+
+def _find_main_evidence(evidences: list[Evidence]) -> Evidence:
+    """Return the evidence for the unknown component if there is any, otherwise the first candidate's."""
+    for evidence in evidences:
+        if evidence.component == UNKNOWN_COMPONENT:
+            return evidence
+    return evidences[0]
+
+
+def _score_unknown(signature: Signature, evidence: Evidence) -> ScoredSignature:
+    """Give `unknown` its fixed score, supported by the symptoms that are stronger than a hint."""
+    lines = []
+    for clue, line in evidence.clues.items():
+        if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].strength < EvidenceStrength.HINT:
+            lines.append(line)
+    return ScoredSignature(signature, evidence, UNKNOWN_SCORE, tuple(lines[:MAX_LINES]))
 
 
 def _raise_lookalike(scored_signatures: list[ScoredSignature]) -> list[ScoredSignature]:
     """Keep the scores of packet loss and bandwidth cap close together if the evidence fits both."""
     best = max(scored_signatures, key=lambda s: s.score)
-    clues = best.evidence.clues
-    if best.signature.fault not in _THIN_LINK_FAULTS or Symptom.CAPPED not in best.evidence.weak & clues.keys():
+    if best.signature.fault not in _THIN_LINK_FAULTS:
         return scored_signatures
-    return [
-        replace(s, score=max(s.score, best.score - MAX_LOOKALIKE_LEAD))
-        if s.evidence is best.evidence and s.signature.fault in _THIN_LINK_FAULTS
-        else s
-        for s in scored_signatures
-    ]
+    is_weakly_capped = Symptom.CAPPED in best.evidence.weak and Symptom.CAPPED in best.evidence.clues
+    if not is_weakly_capped:
+        return scored_signatures
+    min_score = best.score - MAX_LOOKALIKE_LEAD
+    adjusted = []
+    for scored in scored_signatures:
+        if scored.evidence is best.evidence and scored.signature.fault in _THIN_LINK_FAULTS:
+            adjusted.append(replace(scored, score=max(scored.score, min_score)))
+        else:
+            adjusted.append(scored)
+    return adjusted
 
 
 def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature:
     """Score one signature, and collect the strongest evidence for and against it."""
     present = {clue: weight for clue, weight in signature.weights.items() if clue in evidence.clues}
     # Weak clues count half, and never count against a fault.
-    present |= {clue: max(0.0, present[clue] / 2) for clue in evidence.weak & present.keys()}
-    missing_clues = {
-        f"expected but not observed: {clue.replace('-', ' ')}": weight
-        for clue, (weight, after_s) in signature.missing.items()
-        if evidence.elapsed >= after_s and evidence.is_missing(clue)
-    }
+    for clue in evidence.weak & present.keys():
+        present[clue] = max(0.0, present[clue] / 2)
+    missing_clues = {}
+    for clue, (weight, after_s) in signature.missing.items():
+        if evidence.elapsed >= after_s and evidence.is_missing(clue):
+            missing_clues[f"expected but not observed: {clue.replace('-', ' ')}"] = weight
+
     score = signature.prior + sum(present.values()) + sum(missing_clues.values())
     if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in present.items()):
         score = min(score, 0.0)
-    weighted_lines = [*((evidence.clues[clue], weight) for clue, weight in present.items()), *missing_clues.items()]
+    weighted_lines = [(evidence.clues[clue], weight) for clue, weight in present.items()]
+    weighted_lines.extend(missing_clues.items())
     weighted_lines.sort(key=lambda pair: -abs(pair[1]))
     supporting_lines = dict.fromkeys(line for line, weight in weighted_lines if weight > 0)
     against = dict.fromkeys(line for line, weight in weighted_lines if weight < 0)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterable
+
 import msgspec
 
 from console.diagnose.commands import fill_commands
@@ -73,19 +76,29 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         remedy = 'a local server needs diagnose.api = "openai" to enforce it'
         raise DiagnosisError(f"the response does not match the schema: {format_error(error)}; {remedy}") from error
+    doubts = _list_doubts(raw, bundle)
+    note = f"ungrounded: {'; '.join(doubts)}" if doubts else ""
+    return DiagnosisAnswer(_build_diagnosis(raw, bundle), note)
+
+
+def _list_doubts(raw: _RawAnswer, bundle: Bundle) -> list[str]:
+    """List the ways in which an answer is not grounded in the evidence."""
     given_ids = set(bundle.ids)
-    cited_ids = {i for h in raw.hypotheses for i in (*h.supporting, *h.contradicting)}
+    cited_ids: set[str] = set()
+    named_components = raw.component.split(",")
+    for hypothesis in raw.hypotheses:
+        cited_ids.update(hypothesis.supporting, hypothesis.contradicting)
+        named_components.extend(hypothesis.component.split(","))
     doubts = []
     if cited_ids - given_ids:
         doubts.append("cites evidence that does not exist")
-    named_components = (raw.component, *(h.component for h in raw.hypotheses))
-    if any(_find_component(part, bundle) is None for names in named_components for part in names.split(",")):
+    if any(_find_component(name, bundle) is None for name in named_components):
         doubts.append("names a component that does not exist")
     if not cited_ids & given_ids:
         doubts.append("cites no evidence")
     if raw.fault not in DIAGNOSIS_WORDS:
         doubts.append("names an unknown fault type")
-    return DiagnosisAnswer(_build_diagnosis(raw, bundle), f"ungrounded: {'; '.join(doubts)}" if doubts else "")
+    return doubts
 
 
 def _find_component(name: str, bundle: Bundle) -> str | None:
@@ -96,12 +109,19 @@ def _find_component(name: str, bundle: Bundle) -> str | None:
     return name if name in COMPONENT_GROUPS else None
 
 
+def _find_components(names: Iterable[str], bundle: Bundle) -> tuple[str, ...]:
+    """Map names from the prompt to real names, and drop the unknown ones."""
+    components = []
+    for name in names:
+        component = _find_component(name, bundle)
+        if component is not None:
+            components.append(component)
+    return tuple(components)
+
+
 def _join_components(names_text: str, bundle: Bundle) -> str:
     """Join the named components that exist, so that invented names are never shown."""
-    component_names = [
-        name for part in names_text.split(",")[:20] if (name := _find_component(part, bundle)) is not None
-    ]
-    return ",".join(component_names) or NO_COMPONENT
+    return ",".join(_find_components(names_text.split(",")[:20], bundle)) or NO_COMPONENT
 
 
 def _read_fault(word: str) -> str:
@@ -114,17 +134,18 @@ def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
     def quote_evidence(ids: list[str]) -> tuple[str, ...]:
         return tuple(lines[i] for i in ids[:6] if i in lines)
 
-    hypotheses = tuple(
-        Hypothesis(
-            fault=_read_fault(h.fault),
-            component=_join_components(h.component, bundle),
-            confidence=_clamp_share(h.probability),
-            supporting=quote_evidence(h.supporting),
-            against=quote_evidence(h.contradicting),
-            test=clean_line(h.test, 300),
+    def build_hypothesis(raw: _RawHypothesis) -> Hypothesis:
+        return Hypothesis(
+            fault=_read_fault(raw.fault),
+            component=_join_components(raw.component, bundle),
+            confidence=_clamp_share(raw.probability),
+            supporting=quote_evidence(raw.supporting),
+            against=quote_evidence(raw.contradicting),
+            test=clean_line(raw.test, 300),
         )
-        for h in sorted(raw_answer.hypotheses, key=lambda h: -_clamp_share(h.probability))[:4]
-    )
+
+    ranked = sorted(raw_answer.hypotheses, key=lambda h: -_clamp_share(h.probability))
+    hypotheses = tuple(build_hypothesis(raw) for raw in ranked[:4])
     fault = _read_fault(raw_answer.fault)
     component = _join_components(raw_answer.component, bundle)
     return Diagnosis(
@@ -138,11 +159,7 @@ def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
         suggested=tuple(clean_line(c, 200) for c in raw_answer.action_commands[:6]),
         severity=raw_answer.severity if raw_answer.severity in SEVERITIES else "warning",
         risks=tuple(clean_line(r, 300) for r in raw_answer.risks[:4]),
-        affected=tuple(
-            name
-            for c in dict.fromkeys(raw_answer.affected_components[:10])
-            if (name := _find_component(c, bundle)) is not None
-        ),
+        affected=_find_components(dict.fromkeys(raw_answer.affected_components[:10]), bundle),
     )
 
 
@@ -151,20 +168,21 @@ def _list_commands(fault: str, name: str, bundle: Bundle) -> tuple[str, ...]:
     known_component = bundle.components.get(name)
     if known_component is None or fault not in load_signatures():
         return ()
-    return tuple(
-        fill_commands(
-            load_signatures()[fault].adapt_to(TYPICAL_CLUES, load_traits(known_component.platform)), known_component
-        )
-    )
+    signature = load_signatures()[fault].adapt_to(TYPICAL_CLUES, load_traits(known_component.platform))
+    return tuple(fill_commands(signature, known_component))
 
 
 def _clamp_share(value: float) -> float:
-    return max(0.0, min(1.0, value)) if value == value else 0.0
+    if math.isnan(value):
+        return 0.0
+    return max(0.0, min(1.0, value))
 
 
 def _list_evidence(bundle: Bundle) -> list[tuple[str, str]]:
-    return [
-        (line[1 : line.index("]")], line[line.index("]") + 2 :])
-        for line in bundle.text.splitlines()
-        if line.startswith("[E") and "]" in line
-    ]
+    """Return the ID and text of each evidence line, such as `[E1] text`."""
+    evidence = []
+    for line in bundle.text.splitlines():
+        if line.startswith("[E") and "]" in line:
+            id_end = line.index("]")
+            evidence.append((line[1:id_end], line[id_end + 2 :]))
+    return evidence

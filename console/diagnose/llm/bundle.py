@@ -74,15 +74,25 @@ class BaselineHistory:
         """Sample a healthy cluster's metrics, at most once per second."""
         if self._samples and cluster.t - self._samples[-1][0] < 1:
             return
-        figures = {name: p.rtt_ms for name, p in _list_probes(cluster) if p.reach is Reach.OK}
-        figures |= {f"{name} CPU": c.stats.cpu_pct for name, c in cluster.instances.items() if c.stats}
-        figures["throughput"] = cluster.workload.intervals[-1].ops if cluster.workload.intervals else None
-        self._samples.append((cluster.t, {name: x for name, x in figures.items() if x is not None}))
+        metrics: dict[str, float | None] = {}
+        for name, probe in _list_probes(cluster):
+            if probe.reach is Reach.OK:
+                metrics[name] = probe.rtt_ms
+        for name, instance in cluster.instances.items():
+            if instance.stats:
+                metrics[f"{name} CPU"] = instance.stats.cpu_pct
+        if cluster.workload.intervals:
+            metrics["throughput"] = cluster.workload.intervals[-1].ops
+        measured = {name: value for name, value in metrics.items() if value is not None}
+        self._samples.append((cluster.t, measured))
 
     def find_baseline(self, began: float) -> dict[str, float]:
         """Return the median of each metric over the last samples before `began`."""
         before = [figures for t, figures in self._samples if t < began][-BASELINE_SAMPLES:]
-        return {name: median(f[name] for f in before if name in f) for name in set().union(*before)}
+        baseline = {}
+        for name in set().union(*before):
+            baseline[name] = median(sample[name] for sample in before if name in sample)
+        return baseline
 
 
 def measure_size(text: str) -> int:
@@ -137,7 +147,8 @@ def build_bundle(
     budget = int(TOKEN_BUDGET * CHARS_PER_TOKEN) - FRAME_LENGTH
     names = _list_names(known_components, int(budget * MAX_NAMES_SHARE))
     text = lines.join_lines(budget - measure_size(names) - 1)
-    return Bundle(f"{text}\n{names}", tuple(i for i in lines.ids if f"\n[{i}] " in text), known_components)
+    kept_ids = tuple(evidence_id for evidence_id in lines.ids if f"\n[{evidence_id}] " in text)
+    return Bundle(f"{text}\n{names}", kept_ids, known_components)
 
 
 def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
@@ -195,9 +206,9 @@ class _Lines:
 def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
     lines.add_heading("TOPOLOGY")
     leader = cluster.leader or "unknown"
-    lines.add_evidence(
-        f"PD members: {', '.join(sorted(cluster.members, key=natural_sort_key)) or 'none seen'}; leader: {leader}"
-    )
+    members = sorted(cluster.members, key=natural_sort_key)
+    member_list = ", ".join(members) or "none seen"
+    lines.add_evidence(f"PD members: {member_list}; leader: {leader}")
     for name in sorted(cluster.stores, key=natural_sort_key):
         store = cluster.stores[name]
         pd = store.pd
@@ -209,7 +220,7 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
             age = "" if pd.beat_at is None else f", last heartbeat at {min(pd.beat_at, cluster.t) - zero:+.1f}"
             parts.append(f"PD says {pd.state}{age}, leads {pd.leaders or 0}, holds {pd.regions or 0}")
         lines.add_evidence("; ".join(parts))
-    for name in sorted(cluster.members, key=natural_sort_key):
+    for name in members:
         instance = cluster.instances.get(name)
         lines.add_evidence(f"PD member {name}: container {instance.state if instance else 'unknown'}")
 
@@ -217,7 +228,8 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
 def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:
     distinct = sorted(set(read_raft_settings(cluster).values()), key=lambda each: (each.max_election_s, each.lease_s))
     facts = [f"{describe_raft_wait(each)} The reported lease is {format_setting(each.lease_s)}." for each in distinct]
-    if (pd := read_pd_settings(cluster)) is not None:
+    pd = read_pd_settings(cluster)
+    if pd is not None:
         facts.append(describe_pd_wait(pd))
     if facts:
         lines.add_heading("ELECTION SETTINGS")
@@ -233,8 +245,10 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[st
     by_servers = " by the servers' counters" if cluster.workload.by_stores else ""
     lines.add_evidence(f"throughput in ops/s{by_servers}{_format_baseline(baseline_ops)}, last intervals: {since}")
     impact = summarize_span(measure_impact(cluster, (Period(zero, math.inf),)), zero)
-    if impact.source is not Source.CLIENT and (description := describe_impact(impact, is_open=True)):
-        lines.add_evidence(description)
+    if impact.source is not Source.CLIENT:
+        description = describe_impact(impact, is_open=True)
+        if description:
+            lines.add_evidence(description)
     for name in sorted(cluster.instances, key=natural_sort_key):
         stats = cluster.instances[name].stats
         if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":
@@ -247,14 +261,17 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[st
 def _format_baseline(value: float | None) -> str:
     if value is None:
         return ""
-    return f" (usual {value:.{1 if value < 10 else 0}f})"
+    decimals = 1 if value < 10 else 0
+    return f" (usual {value:.{decimals}f})"
 
 
 def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
     for name in sorted({*cluster.stores, *list_plain_servers(cluster)}, key=natural_sort_key):
         yield f"{name} status port", cluster.get_port_probe(name)
     for name in sorted(cluster.members, key=natural_sort_key):
-        yield from ((f"{name} {k}", p) for k, p in cluster.get_probes(name).items() if k in ("ping", "stores"))
+        for endpoint, probe in cluster.get_probes(name).items():
+            if endpoint in ("ping", "stores"):
+                yield f"{name} {endpoint}", probe
 
 
 def _add_probes(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[str, float]) -> None:
@@ -266,14 +283,16 @@ def _add_probes(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[
             since = "" if probe.down_since is None else f" since {probe.down_since - zero:+.1f}"
             lines.add_evidence(f"{name}: {probe.reach.value}{since}")
     for name in sorted(cluster.members, key=natural_sort_key):
-        if unhealthy_members := sorted(n for n, ok in cluster.members[name].health.items() if not ok):
+        unhealthy_members = sorted(n for n, ok in cluster.members[name].health.items() if not ok)
+        if unhealthy_members:
             lines.add_evidence(f"{name} cannot reach {', '.join(unhealthy_members)}")
 
 
 def _add_regions(lines: _Lines, cluster: Cluster) -> None:
     lines.add_heading("REGIONS")
     counts = ", ".join(f"{k} {v}" for k, v in sorted(cluster.regions.counts.items())) or "no check answered"
-    lines.add_evidence(f"total {cluster.regions.total if cluster.regions.total is not None else 'unknown'}; {counts}")
+    total = "unknown" if cluster.regions.total is None else cluster.regions.total
+    lines.add_evidence(f"total {total}; {counts}")
     if cluster.schedulers:
         lines.add_evidence(f"PD schedulers: {', '.join(cluster.schedulers[:12])}")
     if cluster.operators:

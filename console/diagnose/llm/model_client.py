@@ -88,12 +88,14 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
     """Build model settings from the config and environment, and register their secrets for redaction."""
     register_environment_secrets()
     url = register_credentials(settings.base_url or environ.get("ANTHROPIC_BASE_URL") or ANTHROPIC_URL).rstrip("/")
-    headers = {name: environ.get(v[4:], "") if v.startswith("env:") else v for name, v in settings.headers.items()}
+    headers = {name: _resolve_header(value, environ) for name, value in settings.headers.items()}
     register_secret(*headers.values())
     model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
     has_key = bool(environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN"))
     is_anthropic = url.removesuffix("/v1") == ANTHROPIC_URL
-    is_local = not is_anthropic and not has_key if settings.api == "auto" else settings.api == "openai"
+    is_local = settings.api == "openai"
+    if settings.api == "auto":
+        is_local = not is_anthropic and not has_key
     return ModelSettings(
         model=UNNAMED_LOCAL_MODEL if is_local and model == DEFAULT_MODEL else model,
         base_url=url,
@@ -106,11 +108,21 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
     )
 
 
+def _resolve_header(value: str, environ: Mapping[str, str]) -> str:
+    """Replace `env:NAME` with that environment variable, or with an empty string if it is unset."""
+    if value.startswith("env:"):
+        return environ.get(value.removeprefix("env:"), "")
+    return value
+
+
 def estimate_cost(model: str, usage: TokenUsage, unknown_price: tuple[float, float] | None = None) -> float | None:
     """Estimate the cost in USD. Unknown models use `unknown_price`, or return None if it is not given."""
     price = PRICE_BY_MODEL.get(model, unknown_price)
+    if price is None:
+        return None
+    input_price, output_price = price
     surcharge = usage.cache_written * (CACHE_WRITE_FACTOR - 1) + usage.cache_read * (CACHE_READ_FACTOR - 1)
-    return None if price is None else ((usage.tokens_in + surcharge) * price[0] + usage.tokens_out * price[1]) / 1e6
+    return ((usage.tokens_in + surcharge) * input_price + usage.tokens_out * output_price) / 1e6
 
 
 class ModelClient:
@@ -164,7 +176,8 @@ class ModelClient:
             "stream": True,
             "stream_options": {"include_usage": True},
         }
-        if wanted := request["output_config"].get("format"):
+        wanted = request["output_config"].get("format")
+        if wanted:
             schema = {"name": "answer", "strict": True, "schema": wanted["schema"]}
             payload["response_format"] = {"type": "json_schema", "json_schema": schema}
         return payload
@@ -177,7 +190,10 @@ class ModelClient:
         Raises DiagnosisError if there is no valid answer.
         """
         async for progress in self.stream_conversation(self.build_request(bundle, faults), bundle.fence, look):
-            yield parse_answer(progress.text, bundle) if isinstance(progress, Message) else progress
+            if isinstance(progress, Message):
+                yield parse_answer(progress.text, bundle)
+            else:
+                yield progress
 
     async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
         """Ask a general question and return the answer as JSON text. Raises DiagnosisError."""
@@ -235,11 +251,10 @@ class ModelClient:
             results = []
             for call in message.calls:
                 tool_call_count += 1
-                line = (
-                    await look(call.name, call.arguments)
-                    if tool_call_count <= self.settings.looks
-                    else "the tool call limit was reached"
-                )
+                if tool_call_count <= self.settings.looks:
+                    line = await look(call.name, call.arguments)
+                else:
+                    line = "the tool call limit was reached"
                 yield ToolCall(call.name, call.arguments, line)
                 fenced_line = fence_text(fence, line)
                 results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced_line})
@@ -278,7 +293,8 @@ class ModelClient:
         url = f"{self.settings.root_url}/v1/chat/completions"
         headers = {**http_body.PLAIN_ONLY, **(self.settings.headers or {})}
         async with self._http.stream("POST", url, json=wire_request, headers=headers) as response:
-            if (status := response.status_code) != 200:
+            status = response.status_code
+            if status != 200:
                 reason = read_error_text(await response.aread()) or response.reason_phrase
                 remedy = _LOCAL_REMEDY_BY_STATUS.get(status, "see the server's log")
                 raise DiagnosisError(f"the model server returned {status}: {clean_line(reason, 140)}; {remedy}")
