@@ -199,7 +199,7 @@ class PdQueries:
 
 
 def _map_store_names(rows: Sequence[Mapping[str, Any]]) -> dict[int, str]:
-    """Return a unique name for each store ID. Stores that share a component name are named as in `cluster/pd.py`."""
+    """Return a unique name for each store ID. Shared component names are resolved as in `cluster/pd_stores.py`."""
     names = replace_shared_names([row["component"] for row in rows], [str(row["addr"]) for row in rows])
     names = replace_shared_names(names, [f"store-{row['id']}" for row in rows])
     return {row["id"]: name for row, name in zip(rows, names, strict=True)}
