@@ -123,12 +123,22 @@ ROLE_BY_CLIENT_PORT = {role.traits.client_port: role for role in Role if role.tr
 @lru_cache(maxsize=4096)
 def natural_sort_key(name: str) -> tuple[tuple[int, int | str], ...]:
     """Return a sort key that puts tikv2 before tikv10."""
-    parts = ((part, parse_int(part)) for part in re.split(r"(\d+)", name) if part)
-    return tuple((1, part) if number is None else (0, number) for part, number in parts)
+    key: list[tuple[int, int | str]] = []
+    for part in re.split(r"(\d+)", name):
+        if not part:
+            continue
+        number = parse_int(part)
+        if number is None:
+            key.append((1, part))
+        else:
+            key.append((0, number))
+    return tuple(key)
 
 
 def format_names(names: Iterable[str], limit: int = 5) -> str:
     """Return component names in natural order, as in `tikv1, tikv2 and 8 more`."""
     ordered_names = sorted(names, key=natural_sort_key)
     listed_names = ", ".join(ordered_names[:limit])
-    return f"{listed_names} and {len(ordered_names) - limit} more" if len(ordered_names) > limit else listed_names
+    if len(ordered_names) > limit:
+        return f"{listed_names} and {len(ordered_names) - limit} more"
+    return listed_names

@@ -27,7 +27,17 @@ if TYPE_CHECKING:
 
 def describe_load(cluster: Cluster, names: Iterable[str]) -> str:
     """Describe each component's leader count and CPU usage. Components with no load data are omitted."""
-    return "; ".join(text for name in names if (text := _describe_component(cluster, name)))
+    descriptions = [_describe_component(cluster, name) for name in names]
+    return "; ".join(text for text in descriptions if text)
+
+
+def _map_leader_counts(cluster: Cluster) -> dict[str, int]:
+    """Return the leader count of each store for which PD reports one."""
+    counts = {}
+    for name, store in cluster.stores.items():
+        if store.pd is not None and store.pd.leaders is not None:
+            counts[name] = store.pd.leaders
+    return counts
 
 
 def _describe_component(cluster: Cluster, name: str) -> str:
@@ -35,9 +45,7 @@ def _describe_component(cluster: Cluster, name: str) -> str:
         return f"{name} is the PD leader and handles all cluster operations"
     store = cluster.stores.get(name)
     parts = list[str]()
-    leaders_by_store = {
-        n: s.pd.leaders for n, s in cluster.stores.items() if s.pd is not None and s.pd.leaders is not None
-    }
+    leaders_by_store = _map_leader_counts(cluster)
     total = sum(leaders_by_store.values())
     if store is not None and name in leaders_by_store and total:
         leaders = leaders_by_store.pop(name)
@@ -66,7 +74,10 @@ def measure_stores_p99_ms(cluster: Cluster) -> float | None:
         if metrics is None or cluster.t - metrics.at > METRICS_FRESH_S:
             continue
         for name, rate in metrics.rates.items():
-            if name.startswith(_BUCKET_PREFIX) and (bound := _parse_bucket_bound(name)) is not None:
+            if not name.startswith(_BUCKET_PREFIX):
+                continue
+            bound = _parse_bucket_bound(name)
+            if bound is not None:
                 rates[bound] = rates.get(bound, 0.0) + max(0.0, rate)
     return _estimate_quantile_ms(sorted(rates.items()), 0.99)
 
@@ -91,7 +102,8 @@ def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) 
             if math.isinf(bound):
                 return low * 1000  # the last finite bound
             return (low + (bound - low) * (rank - below) / (count - below)) * 1000
-        low = low if math.isinf(bound) else bound
+        if not math.isinf(bound):
+            low = bound
         below = count
     return low * 1000
 
@@ -140,7 +152,8 @@ class Measure(Struct, frozen=True):
         """Describe how the samples violate this metric's steady-state limit, or return an empty string."""
         if self.bound is None:
             return ""
-        values = [v for s in samples if (v := self.read_sample(s)) is not None]
+        readings = [self.read_sample(sample) for sample in samples]
+        values = [value for value in readings if value is not None]
         if not values:
             return f"{self.name} could not be measured"
         bound = self.bound(limits)
@@ -157,7 +170,10 @@ def find_last_interval(cluster: Cluster) -> Interval | None:
     if find_traffic_source(cluster) is None or cluster.is_tool_down:
         return None
     last = cluster.workload.intervals[-1]
-    return None if cluster.t - last.t > 3 * max(last.seconds, 1.0) else last
+    stale_after_s = 3 * max(last.seconds, 1.0)
+    if cluster.t - last.t > stale_after_s:
+        return None
+    return last
 
 
 def measure_baseline_ops(cluster: Cluster) -> float | None:
@@ -182,8 +198,12 @@ def _measure_throughput(cluster: Cluster) -> float | None:
 
 def _measure_errors(cluster: Cluster) -> float | None:
     last = find_last_interval(cluster)
-    operation_count = last.count + last.errors if last is not None else 0
-    return 100 * last.errors / operation_count if last is not None and operation_count else None
+    if last is None:
+        return None
+    operation_count = last.count + last.errors
+    if not operation_count:
+        return None
+    return 100 * last.errors / operation_count
 
 
 def _measure_latency(cluster: Cluster) -> float | None:
@@ -196,16 +216,18 @@ def _measure_latency(cluster: Cluster) -> float | None:
 
 
 def _count_leaderless(cluster: Cluster) -> float | None:
-    leader_counts = [s.pd.leaders for s in cluster.stores.values() if s.pd is not None and s.pd.leaders is not None]
+    leader_counts = _map_leader_counts(cluster)
     if cluster.regions.total is None or not leader_counts:
         return None
-    return max(0, cluster.regions.total - sum(leader_counts))
+    return max(0, cluster.regions.total - sum(leader_counts.values()))
 
 
 def _measure_coverage(cluster: Cluster) -> float | None:
     total = cluster.regions.total
     leaderless = _count_leaderless(cluster)
-    return None if not total or leaderless is None else 100 * (total - leaderless) / total
+    if not total or leaderless is None:
+        return None
+    return 100 * (total - leaderless) / total
 
 
 def measure_outdated_coverage(cluster: Cluster) -> float:
@@ -213,19 +235,23 @@ def measure_outdated_coverage(cluster: Cluster) -> float:
 
     PD updates the count only when a new leader reports, which never happens without quorum.
     """
-    counts = [s.pd.leaders or 0 for name, s in cluster.stores.items() if s.pd and is_unable_to_lead(cluster, name)]
-    return 100 * sum(counts) / cluster.regions.total if cluster.regions.total else 0.0
+    outdated_leaders = 0
+    for name, store in cluster.stores.items():
+        if store.pd and is_unable_to_lead(cluster, name):
+            outdated_leaders += store.pd.leaders or 0
+    if not cluster.regions.total:
+        return 0.0
+    return 100 * outdated_leaders / cluster.regions.total
 
 
 def _measure_imbalance(cluster: Cluster) -> float | None:
     """Return the spread of the stores' peer counts as a percentage of the mean. 0 means balanced."""
     peer_counts = [s.pd.regions for s in cluster.stores.values() if s.pd is not None and has_votes(s.pd)]
     known_counts = [n for n in peer_counts if n is not None]
-    return (
-        100 * (max(known_counts) - min(known_counts)) / statistics.mean(known_counts)
-        if len(known_counts) > 1 and any(known_counts)
-        else None
-    )
+    if len(known_counts) <= 1 or not any(known_counts):
+        return None
+    spread = max(known_counts) - min(known_counts)
+    return 100 * spread / statistics.mean(known_counts)
 
 
 def _measure_moving_time(cluster: Cluster) -> float | None:
@@ -237,7 +263,8 @@ def _measure_moving_time(cluster: Cluster) -> float | None:
 
 def _measure_cpu(cluster: Cluster) -> float | None:
     """Return the CPU usage of the busiest store, as a percentage of its limit."""
-    return max((share for s in cluster.stores.values() if (share := measure_store_cpu(s)) is not None), default=None)
+    usages = [measure_store_cpu(store) for store in cluster.stores.values()]
+    return max((usage for usage in usages if usage is not None), default=None)
 
 
 def measure_store_cpu(store: Store) -> float | None:
@@ -249,11 +276,12 @@ def measure_store_cpu(store: Store) -> float | None:
 
 
 def _measure_staleness(cluster: Cluster) -> float | None:
-    ages = [
-        cluster.t - (s.last_ok if s.last_ok is not None else s.since)
-        for s in cluster.sources.values()
-        if s.name == "probes" or is_instance_source(s.name)  # a silent PD member is a finding, not a monitoring failure
-    ]
+    ages = []
+    for source in cluster.sources.values():
+        # A silent PD member is a finding, not a monitoring failure.
+        if source.name == "probes" or is_instance_source(source.name):
+            updated_at = source.since if source.last_ok is None else source.last_ok
+            ages.append(cluster.t - updated_at)
     return max(ages, default=None)
 
 

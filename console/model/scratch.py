@@ -122,7 +122,9 @@ class ScratchSpec(Struct, frozen=True):
     @property
     def tag(self) -> str:
         """The version as an image or TiUP tag. Empty if no version is set."""
-        return self.version if self.version in ("", NIGHTLY) else "v" + self.version.removeprefix("v")
+        if self.version in ("", NIGHTLY):
+            return self.version
+        return "v" + self.version.removeprefix("v")
 
     def check(self) -> None:
         """Validate the specification. Raises ScratchSpecError if it is invalid."""
@@ -143,7 +145,8 @@ class ScratchSpec(Struct, frozen=True):
                 raise ScratchSpecError(
                     f"{setting.key} cannot be set: a scratch lab manages its own paths and addresses"
                 )
-            if setting.servers not in (names := (*self.kinds, *self.server_names)):
+            names = (*self.kinds, *self.server_names)
+            if setting.servers not in names:
                 raise ScratchSpecError(f"unknown server {setting.servers!r}; available: {', '.join(names)}")
         for name in self.server_names:
             try:
@@ -158,7 +161,12 @@ class ScratchSpec(Struct, frozen=True):
         """
         parsed_settings = [setting for setting in map(parse_setting, self.settings) if not setting.leads_outside]
         kind = get_kind(server)
-        return {s.key: s.value for servers in (kind, server) for s in parsed_settings if s.servers == servers}
+        chosen: dict[str, object] = {}
+        for servers in (kind, server):
+            for setting in parsed_settings:
+                if setting.servers == servers:
+                    chosen[setting.key] = setting.value
+        return chosen
 
     def list_defaults(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> dict[str, object]:
         """Return the lab's values for the keys that the user has not set."""
@@ -199,7 +207,10 @@ class ScratchSpec(Struct, frozen=True):
         for dotted_key, value in {**defaults, **self.list_chosen(server)}.items():
             table, _, key = dotted_key.rpartition(".")
             lines_by_table.setdefault(table, [f"[{table}]"]).append(f"{key} = {json.dumps(value)}")
-        return "".join(f"{line}\n" for table in sorted(lines_by_table) for line in lines_by_table[table])
+        lines: list[str] = []
+        for table in sorted(lines_by_table):
+            lines.extend(lines_by_table[table])
+        return "".join(f"{line}\n" for line in lines)
 
 
 def get_kind(name: str) -> str:

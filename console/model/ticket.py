@@ -65,7 +65,9 @@ class TicketEntry(Struct, frozen=True):
     @property
     def label(self) -> str:
         """The display label of `what`."""
-        return (TicketState if self.what in tuple(TicketState) else TicketEvent).find_label(self.what)
+        if self.what in tuple(TicketState):
+            return TicketState.find_label(self.what)
+        return TicketEvent.find_label(self.what)
 
 
 class Ticket(Struct, frozen=True):
@@ -110,22 +112,27 @@ class Ticket(Struct, frozen=True):
     def narrative(self) -> str:
         """The diagnosis text. While the cause is active, it includes the time of the last update."""
         text = str(self.diagnosis.get("narrative") or "")
-        is_dated = text and self.is_open and self.diagnosis.get("cause_over") is False
-        return f"{text} (As of {format_utc_clock(self.last_wall)} UTC.)" if is_dated else text
+        if text and self.is_open and self.diagnosis.get("cause_over") is False:
+            return f"{text} (As of {format_utc_clock(self.last_wall)} UTC.)"
+        return text
 
     @property
     def action(self) -> str:
         """The recommended action; empty once the cause has ended."""
-        return "" if self.diagnosis.get("cause_over") else str(self.diagnosis.get("action") or "")
+        if self.diagnosis.get("cause_over"):
+            return ""
+        return str(self.diagnosis.get("action") or "")
 
     @property
     def diagnosis_summary(self) -> str:
         """The diagnosed fault with its confidence; empty without a diagnosis."""
         fault = self.diagnosis.get("fault")
         confidence = self.diagnosis.get("confidence")
-        return (
-            f"{fault} {100 * confidence:.0f}%" if fault and isinstance(confidence, (int, float)) else str(fault or "")
-        )
+        if not fault:
+            return ""
+        if isinstance(confidence, (int, float)):
+            return f"{fault} {100 * confidence:.0f}%"
+        return str(fault)
 
 
 def format_end(lasted_s: float, missed_operations: float | None, impact: str = "") -> str:

@@ -161,8 +161,11 @@ def evaluate_shown_regions(view: View) -> list[RegionHealth]:
 
 
 def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
-    open_incidents = (each for each in view.incidents if each.ended is None and each.id in view.verdicts)
-    return tuple(OpenCause(each, view.verdicts[each.id], _is_in_force(each, view)) for each in open_incidents)
+    causes = []
+    for incident in view.incidents:
+        if incident.ended is None and incident.id in view.verdicts:
+            causes.append(OpenCause(incident, view.verdicts[incident.id], _is_in_force(incident, view)))
+    return tuple(causes)
 
 
 def _is_in_force(incident: Incident, view: View) -> bool:
@@ -173,12 +176,12 @@ def _is_in_force(incident: Incident, view: View) -> bool:
 
 def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:
     """Return the status of each unhealthy component, from its diagnosis if there is one, or else from its health."""
-    healths = (health for role in SERVER_ROLES for health in evaluate_components(cluster, role, voters=False))
-    statuses = {
-        health.name: component_status
-        for health in healths
-        if (component_status := read_component_status(cluster, health)) is not None
-    }
+    statuses: dict[str, ComponentStatus] = {}
+    for role in SERVER_ROLES:
+        for health in evaluate_components(cluster, role, voters=False):
+            observed_status = read_component_status(cluster, health)
+            if observed_status is not None:
+                statuses[health.name] = observed_status
     unhealthy_components = dict(statuses)
     # Later entries take precedence: ongoing causes over cleared ones, and confirmed causes over suspected ones.
     for cause in sorted(causes, key=lambda each: (not each.is_over, each.incident.sure)):
@@ -189,9 +192,9 @@ def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) ->
             component_status = _choose_status(cause, name, statuses.get(name))
             if diagnosis.fault in _ORDERLY_ENDS and component_status.is_lost and _is_running(cluster, name):
                 component_status = STOPPING
-            unhealthy_components[name] = (
-                component_status if cause.incident.sure else replace(component_status, is_sure=False)
-            )
+            if not cause.incident.sure:
+                component_status = replace(component_status, is_sure=False)
+            unhealthy_components[name] = component_status
     return unhealthy_components
 
 
@@ -204,12 +207,16 @@ def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | 
         return UNSEEN if cause.is_in_force else RECOVERING
     fault = cause.diagnosis.fault
     if fault == FaultWord.QUORUM_LOSS:  # the other hypotheses give each component's fault
-        fault = next(
-            (hypothesis.fault for hypothesis in cause.diagnosis.hypotheses if hypothesis.component == name), fault
-        )
+        for hypothesis in cause.diagnosis.hypotheses:
+            if hypothesis.component == name:
+                fault = hypothesis.fault
+                break
     component_status = _STATUS_BY_DIAGNOSIS.get(fault, IMPAIRED)
-    is_named = fault not in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS)
-    if shown_status is not None and (not is_named or (shown_status is DEAD and not component_status.is_lost)):
+    if shown_status is None:
+        return component_status
+    if fault in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS):
+        return shown_status
+    if shown_status is DEAD and not component_status.is_lost:
         return shown_status
     return component_status
 
@@ -219,15 +226,17 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
     if cluster.application is not None and (cluster.workload.by_application or cluster.application.end):
         return _evaluate_application(cluster, cluster.application, impact)
     for impact_type, (level, template, effect) in _STATE_BY_IMPACT_TYPE.items():
-        if (period := impact.find_ongoing(impact_type)) is not None:
-            is_by_reads = period.source is Source.PROBES
-            value = template.fill_impact(period.seconds, is_by_reads=is_by_reads)
-            words = effect.format(duration=format_duration(period.seconds))
-            if period.tool_failure is not None:
-                return State(level, value, f"load tool down for {format_duration(period.seconds)}", effect="tool down")
-            if is_by_reads:
-                return State(level, value, f"reads {words}")
-            return State(level, value, f"clients {words}", effect=words)
+        period = impact.find_ongoing(impact_type)
+        if period is None:
+            continue
+        is_by_reads = period.source is Source.PROBES
+        value = template.fill_impact(period.seconds, is_by_reads=is_by_reads)
+        words = effect.format(duration=format_duration(period.seconds))
+        if period.tool_failure is not None:
+            return State(level, value, f"load tool down for {format_duration(period.seconds)}", effect="tool down")
+        if is_by_reads:
+            return State(level, value, f"reads {words}")
+        return State(level, value, f"clients {words}", effect=words)
     return None
 
 
@@ -238,7 +247,8 @@ def _evaluate_application(cluster: Cluster, application: ApplicationState, clien
     if application.end:
         value = StateValue.APP_ENDED.format(end=application.end)
         return build_state(Impact.STALLED, value, f"app exited with {application.end}", "exited")
-    if (stall := client_impact.find_ongoing(ImpactType.STALLED)) is not None:
+    stall = client_impact.find_ongoing(ImpactType.STALLED)
+    if stall is not None:
         stalled_s = stall.seconds
         value = StateValue.APP_STALLED.fill_impact(stalled_s)
         duration = format_duration(stalled_s)
@@ -298,9 +308,12 @@ def _name_domain(state: State, causes: Sequence[OpenCause], unhealthy: Mapping[s
     present = {name: status for name, status in unhealthy.items() if not status.is_over}
     for cause in causes:
         domain = cause.incident.domain
-        if domain is not None and cause.incident.sure and not cause.is_over and domain.servers >= present.keys():
+        if domain is None or not cause.incident.sure or cause.is_over:
+            continue
+        if domain.servers >= present.keys():
             is_down = all(name in present and present[name].is_lost for name in domain.servers)
-            return replace(state, summary=f"{domain.title} {'down' if is_down else 'impaired'}")
+            condition = "down" if is_down else "impaired"
+            return replace(state, summary=f"{domain.title} {condition}")
     return state
 
 

@@ -43,20 +43,54 @@ class HealthProblem(NamedTuple):
 
 def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
     """Return the current problems with stores, regions and instances."""
-    stores = {name: s.pd for name, s in cluster.stores.items() if s.pd and not s.pd.engine and not is_tombstone(s.pd)}
-    found = {name: _find_store_problems(name, pd.available, pd.capacity, pd.slow_score) for name, pd in stores.items()}
-    problems = [t for name in sorted(filter(found.get, found), key=natural_sort_key) for t in found[name]]
+    stores = _map_tikv_stores(cluster)
+    problems = _list_store_problems(stores)
     if has_no_store_up(cluster):
         problems.insert(0, HealthProblem("no-store-up", "", "PD reports no TiKV store as Up"))
+    problems += _find_region_problems(cluster, stores)
+    problems += _find_restarting(cluster, stores)
+    problems += _find_instance_problems(cluster)
+    return problems
+
+
+def _map_tikv_stores(cluster: Cluster) -> dict[str, PdStore]:
+    """Return PD's report of each store by name, excluding other engines and tombstones."""
+    stores = {}
+    for name, store in cluster.stores.items():
+        if store.pd and not store.pd.engine and not is_tombstone(store.pd):
+            stores[name] = store.pd
+    return stores
+
+
+def _list_store_problems(stores: Mapping[str, PdStore]) -> list[HealthProblem]:
+    """Return the disk space and slow score problems, in natural order of store name."""
+    problems_by_store = {}
+    for name, pd in stores.items():
+        store_problems = _find_store_problems(name, pd.available, pd.capacity, pd.slow_score)
+        if store_problems:
+            problems_by_store[name] = store_problems
+    problems: list[HealthProblem] = []
+    for name in sorted(problems_by_store, key=natural_sort_key):
+        problems.extend(problems_by_store[name])
+    return problems
+
+
+def _find_region_problems(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[HealthProblem]:
+    """Find regions with a lost replica or without a leader."""
+    problems = []
     total = cluster.regions.total
     for check, singular, several in _REPLICA_CHECKS:
         is_explained = check == "down-peer" and any(pd.state not in SERVING_STATES for pd in stores.values())
-        if (count := cluster.regions.counts.get(check)) and not is_explained:
-            text = f"{count} of {'the' if total is None else total} regions {singular if count == 1 else several}"
-            problems.append(HealthProblem(check, "", text))
-    if count := cluster.regions.leaderless:
-        problems.append(HealthProblem("leaderless", "", f"PD reports no leader for {count} of {total} regions"))
-    return problems + _find_restarting(cluster, stores) + _find_instance_problems(cluster)
+        count = cluster.regions.counts.get(check)
+        if not count or is_explained:
+            continue
+        total_text = "the" if total is None else total
+        predicate = singular if count == 1 else several
+        problems.append(HealthProblem(check, "", f"{count} of {total_text} regions {predicate}"))
+    leaderless = cluster.regions.leaderless
+    if leaderless:
+        problems.append(HealthProblem("leaderless", "", f"PD reports no leader for {leaderless} of {total} regions"))
+    return problems
 
 
 def has_no_store_up(cluster: Cluster) -> bool:
@@ -80,11 +114,15 @@ def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[He
 def _find_instance_problems(cluster: Cluster) -> list[HealthProblem]:
     """Find components that never started, and auxiliary servers that died."""
     problems = []
-    for name, c in cluster.instances.items():
-        if c.role is Role.OTHER and _has_died(c) and (server := _name_server(c)):
-            problems.append(HealthProblem("dead-server", name, f"{name}, the cluster's {server}, {_describe_death(c)}"))
-        elif c.role is not Role.OTHER and c.reason and c.state == "created":
-            problems.append(HealthProblem("pending", name, f"{name} {c.reason}"))
+    for name, instance in cluster.instances.items():
+        if instance.role is not Role.OTHER:
+            if instance.reason and instance.state == "created":
+                problems.append(HealthProblem("pending", name, f"{name} {instance.reason}"))
+        elif _has_died(instance):
+            server = _name_server(instance)
+            if server:
+                text = f"{name}, the cluster's {server}, {_describe_death(instance)}"
+                problems.append(HealthProblem("dead-server", name, text))
     return problems
 
 
@@ -97,7 +135,11 @@ def _name_server(instance: Instance) -> str:
     """Return the role title of a server that an old recording lists without a role, or an empty string."""
     program = instance.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
     names = (program, instance.service.rstrip("-_0123456789"))
-    return next((role.traits.title for name in names for role in PLAIN_ROLES if role.traits.family == name), "")
+    for name in names:
+        for role in PLAIN_ROLES:
+            if role.traits.family == name:
+                return role.traits.title
+    return ""
 
 
 def _describe_death(instance: Instance) -> str:
@@ -113,10 +155,12 @@ def _find_store_problems(
     problems = []
     available = parse_size(free_space)
     capacity = parse_size(size)
-    if available is not None and capacity and available < (reserve := find_reserve(capacity)):
-        space_text = f"{format_size(available)} of disk space left" if available else "no disk space left"
-        text = f"{name} has {space_text}; TiKV rejects writes below its reserve (default {format_size(reserve)})"
-        problems.append(HealthProblem("low-space", name, text))
+    if available is not None and capacity:
+        reserve = find_reserve(capacity)
+        if available < reserve:
+            space_text = f"{format_size(available)} of disk space left" if available else "no disk space left"
+            text = f"{name} has {space_text}; TiKV rejects writes below its reserve (default {format_size(reserve)})"
+            problems.append(HealthProblem("low-space", name, text))
     if (slow_score or 0) >= SLOW_SCORE:
         problems.append(HealthProblem("slow-store", name, f"PD reports the maximum slow score for {name}"))
     return tuple(problems)
@@ -130,7 +174,8 @@ def find_reserve(capacity: float) -> float:
 
 def may_be_held(slow_score: int | None, leaders: int | None) -> bool:
     """Return whether PD is probably evicting leaders from a slow store. PD before 8.5.5 does not report this."""
-    return (slow_score or 0) >= SLOW_SCORE or ((slow_score or 0) > 1 and leaders == 0)
+    score = slow_score or 0
+    return score >= SLOW_SCORE or (score > 1 and leaders == 0)
 
 
 def is_leaving(store: PdStore | None) -> bool:
@@ -158,26 +203,28 @@ def list_notes(cluster: Cluster) -> list[str]:
     Examples are a store that is being removed, a failing container health check, and a dead container in the same
     project.
     """
-    leaving_stores = [
-        f"{name} is leaving: {s.pd.regions or 0} regions to move"
-        for name, s in sorted(cluster.stores.items(), key=lambda x: natural_sort_key(x[0]))
-        if s.pd is not None and is_leaving(s.pd)
-    ]
-    unhealthy = sorted((n for n, c in cluster.instances.items() if c.unhealthy), key=natural_sort_key)
-    dead = [c for c in cluster.instances.values() if c.role is Role.OTHER and _has_died(c) and not _name_server(c)]
-    return [
-        *leaving_stores,
-        *(f"{name} is an etcd learner and does not vote" for name in sorted(cluster.learners, key=natural_sort_key)),
-        *cluster.platform_notes,
-        *filter(None, (describe_unlisted(cluster, role) for role in VOTING_ROLES)),
-        *(f"{name}: container health check failing" for name in unhealthy),
-        *(f"{c.service}, in the same project, {_describe_death(c)}" for c in dead),
-        *(
-            f"PD still lists SQL server {n}, which is not running"
-            for n, s in cluster.sql_servers.items()
-            if s.is_former
-        ),
-    ]
+    notes = []
+    for name in sorted(cluster.stores, key=natural_sort_key):
+        pd = cluster.stores[name].pd
+        if pd is not None and is_leaving(pd):
+            notes.append(f"{name} is leaving: {pd.regions or 0} regions to move")
+    for name in sorted(cluster.learners, key=natural_sort_key):
+        notes.append(f"{name} is an etcd learner and does not vote")
+    notes.extend(cluster.platform_notes)
+    for role in VOTING_ROLES:
+        unlisted_note = describe_unlisted(cluster, role)
+        if unlisted_note:
+            notes.append(unlisted_note)
+    unhealthy = [name for name, instance in cluster.instances.items() if instance.unhealthy]
+    for name in sorted(unhealthy, key=natural_sort_key):
+        notes.append(f"{name}: container health check failing")
+    for instance in cluster.instances.values():
+        if instance.role is Role.OTHER and _has_died(instance) and not _name_server(instance):
+            notes.append(f"{instance.service}, in the same project, {_describe_death(instance)}")
+    for name, server in cluster.sql_servers.items():
+        if server.is_former:
+            notes.append(f"PD still lists SQL server {name}, which is not running")
+    return notes
 
 
 def list_unlisted(cluster: Cluster, role: Role) -> set[str]:
@@ -189,7 +236,8 @@ def list_unlisted(cluster: Cluster, role: Role) -> set[str]:
 
 def describe_unlisted(cluster: Cluster, role: Role) -> str:
     """Describe the stores or members that PD lists but the platform does not, or return an empty string."""
-    if not (unlisted_components := list_unlisted(cluster, role)):
+    unlisted_components = list_unlisted(cluster, role)
+    if not unlisted_components:
         return ""
     total = len(_list_pd_voters(cluster, role))
     count_text = f"{total - len(unlisted_components)} of the {total} {role.plural}"

@@ -147,9 +147,14 @@ class Quorums:
         """
         lost = frozenset(servers)
         worst: dict[Role, QuorumLoss] = {}
-        for index in sorted({index for server in lost for index in self._groups_by_server.get(server, ())}):
+        group_indexes: set[int] = set()
+        for server in lost:
+            group_indexes.update(self._groups_by_server.get(server, ()))
+        for index in sorted(group_indexes):
             loss = self._find_loss(self._groups[index], lost)
-            if loss is not None and (loss.role not in worst or _rank(loss) > _rank(worst[loss.role])):
+            if loss is None:
+                continue
+            if loss.role not in worst or _rank(loss) > _rank(worst[loss.role]):
                 worst[loss.role] = loss
         return list(worst.values())
 
@@ -223,7 +228,9 @@ def build_planned_quorums(placement: Placement) -> Quorums:
     PD can move replicas to any such placement at any time, so this finds weaknesses that no region has yet.
     """
     stores = {name: store for name, store in placement.stores.items() if not store.is_leaving}
-    groups = [group for layout in placement.layouts for group in _build_rule_groups(layout, stores, is_spread=True)]
+    groups: list[_Group] = []
+    for layout in placement.layouts:
+        groups += _build_rule_groups(layout, stores, is_spread=True)
     roster = _Roster(frozenset(stores), EMPTY_MAPPING, frozenset(), frozenset())
     return Quorums(groups, {Role.STORE: roster}, placement.doubt)
 
@@ -317,7 +324,10 @@ def _build_region_groups(regions: Iterable[RegionVoters], placement: Placement) 
             unavailable.update({store: _DOWN for store in region.voters if store not in placement.stores})
         group = _Group(Role.STORE, f"region {region.id}", region.voters, len(region.voters), unavailable)
         yield group
-        if region.witnesses and (full_replicas := region.voters - region.witnesses):
+        if not region.witnesses:
+            continue
+        full_replicas = region.voters - region.witnesses
+        if full_replicas:
             yield replace(group, servers=full_replicas, voter_count=len(full_replicas), is_data_only=True)
 
 
@@ -340,7 +350,11 @@ def _is_settled(layout: VoterLayout, stores: Mapping[str, PlacedStore]) -> bool:
     Returns False if any eligible store is not Up, is still empty, or lacks a location label.
     """
     for rule in layout:
-        for store in (store for name, store in stores.items() if name not in rule.excluded):
-            if not store.is_up or store.is_empty or not all(map(store.labels.get, rule.location_labels)):
+        for name, store in stores.items():
+            if name in rule.excluded:
+                continue
+            if not store.is_up or store.is_empty:
+                return False
+            if not all(store.labels.get(label) for label in rule.location_labels):
                 return False
     return True

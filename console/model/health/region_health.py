@@ -21,8 +21,10 @@ MAX_MOVE_BREAK_S = 10.0  # the store heartbeat interval; PD may learn of a chang
 
 def hash_placement(cluster: Cluster) -> int | None:
     """Return a number that changes with any store's count of leaders or regions; None if PD has reported none."""
-    counts = frozenset((s.pd.id, s.pd.leaders or 0, s.pd.regions or 0) for s in cluster.stores.values() if s.pd)
-    return hash(counts) if counts else None
+    reports = [store.pd for store in cluster.stores.values() if store.pd]
+    if not reports:
+        return None
+    return hash(frozenset((pd.id, pd.leaders or 0, pd.regions or 0) for pd in reports))
 
 
 def have_moved(before: RegionList, after: RegionList) -> bool:
@@ -65,7 +67,8 @@ class MoveSeries(Struct, frozen=True):
             seconds = 0.0
         else:
             seconds = self.seconds
-        return MoveSeries(t, placement, began, t if has_changed or has_cause else self.last_active, seconds)
+        last_active = t if has_changed or has_cause else self.last_active
+        return MoveSeries(t, placement, began, last_active, seconds)
 
 
 class PeerState(LabeledEnum):
@@ -99,7 +102,10 @@ class RegionHealth(Struct, frozen=True):
     @property
     def leader(self) -> str | None:
         """The store that leads the region, if any does."""
-        return next((name for name, state in self.peers.items() if state is PeerState.LEADER), None)
+        for name, state in self.peers.items():
+            if state is PeerState.LEADER:
+                return name
+        return None
 
 
 def name_store(cluster: Cluster, store_id: int) -> str:
@@ -114,11 +120,15 @@ def _map_store_names(cluster: Cluster) -> dict[int, str]:
 def is_list_current(cluster: Cluster) -> bool:
     """Return whether the region list is up to date: it is recent, or still matches PD's leader counts."""
     region_list = cluster.region_list
-    if region_list.at is None or cluster.t - region_list.at <= STALE_LIST_S:
-        return region_list.at is not None
+    if region_list.at is None:
+        return False
+    if cluster.t - region_list.at <= STALE_LIST_S:
+        return True
     leaders = Counter(region.leader for region in region_list.regions)
-    counts = (store.pd for store in cluster.stores.values() if store.pd is not None)
-    return region_list.total == cluster.regions.total and all(leaders[pd.id] == (pd.leaders or 0) for pd in counts)
+    if region_list.total != cluster.regions.total:
+        return False
+    reports = (store.pd for store in cluster.stores.values() if store.pd is not None)
+    return all(leaders[pd.id] == (pd.leaders or 0) for pd in reports)
 
 
 def count_leaders(cluster: Cluster, store: PdStore) -> int | None:
@@ -139,14 +149,15 @@ def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = Non
     """
     region_list = cluster.region_list
     names = _map_store_names(cluster)
-    holders = {store for region in region_list.regions for store in (*region.voters, *region.learners)}
+    holders: set[int] = set()
+    for region in region_list.regions:
+        holders.update(region.voters, region.learners)
     if lost_stores is None:
         lost_stores = {names[store] for store in holders & names.keys() if is_unable_to_lead(cluster, names[store])}
     lost_ids = {store for store, name in names.items() if name in lost_stores}
-    rules = cluster.config.get("rules", {}).get("replicas")
-    healths = [
-        _evaluate_region(r, names, lost_ids, rules if isinstance(rules, int) else 0) for r in region_list.regions
-    ]
+    configured_replicas = cluster.config.get("rules", {}).get("replicas")
+    replicas = configured_replicas if isinstance(configured_replicas, int) else 0
+    healths = [_evaluate_region(region, names, lost_ids, replicas) for region in region_list.regions]
     if region_list.is_whole:
         return healths
     notable = (h for h in healths if h.state is not RegionState.OK or h.region.is_hot or h.region.operator)
@@ -155,19 +166,29 @@ def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = Non
 
 def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost_stores: set[int], replicas: int) -> RegionHealth:
     states = {store: _evaluate_peer(region, store, lost_stores) for store in (*region.voters, *region.learners)}
-    lost_voters = sum(states[store] is PeerState.DOWN for store in region.voters)
-    problems = (
-        (RegionState.NO_MAJORITY, lost_voters > count_tolerated_losses(len(region.voters))),
-        (RegionState.NO_LEADER, PeerState.LEADER not in states.values()),
-        (RegionState.PEER_DOWN, PeerState.DOWN in states.values()),
-        (RegionState.PEER_MISSING, len(region.voters) < replicas),
-        (RegionState.LAGGING, PeerState.LAGGING in states.values()),
-    )
-    state = next((state for state, holds in problems if holds), RegionState.OK)
+    state = _choose_region_state(region, states, replicas)
     if state is RegionState.NO_MAJORITY:  # the leader steps down without notifying PD
-        states = {s: PeerState.FOLLOWER if peer is PeerState.LEADER else peer for s, peer in states.items()}
+        for store, peer in states.items():
+            if peer is PeerState.LEADER:
+                states[store] = PeerState.FOLLOWER
     peers = {names.get(store, f"store-{store}"): peer for store, peer in states.items()}
     return RegionHealth(region, state, {name: peers[name] for name in sorted(peers, key=natural_sort_key)})
+
+
+def _choose_region_state(region: PdRegion, states: Mapping[int, PeerState], replicas: int) -> RegionState:
+    """Return the worst state that applies to the region."""
+    lost_voters = sum(states[store] is PeerState.DOWN for store in region.voters)
+    if lost_voters > count_tolerated_losses(len(region.voters)):
+        return RegionState.NO_MAJORITY
+    if PeerState.LEADER not in states.values():
+        return RegionState.NO_LEADER
+    if PeerState.DOWN in states.values():
+        return RegionState.PEER_DOWN
+    if len(region.voters) < replicas:
+        return RegionState.PEER_MISSING
+    if PeerState.LAGGING in states.values():
+        return RegionState.LAGGING
+    return RegionState.OK
 
 
 def _evaluate_peer(region: PdRegion, store: int, lost_stores: set[int]) -> PeerState:
@@ -182,5 +203,10 @@ def _evaluate_peer(region: PdRegion, store: int, lost_stores: set[int]) -> PeerS
 
 def describe_other_peers(health: RegionHealth) -> str:
     """Return the non-leader peers, such as `tikv0, tikv2 (down)`."""
-    followers = ((name, state) for name, state in health.peers.items() if state is not PeerState.LEADER)
-    return ", ".join(name if state is PeerState.FOLLOWER else f"{name} ({state.label})" for name, state in followers)
+    descriptions = []
+    for name, state in health.peers.items():
+        if state is PeerState.FOLLOWER:
+            descriptions.append(name)
+        elif state is not PeerState.LEADER:
+            descriptions.append(f"{name} ({state.label})")
+    return ", ".join(descriptions)

@@ -41,9 +41,9 @@ class _RulePlacements:
         keys = rule.location_labels
         if self._is_isolated:
             keys = keys[: keys.index(rule.isolation_level) + 1]
-        self._paths = {
-            name: tuple(stores[name].labels.get(key, "").lower() for key in keys) for name in sorted(self.stores)
-        }
+        self._paths: dict[str, tuple[str, ...]] = {}
+        for name in sorted(self.stores):
+            self._paths[name] = tuple(stores[name].labels.get(key, "").lower() for key in keys)
         self.voter_count = min(rule.count, len(self._list_slots(frozenset())))
 
     def count_voters_on(self, stores: Set[str]) -> int:
@@ -76,7 +76,8 @@ def _count_lost_when_spread(slots: Sequence[_Slot], voters: int) -> int:
         domains.setdefault(path[0], []).append((path[1:], is_lost))
     # PD treats a store without the label as being in every domain. It avoids that store if there are enough domains,
     # and otherwise no even spread can be assumed.
-    if domains.pop("", None) and len(domains) < voters:
+    unlabeled_slots = domains.pop("", None)
+    if unlabeled_slots and len(domains) < voters:
         return _count_lost_anywhere(slots, voters)
 
     share = 0
@@ -108,9 +109,11 @@ def _count_assignable(demands: Sequence[tuple[int, Collection[str]]]) -> int:
     def assign(rule: int, visited_rules: set[int]) -> bool:
         visited_rules.add(rule)
         stores = demands[rule][1]
-        if (free_store := next((store for store in stores if store not in rule_by_store), None)) is not None:
-            rule_by_store[free_store] = rule
-            return True
+        for store in stores:
+            if store not in rule_by_store:
+                rule_by_store[store] = rule
+                return True
+        # Every allowed store is taken, so try to move another rule's voter elsewhere.
         for store in stores:
             if rule_by_store[store] not in visited_rules and assign(rule_by_store[store], visited_rules):
                 rule_by_store[store] = rule
