@@ -22,8 +22,8 @@ FROM information_schema.cluster_statements_summary_history
 WHERE summary_end_time > NOW() - INTERVAL 10 MINUTE AND digest_text NOT LIKE %s
 AND (table_names IS NOT NULL OR stmt_type IN ('Select', 'Show', 'Update', 'Delete'))
 GROUP BY 1, 2, 3, 4, 5, 6 ORDER BY 7 DESC LIMIT %s"""
-_IDENTIFIER = r"(`[^`]+`|\w+)"  # TiDB does not quote an identifier that was written as an unquoted keyword.
-_SINGLE_TABLE = re.compile(rf"(?:^update| from) {_IDENTIFIER}(?: \. {_IDENTIFIER})?")
+_IDENTIFIER = r"`[^`]+`|\w+"  # TiDB does not quote an identifier that was written as an unquoted keyword.
+_SINGLE_TABLE = re.compile(rf"(?:^update| from) (?:(?P<schema>{_IDENTIFIER}) \. )?(?P<table>{_IDENTIFIER})")
 _TABLE = """SELECT table_schema, table_name, tidb_table_id FROM information_schema.tables
 WHERE LOWER(table_schema) = %s AND LOWER(table_name) = %s AND table_type = 'BASE TABLE' LIMIT 1"""
 _PARTITIONS = """SELECT tidb_partition_id FROM information_schema.partitions
@@ -58,9 +58,8 @@ def _parse_table_name(digest_text: str, default_schema: str) -> str:
     match = _SINGLE_TABLE.search(digest_text)
     if match is None:
         return ""
-    schema, table = match.groups()
-    if table is None:
-        schema, table = default_schema, schema
+    schema = match["schema"] or default_schema
+    table = match["table"]
     return f"{schema}.{table}".replace("`", "").lower()
 
 

@@ -234,7 +234,8 @@ def evaluate_trial(
         has_missed_app = verdict is Survival.SURVIVED and _has_missed_app(fault, measured, hang, injected, baseline)
         doubt = _FAULT_MISSED_APP if has_missed_app else _find_excuse(verdict, measured, baseline, zero)
     if doubt:
-        verdict, reason = Survival.NOT_JUDGED, doubt
+        verdict = Survival.NOT_JUDGED
+        reason = doubt
 
     stalls = clip_periods(list_stalls(application), watched)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)

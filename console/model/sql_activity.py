@@ -57,11 +57,12 @@ class SqlActivity(Struct, frozen=True):
 
     def count_by_server(self, tables: Collection[str]) -> Counter[str]:
         """Return the number of statements on `tables` that each TiDB server ran."""
-        totals = Counter[str]()
-        for group, count in self.counts.items():
-            if any(table in tables for table in group.tables):
-                totals[group.server] += count
-        return totals
+
+        def list_server(group: StatementGroup) -> list[str]:
+            uses_tables = any(table in tables for table in group.tables)
+            return [group.server] if uses_tables else []
+
+        return self.sum_by(list_server)
 
 
 def combine_activity(periods: Sequence[SqlActivity]) -> SqlActivity:

@@ -181,7 +181,8 @@ def _parse_component(verb: str, name: str, view: View) -> Command | Problem:
 
 def _list_component_targets(view: View) -> list[str]:
     """Return the targets that name a single component."""
-    return [name for name in list_targets(view) if name in view.cluster.instances or name in _list_components(view)]
+    components = {*view.cluster.instances, *_list_components(view)}
+    return [name for name in list_targets(view) if name in components]
 
 
 def _list_components(view: View) -> list[str]:
@@ -208,7 +209,8 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
     for option in options:
         name, equals, value = option.partition("=")
         if not equals:
-            name, value = "duration", option
+            name = "duration"
+            value = option
         if fault.kind == FaultWord.CUT_BETWEEN and option in valid_targets:
             return Problem(f"{kind} takes both sides as one argument: {target}~{option}")
         if hint := suggest_parameter(fault, option):

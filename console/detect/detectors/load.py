@@ -253,9 +253,11 @@ class HotStoreDetector(Detector):
             if baseline.expected is not None:
                 sent_rates[name] = baseline.expected
         if len(sent_rates) == len(cluster.stores):
-            shares, min_total = sent_rates, MIN_SENT_RATE
+            shares = sent_rates
+            min_total = MIN_SENT_RATE
         else:
-            shares, min_total = self._leaders, 1
+            shares = self._leaders
+            min_total = 1
         if len(shares) < 2:
             return None
         total = sum(shares.values())
