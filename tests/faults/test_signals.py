@@ -26,26 +26,18 @@ class RunTerminal(Terminal):
     program = ("-m", unhurried.MODULE_NAME, "run")
 
 
-async def wait_until_paused(bed: Bed) -> None:
-    """Wait until docker shows the pause."""
-    await bed.wait_for_status("tikv1", "paused", 60)
-
-
 async def inject_pause(bed: Bed, console: RunTerminal) -> None:
-    """Wait until the screen shows the cluster, type the command, and wait for the fault. The guard refuses it as long
-    as a busy machine leaves the console no time to observe."""
-    await asyncio.to_thread(console.read_until, "tikv1", 40)
-    for _ in range(60):
-        await asyncio.to_thread(console.send, PAUSE_COMMAND)
-        try:
-            await asyncio.to_thread(console.read_until, "symptoms", 3)
-            await asyncio.to_thread(console.send, b"\r")
-            await asyncio.to_thread(console.read_until, "FAULT ACTIVE", 3)
-        except AssertionError:
-            await asyncio.to_thread(console.send, b"\x1b")
-            continue
-        break
-    await wait_until_paused(bed)
+    """Pause tikv1 from the command line of the dashboard, and wait until Docker shows the pause.
+
+    Each key is sent once, after the screen that takes it has appeared. The guard refuses faults until the first
+    observations have arrived, which the dashboard shows as HEALTHY.
+    """
+    await asyncio.to_thread(console.read_until, "HEALTHY", 120)
+    await asyncio.to_thread(console.send, PAUSE_COMMAND)
+    await asyncio.to_thread(console.read_until, "symptoms", 60)
+    await asyncio.to_thread(console.send, b"\r")
+    await asyncio.to_thread(console.read_until, "FAULT ACTIVE", 60)
+    await bed.wait_for_status("tikv1", "paused", 60)
 
 
 @pytest.mark.thorough
@@ -80,10 +72,10 @@ async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -
         await inject_pause(bed, console)
 
         async def is_journalled() -> bool:
-            """Killed earlier, the call would be watched for two minutes: test_crash.py."""
+            """A call that is interrupted earlier is watched for two minutes, which test_crash.py covers."""
             return set(map_states(home / "console.db").values()) <= {"applied", "verified"}
 
-        await bed.wait_until(is_journalled, "the journal's word")
+        await bed.wait_until(is_journalled, "the applied state in the journal")
         console.signal(signal.SIGKILL)
         console.process.wait()
 
