@@ -30,11 +30,11 @@ from console.session.offline_revert import revert_labs
 from console.session.options import Options
 from console.storage import StorageError
 from tests.faults.bed import Bed, SimBed
+from tests.faults.crash_cases import Case, crash_console, snapshot_cluster, wait_until_reverted
 from tests.faults.crashing import CRASH_STEPS, MOMENTARY_STEPS
 from tests.faults.fixtures import KINDS
 from tests.faults.journal_file import kill_watchdog
 from tests.faults.shell import Shell
-from tests.faults.test_crash import Case, crash_console, snapshot_cluster, wait_until_reverted
 
 REVERTER_WEIGHTS = {"console": 4, "revert": 4, "watchdog": 2}  # relative frequency of each revert method
 LATE_S = 15.0  # time for the engine to finish removing containers

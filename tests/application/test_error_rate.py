@@ -15,8 +15,9 @@ from console.model.application import ProbeErrorKind, ProbeOutcome, ProbeResult
 from console.model.probe_errors import ProbeCounts
 from console.session.application_controller import NotReadyError
 from console.sim.application import SimulatedApplication
-from tests.application.test_session import play_faults
 from tests.marks import parametrize_first_quick
+
+from .simulated_runs import play_faults
 
 
 def run_flaky_app(

@@ -9,34 +9,19 @@ import pytest
 
 from console.demo.script import find_script
 from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
-from console.experiments.application_verdict import APPLICATION_FAULTS, FaultTrial, Survival
-from console.experiments.runs.application_runner import ApplicationTest
-from console.experiments.runs.harness import RunHarness
+from console.experiments.application_verdict import Survival
 from console.model.application import ProbeResult
 from console.model.fault import InjectionRequest
 from console.model.health.cluster_status import build_cluster_status
 from console.session.application_controller import NotReadyError
 from console.settings import ApplicationSettings
 from console.sim.application import SimulatedApplication
-from console.storage.runs import list_runs
 from console.ui.closing_card import ClosingCard
-from tests.ui.test_map import read_map
+from tests.ui.map_reading import read_map
+
+from .simulated_runs import play_faults
 
 pytestmark = pytest.mark.thorough
-
-
-async def play_faults(home: Path, url: str, *names: str, verify: str = "", on_start=lambda _: None) -> list[FaultTrial]:
-    async with open_virtual_session(1, application=ApplicationSettings(url, verify=verify)) as session:
-        on_start(session)
-        db = session.resources.db = session.resources.actor.db
-        test = ApplicationTest(RunHarness(session, home), lambda *_: None)
-        await test.prepare()
-        faults = [fault for fault in APPLICATION_FAULTS if fault.name in names]
-        trials = [trial async for trial in test.play_faults(faults, is_chosen=False)]
-        assert not session.resources.actor.live
-        codes = {run.id: run.facts["exit_code"] for run in await list_runs(db)}
-        assert codes == {trial.run: trial.exit_code for trial in trials if trial.run}
-        return trials
 
 
 def test_a_sound_application_survives_and_its_store_is_hit(tmp_path: Path) -> None:

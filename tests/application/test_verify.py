@@ -23,8 +23,9 @@ from console.session.live import Session
 from console.settings import ApplicationSettings
 from console.ui.closing_card import ClosingCard
 from console.util.structs import replace
-from tests.application.test_session import play_faults
-from tests.experiments.test_running import load_experiment
+from tests.experiments.stored_runs import load_experiment
+
+from .simulated_runs import play_faults
 
 VERIFIED_APP = ApplicationSettings("sim:healthy", verify="audit")
 DAMAGE = VerifyAttempt("exit code 1", ("transfer 7 was booked twice",))

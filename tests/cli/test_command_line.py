@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -13,17 +12,10 @@ import pytest
 from tests.conftest import RECORDS
 from tests.marks import parametrize_first_quick
 
-ROOT = Path(__file__).resolve().parents[2]
+from .console_process import ROOT, run_console
+
 RECORD_PATH = str(RECORDS / "kill_store_leader.jsonl.gz")
 NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
-
-
-def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str]:
-    env = {**os.environ, "PYTHONPATH": str(ROOT), **more}
-    return subprocess.run(
-        [sys.executable, "-m", "console", *arguments],
-        capture_output=True, text=True, env=env, timeout=240, check=False, stdin=subprocess.DEVNULL,
-    )  # fmt: skip
 
 
 @parametrize_first_quick(

@@ -8,7 +8,7 @@ import pytest
 
 from console.sim.server import SimServer
 
-from .test_command_line import run_console
+from .console_process import run_console
 
 pytestmark = pytest.mark.thorough
 

@@ -10,7 +10,7 @@ from console.sim.server import SimServer
 from console.storage import Database
 from console.storage.leases import CONSOLE_LEASE, acquire_lease
 
-from .test_command_line import run_console
+from .console_process import run_console
 
 pytestmark = pytest.mark.thorough
 

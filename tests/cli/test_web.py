@@ -18,21 +18,7 @@ from console.cli.run import remove_web_options
 from tests.ports import reserve_port
 
 from .chromium import CHROMIUM_PATH, open_page
-
-
-@contextlib.contextmanager
-def run_console(env: dict[str, str], *arguments: str) -> Iterator[subprocess.Popen[str]]:
-    """Run a command beside the block. One that ignores SIGTERM at the end is killed, and fails the test."""
-    command = [sys.executable, "-m", "console", *arguments]
-    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            yield process
-        finally:
-            process.terminate()
-            try:
-                process.wait(90)
-            finally:
-                process.kill()
+from .web_process import run_console
 
 
 @contextlib.contextmanager

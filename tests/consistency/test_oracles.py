@@ -25,7 +25,7 @@ from console.tikv.grpc_channel import Endpoint
 from console.tikv.timestamp_client import TimestampClient
 from console.util.structs import replace
 
-from .test_recorder import FAULT_S, SIMULATED_FAULTS, TARGETS_BY_ACT, count_zones, keep_advancing, stage_fault
+from .staged_faults import FAULT_S, SIMULATED_FAULTS, TARGETS_BY_ACT, count_zones, keep_advancing, stage_fault
 
 Check = Callable[..., CheckState]
 

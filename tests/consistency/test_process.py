@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import signal
-import sqlite3
 import subprocess
 import sys
 from pathlib import Path
@@ -19,18 +17,16 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.server import SimServer
 from console.storage.leases import ProcessIdentity
-from tests.cli.test_command_line import ROOT, run_console
+from tests.cli.console_process import ROOT, run_console
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
-from tests.kubernetes.test_pod_tunnel import build_settings
+from tests.kubernetes.settings import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.pki import build_server_context
 from tests.sim.wires import wait_until
 
+from .stored_state import count_keys, list_journal
+
 pytestmark = pytest.mark.thorough
-
-
-def count_keys(server: SimServer) -> int:
-    return server.call(lambda world: len(world.raw.committed))
 
 
 def list_done_events(history: Path) -> list[dict[str, Any]]:
@@ -83,8 +79,3 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
             assert reverted.returncode == 0
             assert "found leftover keys from consistency check" in reverted.stdout + reverted.stderr
         assert (count_keys(server), list_journal(tmp_path)) == (0, [])
-
-
-def list_journal(tmp_path: Path) -> list[tuple[int, int, str]]:
-    with contextlib.closing(sqlite3.connect(tmp_path / "state" / "console.db")) as db:
-        return db.execute("SELECT pid, process, boot FROM check_keys").fetchall()

@@ -24,8 +24,8 @@ from console.storage.check_keys import add_keys
 from console.tikv.cluster_identity import ClusterIdentity, ClusterReplacedError
 from console.util.structs import replace
 
-from .test_recorder import keep_advancing
-from .test_sql import build_lab
+from .sql_lab import build_lab
+from .staged_faults import keep_advancing
 
 pytestmark = pytest.mark.thorough
 

@@ -16,7 +16,7 @@ from console.tikv.pd_client import PdResponse
 from console.tikv.timestamp_client import LOGICAL_BITS
 from console.util.structs import replace
 
-from .test_sql import build_lab
+from .sql_lab import build_lab
 
 
 def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, through_sql: bool = False) -> OracleResult:

@@ -12,26 +12,18 @@ import pytest
 from console.consistency.consent import preview_check
 from console.consistency.history import History
 from console.consistency.history_text import HistoryError
-from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
-from console.demo.tape.world_lab import WorldLab
+from console.demo.tape.virtual_session import run_in_virtual_time
 from console.model.component import Role
 from console.model.consistency import CheckRequest, Model, Verdict
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
-from console.sim.physics.kernel.kernel import ClusterSpec
-from console.sim.physics.world import World
 from console.util.structs import replace
 
-from .test_recorder import keep_advancing
+from .sql_lab import build_lab
+from .staged_faults import keep_advancing
 
 TIDB = InstanceFacts(
     "1", "tidb0", "tidb0", Role.TIDB, "lab", labels={ALLOW_LABEL: "true"}, own_addresses=("127.0.0.1",)
 )
-
-
-def build_lab() -> WorldLab:
-    world = World(ClusterSpec())
-    world.advance(SETTLE_S)
-    return WorldLab(world, LoopClock(world.spec.epoch))
 
 
 @pytest.mark.parametrize(

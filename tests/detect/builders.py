@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from console.detect.ledger import Detector, Ledger
+from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import Cluster
+from console.model.crash import CRASH_LOG_KIND
 from console.model.observation import Observation
 
 STORES = ("tikv0", "tikv1", "tikv2")
@@ -110,3 +112,28 @@ def build_event(t: float, action: str, service: str, **attributes: str) -> Obser
     """Build a Docker container event."""
     data = {"Type": "container", "Action": action, "Actor": {"Attributes": {"name": f"lab-{service}-1", **attributes}}}
     return Observation(t, "docker", "event", data)
+
+
+ENDED = 6.0
+
+
+def end_server(
+    name: str, code: int | None, *, signal: str = "", reason: str = "", logs_shutdown: bool = False
+) -> DiagnosisPipeline:
+    """Return the pipeline 4 s after the end of a server."""
+    pipeline = DiagnosisPipeline()
+    stream = Stream()
+    seen = list(stream.run(0, ENDED))
+    if signal:
+        seen.append(build_event(ENDED, "kill", name, signal=signal))
+    seen.append(build_event(ENDED, "die", name, **({} if code is None else {"exitCode": str(code)})))
+    stream.states[name] = "exited"
+    rows = [{"name": f"lab-{n}-1", "state": s, "reason": reason * (n == name)} for n, s in stream.states.items()]
+    stream.broken["docker", "containers"] = rows
+    seen += stream.run(ENDED, ENDED + 1)
+    if logs_shutdown:
+        data = {"service": name, "noticed": ENDED, "shutdown": True}
+        seen.append(Observation(ENDED + 1, "docker", CRASH_LOG_KIND, data))
+    for obs in (*seen, *stream.run(ENDED + 1, ENDED + 4)):
+        pipeline.feed(obs)
+    return pipeline

@@ -9,38 +9,13 @@ import pytest
 
 from console.detect.crashes import OrderedEnd, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.crash import CRASH_LOG_KIND, EndReason
+from console.model.crash import EndReason
 from console.model.fault_record import FaultRecord, RecordedIncident
-from console.model.observation import Observation
 from console.ui.closing_card import ClosingCard
 from console.util.structs import replace
 from tests.ui import fakes
 
-from .builders import Stream, build_event
-
-ENDED = 6.0
-
-
-def end_server(
-    name: str, code: int | None, *, signal: str = "", reason: str = "", logs_shutdown: bool = False
-) -> DiagnosisPipeline:
-    """Return the pipeline 4 s after the end of a server."""
-    pipeline = DiagnosisPipeline()
-    stream = Stream()
-    seen = list(stream.run(0, ENDED))
-    if signal:
-        seen.append(build_event(ENDED, "kill", name, signal=signal))
-    seen.append(build_event(ENDED, "die", name, **({} if code is None else {"exitCode": str(code)})))
-    stream.states[name] = "exited"
-    rows = [{"name": f"lab-{n}-1", "state": s, "reason": reason * (n == name)} for n, s in stream.states.items()]
-    stream.broken["docker", "containers"] = rows
-    seen += stream.run(ENDED, ENDED + 1)
-    if logs_shutdown:
-        data = {"service": name, "noticed": ENDED, "shutdown": True}
-        seen.append(Observation(ENDED + 1, "docker", CRASH_LOG_KIND, data))
-    for obs in (*seen, *stream.run(ENDED + 1, ENDED + 4)):
-        pipeline.feed(obs)
-    return pipeline
+from .builders import ENDED, end_server
 
 
 def count_crashes(pipeline: DiagnosisPipeline, ordered: Sequence[OrderedEnd] = ()) -> int:

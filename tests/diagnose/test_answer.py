@@ -11,7 +11,7 @@ from console.diagnose.llm.answer import DiagnosisError, check_complete, parse_an
 from console.diagnose.llm.prompt import build_answer_schema
 from console.sim.wire.anthropic.server import fill_schema
 
-from .test_model_client import build_kill_bundle
+from .model_requests import build_kill_bundle
 
 
 @pytest.mark.parametrize("reason", ["max_tokens", "model_context_window_exceeded"])

@@ -15,7 +15,7 @@ from console.util.structs import replace
 from tests.local_http import LocalHttp, LocalResponse, serve_http
 from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
-from .test_model_client import API_KEY, build_kill_bundle, collect_chunks, collect_failure
+from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure
 
 Server = tuple[ScriptedEndpoint, str]
 KEY = {"ANTHROPIC_API_KEY": API_KEY}

@@ -10,76 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from console.diagnose.llm.bundle import TOKEN_BUDGET, Bundle, build_bundle
-from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError, NarrativeText, Thinking, TokenUsage
+from console.diagnose.llm.bundle import TOKEN_BUDGET
+from console.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings, estimate_cost
-from console.diagnose.pipeline import DiagnosisPipeline
 from console.extras.advisor.advisor import calculate_price
 from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.fault_catalogue import FAULTS
-from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
-from tests.detect.builders import REFUSED_ANSWER, Stream, build_event
-from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
+from tests.model_server import ScriptedEndpoint
 
-API_KEY = "sk-ant-api03-canary-0123456789"
-
-
-def observe_kill(*, hostile: str = "") -> DiagnosisPipeline:
-    """Return a pipeline that saw a store killed, the injector's own lines, and a log that addresses the model."""
-    watch, stream = DiagnosisPipeline(), Stream()
-    for obs in stream.run(0, 20):
-        watch.feed(obs)
-    watch.feed(Observation(20.0, "lab", "inject", {"kind": "kill", "target": "tikv1", "canary": "INJECTOR-CANARY"}))
-    watch.feed(build_event(20.0, "kill", "tikv1", signal="9"))
-    watch.feed(build_event(20.1, "die", "tikv1", exitCode="137"))
-    stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    stream.states["tikv1"] = "exited"
-    for obs in stream.run(20.25, 26):
-        watch.feed(obs)
-    if hostile:
-        watch.feed(Observation(26, "console", "source/docker", {"ok": False, "error": hostile}))
-    return watch
-
-
-def build_kill_bundle(hostile: str = "", log: tuple[str, ...] = ()) -> Bundle:
-    watch = observe_kill(hostile=hostile)
-    return build_bundle(watch.diagnosed[-1].incident, watch.cluster, (("tikv1", log),) if log else ())
-
-
-@pytest.fixture
-async def endpoint(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ScriptedEndpoint]:
-    monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
-    async with serve_model(ModelBehaviour(pace_s=0.001, stall_s=60)) as (served, url):
-        served.url = url  # type: ignore[attr-defined]
-        yield served
-
-
-def create_diagnostician(endpoint: ScriptedEndpoint, **more: float) -> ModelClient:
-    return ModelClient(ModelSettings(base_url=endpoint.url, **more))  # type: ignore[attr-defined,arg-type]
-
-
-async def collect_chunks(diagnostician: ModelClient, given: Bundle | None = None) -> list[Chunk]:
-    try:
-        return [chunk async for chunk in diagnostician.stream_diagnosis(given or build_kill_bundle(), FAULTS)]
-    finally:
-        await diagnostician.close()
-
-
-async def collect_failure(diagnostician: ModelClient) -> tuple[str, str]:
-    """Return the text that was streamed before the failure, and the failure's one line."""
-    kept: list[str] = []
-
-    async def listen() -> None:
-        async for chunk in diagnostician.stream_diagnosis(build_kill_bundle(), FAULTS):
-            kept.append(chunk.text if isinstance(chunk, NarrativeText) else "")
-
-    with pytest.raises(DiagnosisError) as failed:
-        await listen()
-    await diagnostician.close()
-    assert "\n" not in str(failed.value)
-    assert API_KEY not in str(failed.value)
-    return "".join(kept), str(failed.value)
+from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure, create_diagnostician
 
 
 @pytest.mark.thorough

@@ -20,7 +20,7 @@ from console.session.diagnoser import ModelTools, save_looks
 from console.tikv.pd_client import PdClient
 from tests.model_server import ScriptedEndpoint
 
-from .test_model_client import build_kill_bundle, create_diagnostician, endpoint  # noqa: F401  (a fixture)
+from .model_requests import build_kill_bundle, create_diagnostician
 
 
 async def collect_with_looks(
@@ -39,7 +39,7 @@ async def collect_with_looks(
         await diagnostician.close()
 
 
-async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
+async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEndpoint) -> None:
     """The limit stops a model that asks for ever, before the deadline does."""
     endpoint.behaviour.default = "looks"
     chunks, asked = await collect_with_looks(endpoint, 3)
@@ -58,7 +58,7 @@ async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEnd
     assert len(usage) == 4
 
 
-async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
+async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint) -> None:
     endpoint.behaviour.default = "looks"
     chunks, asked = await collect_with_looks(endpoint, 0)
     assert not asked

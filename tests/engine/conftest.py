@@ -15,13 +15,15 @@ from console.platforms.docker.engine import find_endpoint
 from console.platforms.docker.engine.compose import ComposeError, find_compose_command
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.faults.bed import DOCKER
+from tests.faults.cases import CASES
+from tests.faults.engine_outage import behind  # noqa: F401 - a fixture
 from tests.faults.fixtures import hand, hands, lab, sessions, shell  # noqa: F401 - fixtures of every test here
 from tests.faults.shell import ENGINE_DEADLINE_S
-from tests.faults.test_every_kind import CASES
 
 from . import images
 from .realbed import TEST_LABEL, RealBed
 from .shipped import Shipped
+from .two_engine_session import session  # noqa: F401 - a fixture
 
 ALL_CASES = os.environ.get("CHAOS_CRASH") == "all"  # test every fault type, target and crash case
 ENGINE_URL = find_endpoint().url  # read before a fixture hides the developer's settings

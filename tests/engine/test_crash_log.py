@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import io
-import subprocess
 import tarfile
 import uuid
 from collections.abc import Iterator
@@ -13,10 +12,11 @@ import pytest
 
 from console.platforms.docker.crash_log import read_crash_log
 from console.platforms.docker.engine import Engine, find_endpoint, parse_container
-from tests.tikv.test_crash_log import SNAPSHOT_PANIC, SNAPSHOT_WORDS
+from tests.tikv.crash_logs import SNAPSHOT_PANIC, SNAPSHOT_WORDS
 
 from . import images
 from .conftest import ENGINE_URL, explain_no_standins
+from .docker_cli import run_docker
 
 pytestmark = pytest.mark.thorough
 
@@ -26,11 +26,6 @@ SERVER = """exec >>"$1"; echo Welcome to TiKV
 [ ! -e /data/has-run ] || exec sleep 600
 touch /data/has-run; while [ ! -e /data/go ]; do sleep 0.05; done
 printf '[%s.999 +00:00] ' "$(date -u '+%Y/%m/%d %H:%M:%S')"; cat /panic; sleep 1; exit 1"""
-
-
-def run_docker(*words: str, given: bytes = b"") -> str:
-    done = subprocess.run(["docker", "-H", ENGINE_URL, *words], input=given, capture_output=True, check=True)
-    return done.stdout.decode().strip()
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from console.model.fault import Outcome
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings
-from tests.experiments.test_running import has_run_files, load_experiment
+from tests.experiments.stored_runs import has_run_files, load_experiment
 from tests.faults.journal_file import kill_watchdog
 from tests.unhurried import relax_deadlines
 

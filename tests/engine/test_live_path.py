@@ -14,7 +14,7 @@ from console.model.ticket import Ticket, TicketState
 from console.session.live import Session
 from tests.faults.bed import DEADLINE_S
 from tests.faults.fixtures import Sessions
-from tests.faults.test_consoles import wait_until_observed
+from tests.faults.injecting import wait_until_observed
 
 from .realbed import RealBed
 

@@ -18,12 +18,11 @@ from tests.faults.bed import LOAD
 from tests.faults.test_every_kind import test_fault_takes_effect_and_is_reverted  # noqa: F401  (every target runs on Podman)
 
 from .conftest import ENGINE_URL, explain_no_standins
-from .test_two_engines import (
-    inject,
-    session,  # noqa: F401  (a fixture)
-    test_fault_is_reverted_when_its_killed_engine_returns,  # noqa: F401
-    test_frozen_engine_leaves_its_containers_unobserved,  # noqa: F401  (run here with a Podman as the second engine)
+from .test_two_engines import (  # noqa: F401 - the same tests with Podman as the second engine
+    test_fault_is_reverted_when_its_killed_engine_returns,
+    test_frozen_engine_leaves_its_containers_unobserved,
 )
+from .two_engine_session import inject
 from .two_engines import SECOND_HOST, JoinedBed, PodmanEngine, TwoEngineBed, explain_no_second_engine
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(600), pytest.mark.xdist_group("two engines"), pytest.mark.longest]
@@ -62,7 +61,7 @@ async def lab(two: TwoEngineBed) -> AsyncIterator[DockerLab]:
 
 
 @pytest.mark.parametrize("kind", ["partition", "stop", "loss", "disk-full"])
-async def test_faults_work_on_docker_and_podman(two: TwoEngineBed, session: Session, kind: str) -> None:  # noqa: F811
+async def test_faults_work_on_docker_and_podman(two: TwoEngineBed, session: Session, kind: str) -> None:
     """A store that was cut off on Podman still has its address when it is started again."""
     for target in ("tikv0", "tikv1"):
         await inject(session, kind, target)

@@ -27,7 +27,7 @@ from console.tikv.address import resolve_component
 
 from . import images
 from .conftest import ENGINE_URL, explain_no_standins
-from .test_crash_log import run_docker
+from .docker_cli import run_docker
 
 pytestmark = pytest.mark.thorough
 

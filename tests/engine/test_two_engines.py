@@ -5,23 +5,16 @@ from __future__ import annotations
 import asyncio
 import signal
 import tempfile
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import pytest_asyncio
 
-from console.model.component import Role
-from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.health.component_health import evaluate_components
-from console.session.factory import open_session
+from console.model.fault import Outcome
 from console.session.live import Session
-from console.session.options import Options
-from console.util.structs import replace
-from tests.faults.journal_file import kill_watchdog
-from tests.unhurried import relax_deadlines
 
 from .conftest import ENGINE_URL, explain_no_standins
+from .two_engine_session import TIMEOUT_S, inject
 from .two_engines import SECOND_HOST, TwoEngineBed, explain_no_second_engine
 
 pytestmark = [
@@ -30,7 +23,6 @@ pytestmark = [
     pytest.mark.xdist_group("two engines"),
     pytest.mark.thorough,
 ]
-TIMEOUT_S = 120
 
 
 @pytest.fixture(scope="module")
@@ -44,30 +36,6 @@ def two() -> Iterator[TwoEngineBed]:
             yield bed
         finally:
             bed.close()
-
-
-@pytest_asyncio.fixture
-async def session(two: TwoEngineBed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Session]:
-    relax_deadlines(monkeypatch.setattr)
-    opened = await open_session(Options(address=two.address, project=two.project, home=tmp_path))
-    await opened.start()
-    opened.operations.actor.policy = replace(opened.operations.actor.policy, limit=2)
-    assert await opened.wait_until(lambda: is_well(opened), TIMEOUT_S), opened.view().cluster
-    yield opened
-    await opened.close("the test is over")
-    kill_watchdog(tmp_path / "console.db")
-
-
-def is_well(session: Session) -> bool:
-    cluster = session.view().cluster
-    return all(
-        len(found := evaluate_components(cluster, r)) == 3 and all(h.well for h in found) for r in (Role.PD, Role.STORE)
-    )
-
-
-async def inject(session: Session, kind: str, target: str) -> None:
-    done = await session.operations.inject(InjectionRequest(kind, target, allow_quorum_loss=True))
-    assert not isinstance(done, Refusal), done
 
 
 @pytest.mark.parametrize("kind", ["kill", "partition", "loss", "cpu", "disk-full"])

@@ -18,7 +18,7 @@ from console.model.experiment import Experiment, HypothesisState, ProbeResult, S
 from console.model.fault import Outcome
 from console.util.structs import replace
 
-from .test_protocol import FakeWorld
+from .fake_world import FakeWorld
 
 FOREIGN_EXPERIMENT: dict[str, Any] = {
     "title": "The exchange file is lost",

@@ -41,11 +41,11 @@ from console.session.options import Options
 from console.settings import Settings
 from console.storage import runs
 from console.util.structs import replace
-from tests.reports.test_finding_archive import read_archive
+from tests.reports.archives import read_archive
 from tests.unhurried import relax_deadlines
 
-from .test_protocol import FakeWorld, build_experiment, run_experiment
-from .test_running import load_experiment
+from .fake_world import FakeWorld, build_experiment, run_experiment
+from .stored_runs import load_experiment
 
 VALID = Analysis(Verdict.VALID, checked=4812, unknown=7)
 STALE_READ = Operation(3, "read", 41, OperationOutcome.DONE, 30.0, 30.1, "r1", "tikv2")

@@ -26,7 +26,7 @@ from console.experiments.validation import check_experiment
 from console.extras.converters.importer import convert_experiment
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 
-from .test_protocol import FakeWorld
+from .fake_world import FakeWorld
 
 pytestmark = pytest.mark.thorough
 

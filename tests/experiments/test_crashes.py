@@ -21,7 +21,7 @@ from console.sim.physics.world import World
 from console.sim.server import SimServer
 from console.storage import tickets
 from tests.faults.journal_file import kill_watchdog
-from tests.tikv.test_crash_log import SNAPSHOT_WORDS
+from tests.tikv.crash_logs import SNAPSHOT_WORDS
 
 from .served import ConsoleRunner, build_short_experiment, open_runner, wait_until
 

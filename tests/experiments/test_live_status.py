@@ -6,7 +6,7 @@ from console.experiments.protocol import Execution
 from console.experiments.run_state import RunState
 from console.experiments.runs.live_status import LiveStatus, read_live_status
 
-from .test_protocol import FakeWorld, build_experiment
+from .fake_world import FakeWorld, build_experiment
 
 
 async def collect_statuses(world: FakeWorld) -> list[LiveStatus]:

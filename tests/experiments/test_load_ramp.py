@@ -21,7 +21,7 @@ from console.platforms.docker.faults.overload import Overload
 from console.reports.run_report import build_report
 from console.util.structs import replace
 
-from .test_protocol import FakeWorld, run_experiment
+from .fake_world import FakeWorld, run_experiment
 
 RAMP_TEXT = library.find_experiment("load-ramp").read_text()  # type: ignore[union-attr]
 SCRAPE_S = 5.0

@@ -8,8 +8,9 @@ from console.experiments.chaoslib_journal import build_journal
 from console.experiments.outage import summarize_outage
 from console.impact.attribution import ImpactSummary
 from console.reports.run_report import build_report
-from tests.experiments.test_protocol import FakeWorld, run_experiment
 from tests.impact.clusters import build_cluster, summarize
+
+from .fake_world import FakeWorld, run_experiment
 
 
 @pytest.mark.parametrize(

@@ -4,165 +4,33 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
 import yaml
 
-from console.experiments import library
-from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.file_format import build_action
 from console.experiments.hardening import advise_on_outage
 from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
-from console.experiments.run_state import RunInterruptedError, RunState
+from console.experiments.run_state import RunInterruptedError
 from console.experiments.validation import check_experiment
 from console.impact.attribution import ImpactSummary
-from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
+from console.model.cluster import Cluster, SourceHealth, Workload
 from console.model.consistency import CheckState
 from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
-from console.model.experiment import Experiment, HypothesisState, Run, Runtime, Sample, Status, Step
-from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
+from console.model.experiment import Experiment, Runtime, Status, Step
+from console.model.fault import Outcome, Refusal, Revert
 from console.model.incident import Finding, Incident, Vantage
-from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.util.secrets import redact_secrets
 from console.util.structs import replace
 
-EXPERIMENT_TEXT = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]
-HEALTHY_PROBE = Probe(reach=Reach.OK)
-
-
-def build_experiment(**changes: Any) -> Experiment:
-    whole = yaml.safe_load(EXPERIMENT_TEXT)
-    whole["extensions"][0] |= changes
-    found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "n1.yaml"))
-    assert isinstance(found, Experiment), found
-    return found
-
-
-@dataclass
-class FakeWorld:
-    """A fake cluster that loses `loss` of its throughput during a fault. Its clock moves only when somebody sleeps."""
-
-    t: float = 0.0
-    ops: float = 1000.0
-    loss: float = 0.2
-    outcome: Outcome = Outcome.COMPLETE
-    refusal: Refusal | None = None
-    halt_at: float | None = None
-    sick_after: bool = False
-    canary: tuple[bool | None, str] = (True, "as written")
-    canary_missing: str = ""
-    has_client: bool = True
-    injected: float | None = None
-    reverted_at: float | None = None
-    revert_reason: str = ""
-    calls: list[str] = field(default_factory=list)
-    controls: list[str] = field(default_factory=list)
-    blame: tuple[str, ...] = ("tikv1",)
-    states: list[HypothesisState] = field(default_factory=list)
-    intervals: list[Interval] = field(default_factory=list)
-
-    @property
-    def hurt(self) -> bool:
-        return self.injected is not None and (self.reverted_at is None or self.sick_after)
-
-    def now(self) -> float:
-        return self.t
-
-    def cluster(self) -> Cluster:
-        for second in range(len(self.intervals) - 2, int(self.t) + 1):
-            ops = self.ops * (1 - self.loss) if self.hurt else self.ops
-            self.intervals.append(Interval(second, 1, int(ops), ops, 1500, 0, None))
-        steps = tuple(self.intervals)
-        pd = PdStore(1, "a", "Up", None, 4, 12, None)
-        stores = {f"tikv{n}": Store(f"tikv{n}", pd) for n in range(3)}
-        probes = {f"{family}{n}": {"status": HEALTHY_PROBE} for family in ("tikv", "pd") for n in range(3)}
-        if self.hurt:
-            probes["tikv1"] = {"status": Probe(reach=Reach.REFUSED, misses=5)}
-        return Cluster(
-            t=self.t,
-            stores=stores,
-            members={f"pd{n}": Member(f"pd{n}") for n in range(3)},
-            probes=probes,
-            regions=Regions(total=12),
-            workload=Workload(intervals=steps),
-            sources={"docker": SourceHealth("docker", ok=True, since=self.t, at=self.t, last_ok=self.t)},
-        )
-
-    def list_incidents(self) -> Sequence[Incident]:
-        if self.injected is None:
-            return ()
-        at = self.injected + 0.3
-        found = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", self.injected, at, "refused")
-        over = self.reverted_at if not self.sick_after else None
-        return [Incident("i1", self.injected, at, (found,), self.blame, over)] if self.t >= at else ()
-
-    async def list_crashes(self, ordered: object, *, allows_kills: bool) -> tuple[()]:
-        return ()
-
-    def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        return ("kill", "tikv1", 0.97) if incident == "i1" else None
-
-    def level(self) -> str:
-        return "YELLOW" if self.hurt else "GREEN"
-
-    def find_halt_reason(self) -> str:
-        return "the kill switch" if self.halt_at is not None and self.t >= self.halt_at else ""
-
-    async def sleep(self, seconds: float) -> None:
-        self.t += max(seconds, 0.01)
-        await asyncio.sleep(0)
-
-    async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
-        self.calls.append(f"inject {request.kind} {request.selector}")
-        if self.refusal is not None:
-            return self.refusal
-        self.injected = self.t
-        target = Target("tikv1", "c1", "lab-tikv1-1", "x")
-        return (Injection("j1", "lab", request.kind, (target,), state=InjectionState.VERIFIED, called=self.t),)
-
-    async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
-        self.calls.append(f"put back {kind}".strip())
-        self.revert_reason = reason
-        if self.injected is None:
-            return ()
-        self.reverted_at = self.t
-        return (Revert("j1", "kill", "tikv1", self.outcome, "said"),)
-
-    def is_still_injected(self, injections: Sequence[Injection]) -> bool:
-        return True
-
-    async def perform_activity(self, step: Step) -> str:
-        raise RuntimeError(f"{step.name} does not work")
-
-    async def apply_controls(
-        self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
-    ) -> None:
-        self.controls.append(" ".join([scope, level, *([step.name] if step else [])]))
-
-    async def evaluate_hypothesis(self, sample: Sample, when: str) -> HypothesisState | None:
-        self.calls.append("hypothesis")
-        return self.states.pop(0) if self.states else None
-
-    async def write_canary(self) -> tuple[bool | None, str]:
-        self.calls.append("canary written")
-        return (not self.canary_missing if self.has_client else None), self.canary_missing
-
-    async def read_canary(self) -> tuple[bool | None, str]:
-        return self.canary
-
-
-async def run_experiment(world: FakeWorld, e: Experiment | None = None) -> Run:
-    e = e or build_experiment()
-    course: RunState = await Execution(e, world, lambda what, said: None).run()
-    return evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 100.0 + world.t, ["test"], "/tmp/x.jsonl"))
+from .fake_world import EXPERIMENT_TEXT, FakeWorld, build_experiment, run_experiment
 
 
 async def test_confirmed_run_has_all_phases_and_consistent_figures() -> None:

@@ -12,7 +12,7 @@ from console.model.experiment import Status
 from console.model.observation import Reach
 from console.util.structs import replace
 
-from .test_protocol import FakeWorld, run_experiment
+from .fake_world import FakeWorld, run_experiment
 
 
 @dataclass

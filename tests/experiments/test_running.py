@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import os
 from pathlib import Path
 
 import pytest
 
 from console.experiments import library
-from console.experiments.parser import ExperimentDocument, read_document
+from console.experiments.parser import ExperimentDocument
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.in_session import install_experiments
@@ -23,33 +22,14 @@ from console.settings import SafetySettings, Settings
 from console.storage import runs
 from tests.unhurried import relax_deadlines
 
+from .stored_runs import has_run_files, load_experiment
+
 pytestmark = pytest.mark.thorough
 
 SAMPLE = ("domain-n-1", "tier-client")  # `make library` runs the others
 ALL_EXPERIMENTS = os.environ.get("CHAOS_LIBRARY") == "all"
 WITHOUT_TIDB = [path.stem for path in library.list_files() if not path.stem.startswith("infra-tidb-")]
 EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
-RUN_FILES = {"report.md", "report.json", "behaviour.jsonl", "recovery.json", "plot.svg", "ci.sh"}
-
-
-def load_experiment(name: str) -> Experiment:
-    path = library.find_experiment(name)
-    assert path is not None
-    found = check_experiment(read_document(path))
-    assert isinstance(found, Experiment)
-    return found
-
-
-def has_run_files(folder: Path, run: str) -> bool:
-    """Check the files of a run and its report in the outbox; return whether its behaviour file has the injection."""
-    assert {p.name for p in (folder.parent.parent / "outbox" / "reports" / run).iterdir()} == {*RUN_FILES} - {
-        "behaviour.jsonl",
-        "recovery.json",
-    }
-    assert {p.name for p in folder.iterdir() if not p.name.startswith("history-")} == RUN_FILES
-    assert json.loads((folder / "report.json").read_text())["chaos-console"]["id"] == run
-    behaviour = [json.loads(line) for line in (folder / "behaviour.jsonl").read_text().splitlines()]
-    return any(o.get("src") == "lab" and o.get("kind") == "inject" for o in behaviour)
 
 
 @pytest.mark.parametrize("name", EXPERIMENT_NAMES)

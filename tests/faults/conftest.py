@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from .bed import SimBed
+from .engine_outage import behind  # noqa: F401 - a fixture
 from .fixtures import hand, hands, lab, sessions, shell  # noqa: F401 - fixtures of every test here
 
 

@@ -13,7 +13,7 @@ from console.storage import audit
 from console.storage.audit import read_login
 
 from .fixtures import Sessions
-from .test_consoles import inject_or_fail, wait_until_observed
+from .injecting import inject_or_fail, wait_until_observed
 
 
 class LogLines(logging.Handler):

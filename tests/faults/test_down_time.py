@@ -17,7 +17,7 @@ from console.model.experiment import Status
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from tests.experiments.test_running import load_experiment
+from tests.experiments.stored_runs import load_experiment
 
 
 def read_settings(world: World) -> tuple[str, set[object]]:

@@ -6,23 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from console.model.component import Role
-from console.model.fault import InjectionState, Outcome, Refusal
+from console.model.fault import InjectionState, Outcome
 from tests.marks import parametrize_first_quick
 
 from .bed import Bed
+from .cases import CASES, check_refusal
 from .feeling import EFFECT_CHECKS, InjectedFault
 from .fixtures import KINDS, Hand
-from .journal_file import list_steps, map_states
+from .journal_file import list_steps
 
-TARGET_BY_KIND = {Role.STORE: "tikv1", Role.PD: "pd1", Role.LOAD: "ycsb"}
-CASES = [
-    (name, TARGET_BY_KIND[target])
-    for name, kind in KINDS.items()
-    for target in kind.spec.targets
-    if target in TARGET_BY_KIND
-    if not kind.spec.majority
-]
 JOURNAL_STEPS = ["intent", "applying", "applied", "verified", "reverting", "reverted"]
 
 
@@ -75,17 +67,6 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: st
 def test_every_kind_has_an_effect_check() -> None:
     """Every kind has a check of its effect from outside."""
     assert set(EFFECT_CHECKS) == set(KINDS)
-
-
-async def check_refusal(bed: Bed, hand: Hand, kind: str, target: str, code: str, why: str) -> None:
-    """Check that a fault which cannot work here is refused with this reason, and never begun."""
-    began = await bed.read_time()
-    said = await hand.inject(kind, target)
-    assert isinstance(said, Refusal)
-    assert said.code == code
-    assert why in said.reason
-    assert await bed.list_changes(began) == []
-    assert map_states(hand.database) == {}
 
 
 @pytest.mark.thorough

@@ -11,36 +11,12 @@ from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Sou
 from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.model.placement import Placement, RegionPeers, RegionVoters, VoterRule
-from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.names import guess_role
 from console.util.structs import replace
 
+from .containers import SERVICE_NAMES, build_container
 from .fixtures import KINDS
-
-SERVICE_NAMES = ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2", "ycsb")
-
-
-def build_container(service: str, **more: object) -> InstanceFacts:
-    facts = InstanceFacts(
-        id=service * 8,
-        name=f"lab-{service}-1",
-        service=service,
-        role=guess_role(service),
-        project="lab",
-        image="x",
-        state="running",
-        running=True,
-        paused=False,
-        exit_code=0,
-        oom=False,
-        started_at="2026-01-01T00:00:00Z",
-        restart_count=0,
-        restart_policy="no",
-        pid=1,
-        labels={ALLOW_LABEL: "true"},
-        networks={"lab_chaos": {}},
-    )
-    return replace(facts, **more)
 
 
 def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), **more: object) -> GuardInput:

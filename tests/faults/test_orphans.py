@@ -17,9 +17,9 @@ from console.platforms.docker.lab import DockerLab
 from console.storage import Database
 
 from .bed import Bed
+from .crash_cases import crash_console
 from .fixtures import Hand, Sessions
 from .shell import Shell
-from .test_crash import crash_console
 
 HELPER_CASES = [("one-way", "tikv1"), ("bandwidth", "tikv1"), ("disk-full", "tikv1"), ("loss", "pd1")]
 

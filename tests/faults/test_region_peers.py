@@ -15,7 +15,7 @@ from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.sim.physics.world import World
 from console.tikv.pd_client import PdClient, use_fixed_members
-from tests.tikv.test_pd_client import build_http_response, serve_handler
+from tests.tikv.http_server import build_http_response, serve_handler
 
 from .bed import SimBed
 

@@ -9,9 +9,9 @@ import pytest
 from console.platforms.docker.lab import DockerLab
 
 from .bed import Bed
+from .crash_cases import snapshot_cluster
 from .fixtures import Hands, read_monitored_cluster
 from .released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
-from .test_crash import snapshot_cluster
 
 ROWS_BY_KIND = map_rows_by_kind(on_pods=False)
 

@@ -15,8 +15,8 @@ from console.platforms.docker.lab import DockerLab
 from console.util.structs import replace
 
 from .bed import Bed
+from .cases import check_refusal
 from .fixtures import Hand
-from .test_every_kind import check_refusal
 
 
 @pytest.mark.thorough

@@ -14,7 +14,7 @@ from console.model.component import Role
 from console.observe.instance_facts import InstanceFacts
 from console.util.structs import replace
 
-from .test_guard import SERVICE_NAMES, build_container
+from .containers import SERVICE_NAMES, build_container
 
 STORE_KINDS = (Role.STORE,)
 ALL_CONTAINERS = [build_container(n, labels={"zone": "a" if n in ("tikv0", "pd0") else "b"}) for n in SERVICE_NAMES]

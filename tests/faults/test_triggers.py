@@ -29,13 +29,13 @@ from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
 from console.tikv.crash_log import find_crash_log
 from console.util.structs import replace
-from tests.experiments.test_running import load_experiment
+from tests.experiments.stored_runs import load_experiment
 
 from .bed import SimBed
+from .crash_cases import crash_console, snapshot_cluster, wait_until_restored, wait_until_reverted
 from .fixtures import Hand
 from .journal_file import map_states
 from .shell import Shell
-from .test_crash import crash_console, snapshot_cluster, wait_until_restored, wait_until_reverted
 
 CRASHES = Path(__file__).parents[1] / "records" / "crashes"
 

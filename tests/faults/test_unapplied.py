@@ -17,9 +17,9 @@ from console.storage.journal import Journal
 from console.util.structs import replace
 
 from .bed import SERVICES, Bed
+from .crash_cases import TARGET_BY_ROLE
 from .fixtures import KINDS, Hand
 from .journal_file import map_states
-from .test_crash import TARGET_BY_ROLE
 
 
 async def snapshot_everything(bed: Bed) -> tuple[Any, ...]:

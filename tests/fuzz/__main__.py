@@ -14,8 +14,7 @@ from typing import Any
 
 from hypothesis import HealthCheck, Phase, given, seed, settings
 
-from .targets import TARGETS
-from .test_fuzz import CORPUS_FOLDER
+from .targets import CORPUS_FOLDER, TARGETS
 
 ROUND_INPUTS = 2000  # maximum inputs per target per round
 ROUND_S = {"flight": 30.0, "record": 10.0}  # other targets get 4s

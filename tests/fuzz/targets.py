@@ -38,14 +38,7 @@ from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
 from console.model.consistency import Model
 from console.model.scratch import ScratchSpecError, convert_config
-from console.observe.pd import (
-    LOCAL_POLLS,
-    SLOW_POLLS,
-    SQL_POLL,
-    STORE_POLLS,
-    VIEW_POLLS,
-    reduce_response,
-)
+from console.observe.pd import LOCAL_POLLS, SLOW_POLLS, SQL_POLL, STORE_POLLS, VIEW_POLLS, reduce_response
 from console.observe.record import RecordError, read_record
 from console.observe.tikv_metrics import reduce_metrics, reduce_sql_metrics
 from console.observe.ycsb import LogThinner
@@ -68,11 +61,11 @@ from console.tikv.pd_responses import ResponseError
 from console.util.safe_output import clean_line, strip_unprintable
 from tests.conftest import RECORDS
 from tests.consistency.histories import format_lines, generate_case
-from tests.diagnose.test_model_boundary import KILL_BUNDLE, build_answer
-from tests.extras.converters.test_other_tools import FILES_OF_OTHER_TOOLS
+from tests.diagnose.model_answers import KILL_BUNDLE, build_answer
+from tests.extras.converters.source_files import FILES_OF_OTHER_TOOLS
 from tests.extras.watch.chat.bench import DISCORD_SETTINGS, Bench, sign_discord_request
 from tests.extras.watch.chat.bench import build_interaction as slash_command
-from tests.extras.watch.github.test_webhook import PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
+from tests.extras.watch.github.payloads import PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT
 
 from .flights import generate_flights, run_flight, shrink_flight
 from .hostile import change_structure, change_text, values
@@ -430,3 +423,5 @@ TARGETS: dict[str, Target] = {
     ),
     "flight": Target(generate_flights, run_flight, shrink_flight),
 }
+
+CORPUS_FOLDER = Path(__file__).parent / "corpus"

@@ -4,16 +4,14 @@ and those that once failed (`make fuzz` tries many more)."""
 from __future__ import annotations
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from .targets import TARGETS
+from .targets import CORPUS_FOLDER, TARGETS
 
-CORPUS_FOLDER = Path(__file__).parent / "corpus"
 EXAMPLE_COUNTS = {"flight": 6, "record": 20, "experiment": 10, "campaign": 6}  # inputs in a run; other targets have 60
 
 

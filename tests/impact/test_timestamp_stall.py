@@ -13,8 +13,8 @@ from console.model.health.cluster_status import build_cluster_status
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
 from console.ui.closing_card import ClosingCard
+from tests.ui.map_reading import read_map
 from tests.ui.playing import play
-from tests.ui.test_map import read_map
 
 from .clusters import build_stall, fold_rounds, summarize
 

@@ -18,6 +18,7 @@ from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 
+from .api_objects import count_objects
 from .conftest import TIMEOUT_S
 
 pytestmark = pytest.mark.thorough
@@ -33,10 +34,6 @@ async def inject(session: Session, kind: str, target: str = "tikv1") -> str:
     done = await session.operations.inject(InjectionRequest(kind, target))
     assert not isinstance(done, Refusal), done
     return done[0].id
-
-
-def count_objects(server: SimServer, kube: KubeServer) -> int:
-    return server.call(lambda _: sum(len(v) for k, v in kube.state.objects.items() if k != "pods"))
 
 
 @pytest.mark.parametrize("kind", KINDS)

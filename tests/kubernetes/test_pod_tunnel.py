@@ -35,10 +35,7 @@ from tests.pki import build_server_context
 
 from ..faults.journal_file import kill_watchdog
 from .conftest import ADDRESS, TIMEOUT_S
-
-
-def build_settings(pki: Path) -> Settings:
-    return Settings(tls=TlsSettings(ca=str(pki / "ca.pem"), cert=str(pki / "cert.pem"), key=str(pki / "key.pem")))
+from .settings import build_settings
 
 
 @pytest.fixture

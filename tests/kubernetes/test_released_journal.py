@@ -15,15 +15,10 @@ from console.sim.wire.kubernetes.server import KubeServer
 from console.storage.database import open_database
 from tests.faults.bed import Bed
 from tests.faults.fixtures import read_monitored_cluster
-from tests.faults.released_journal import (
-    build_same_request,
-    map_rows_by_kind,
-    revert_released,
-    write_released_database,
-)
+from tests.faults.released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
 
+from .api_objects import count_objects
 from .conftest import ADDRESS
-from .test_faults_on_pods import count_objects
 
 ROWS_BY_KIND = map_rows_by_kind(on_pods=True)
 

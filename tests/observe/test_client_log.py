@@ -14,8 +14,7 @@ from console.observe.buffer import MAX_WAITING, ObservationBuffer
 from console.observe.clock import Clock
 from console.observe.ycsb import YcsbSource
 from console.util.structs import replace
-
-from ..faults.test_guard import build_container
+from tests.faults.containers import build_container
 
 
 class Logs:

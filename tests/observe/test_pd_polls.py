@@ -11,7 +11,7 @@ from console.observe.clock import Clock
 from console.observe.pace import FIXED_PACE
 from console.observe.pd import LONG_LIST_FACTOR, LONG_LIST_ITEMS, PdMemberProbe
 from console.tikv.pd_client import PdClient, use_fixed_members
-from tests.tikv.test_pd_client import build_http_response, serve_handler
+from tests.tikv.http_server import build_http_response, serve_handler
 
 
 @pytest.mark.parametrize(("listed", "expected"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])

@@ -8,7 +8,7 @@ from console.observe.pace import LEARNING_ANSWERS, PERIODS, Pace, Poll
 from console.observe.supervised_source import HealthReporter
 from console.observe.tikv import ServerProbe
 
-from .test_probe import answer_ok, run_server
+from .servers import answer_ok, run_server
 
 
 async def test_relaxed_probe_reports_its_period() -> None:

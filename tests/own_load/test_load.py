@@ -21,17 +21,13 @@ from console.model.own_load import RECORDS, LoadRequest, parse_load_request
 from console.session.live import Session
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from tests.experiments.test_protocol import build_experiment
+from tests.experiments.fake_world import build_experiment
+
+from .labs import remove_generator
 
 RATE = 60
 RAW_LOAD = LoadRequest(rate=RATE, is_raw=True)
 Play = Callable[[Callable[[Session], Awaitable[None]]], None]
-
-
-def remove_generator(world: World) -> World:
-    world.engine.end_process(world.load.container, 0)
-    world.engine.remove_container(world.load.container)
-    return world
 
 
 @pytest.fixture

@@ -18,13 +18,13 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.sim.server import SimServer
 from console.storage.leases import ProcessIdentity
-from tests.cli.test_command_line import ROOT, run_console
-from tests.consistency.test_process import count_keys, list_journal
+from tests.cli.console_process import ROOT, run_console
+from tests.consistency.stored_state import count_keys, list_journal
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.sim.wires import wait_until
 from tests.unhurried import relax_deadlines
 
-from .test_load import remove_generator
+from .labs import remove_generator
 
 pytestmark = pytest.mark.thorough
 

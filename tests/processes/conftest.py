@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import ctypes
+import getpass
 import json
+import os
 import random
+import shlex
 import shutil
 import socket
 import subprocess
@@ -18,6 +21,7 @@ from pathlib import Path
 import httpx
 import psutil
 import pytest
+import yaml
 
 from console.faults import revert_procedure
 from console.faults.platform import LabSelector, load_platform
@@ -226,3 +230,74 @@ async def wait_for_name(session: Session, fault: str, component: str) -> None:
         return [(d.fault, d.component) for d in session.view().verdicts.values()]
 
     assert await session.wait_until(lambda: (fault, component) in list_named(), DEADLINE_S), list_named()
+
+
+HOST_ADDRESSES = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
+SSHD_PATH = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
+
+
+def write_meta(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topology: dict, user: str = "tidb") -> Path:
+    monkeypatch.setenv("TIUP_HOME", str(tmp_path / "tiup"))
+    folder = tmp_path / "tiup/storage/cluster/clusters/lab"
+    (folder / "ssh").mkdir(parents=True, exist_ok=True)
+    (folder / "meta.yaml").write_text(yaml.safe_dump({"user": user, "topology": topology}))
+    return folder
+
+
+def install_unit(servers: StandIns, name: str) -> dict:
+    """Write the unit of a server, and return its row of `meta.yaml`."""
+    host, _, port = servers.address[name].partition(":")
+    (servers.bin / f"{host}-{name[:-1]}-{port}.service").write_text(f"exec {shlex.join(servers.build_command(name))}")
+    row = {"host": host, "log_dir": str(servers.folder[name])}
+    if name == "pd0":
+        return row | {"client_port": int(port), "name": servers.pd_name}
+    return row | {"port": int(port), "status_port": int(servers.status[name].partition(":")[2])}
+
+
+def control_unit(servers: StandIns, verb: str, name: str) -> None:
+    host, _, port = servers.address[name].partition(":")
+    command = [servers.bin / "systemctl", verb, f"{name[:-1]}-{port}.service"]
+    subprocess.run(command, env={"PATH": os.defpath, "SSH_CONNECTION": f"- - {host}"}, check=True)
+
+
+@pytest.fixture
+def hosts(own_network: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[StandIns]:
+    if not SSHD_PATH or not Path("/proc").exists():
+        pytest.skip("it needs Linux and sshd")
+    servers = StandIns(tmp_path, HOST_ADDRESSES)
+    port = servers.reserve_port()
+
+    shutil.copy(Path(__file__).with_name("systemctl"), servers.bin)
+
+    topology = {
+        "global": {"ssh_port": port, "systemd_mode": "user"},
+        "pd_servers": [install_unit(servers, "pd0")],
+        "tikv_servers": [install_unit(servers, name) for name in STORES],
+    }
+    for name in servers.address:
+        control_unit(servers, "start", name)
+    key = write_meta(tmp_path, monkeypatch, topology, getpass.getuser()) / "ssh/id_rsa"
+    for path in (key, tmp_path / "host"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path], check=True)
+    (tmp_path / "known").write_text(f"* {(tmp_path / 'host.pub').read_text()}")
+    (tmp_path / "sshd_config").write_text(
+        f"Port {port}\n{''.join(f'ListenAddress {host}{chr(10)}' for host in HOST_ADDRESSES)}HostKey {tmp_path}/host\n"
+        f"AuthorizedKeysFile {key}.pub\nPidFile none\nUsePAM no\nStrictModes no\nPasswordAuthentication no\n"
+        f"SetEnv HOME={tmp_path} PATH={servers.bin}:/usr/bin:/bin\n"
+    )
+    ssh = f'#!/bin/sh\nexec {shutil.which("ssh")} -F none -oUserKnownHostsFile={tmp_path}/known "$@"\n'
+    (tmp_path / "ssh").write_text(ssh)
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    if os.getuid() == 0:
+        Path("/run/sshd").mkdir(exist_ok=True)
+    sshd = subprocess.Popen([SSHD_PATH, "-D", "-E", tmp_path / "sshd.log", "-f", tmp_path / "sshd_config"])
+    try:
+        wait_until(lambda: is_listening(f"{HOST_ADDRESSES[-1]}:{port}"))
+        servers.wait()
+        servers.ssh_port = port
+        yield servers
+    finally:
+        sshd.terminate()
+        sshd.wait()
+        servers.close()

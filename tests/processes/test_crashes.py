@@ -17,10 +17,9 @@ from console.platforms.processes.discovery import identify_process
 from console.platforms.processes.process_watch import ExitStatus, OomCounter, ProcessWatch
 from console.platforms.processes.shell import Shell
 from console.session.live import Session
-from tests.tikv.test_crash_log import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS
+from tests.tikv.crash_logs import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS
 
 from .conftest import DEADLINE_S, StandIns, inject, open_console, revert, wait_for_name
-from .test_tiup import hosts  # noqa: F401  (a fixture)
 
 
 def crash(servers: StandIns, name: str, file: str, words: str) -> None:
@@ -85,7 +84,7 @@ async def test_crash_before_the_session_is_reported(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-async def test_the_panic_of_a_unit_is_read_on_its_host(hosts: StandIns) -> None:  # noqa: F811
+async def test_the_panic_of_a_unit_is_read_on_its_host(hosts: StandIns) -> None:
     async with open_console("tiup://lab") as session:
         await wait_for_marks(session)
         crash(hosts, "tikv1", "tikv_stderr.log", GO_PANIC)

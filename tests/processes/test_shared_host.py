@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import shutil
 import subprocess
@@ -16,7 +15,6 @@ import psutil
 import pytest
 
 from console.cli.main import run
-from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.model.platform import PlatformError
 from console.platforms.processes import process_settings
@@ -27,6 +25,7 @@ from console.platforms.processes.users import User, find_account, open_as
 from console.tikv.tls import NO_TLS
 
 from .conftest import StandIns, wait_until
+from .plans import plan_fault
 
 SYSTEM_PYTHON = "/usr/bin/python3"  # other users may not be able to reach that of the tests
 pytestmark = pytest.mark.skipif(
@@ -93,14 +92,6 @@ def host(own_network: bool, users: list[User]) -> Iterator[SharedHost]:
         made.start_others()
         yield made
         made.close()
-
-
-async def plan_fault(lab: LocalLab, word: str, **params: float) -> dict:
-    """Return the plan of a fault on tikv0 as the journal would give it back."""
-    listed = await lab.list_instances()
-    target = next(c for c in listed if c.service == "tikv0")
-    spec = InjectionSpec(uuid.uuid4().hex[:8], params, 30, listed)
-    return json.loads(json.dumps(await load_platform("processes").kinds[word].plan(lab, target, spec)))
 
 
 async def kill_store(lab: LocalLab) -> dict:

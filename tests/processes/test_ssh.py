@@ -20,8 +20,7 @@ from console.platforms.processes.shell import MAX_LOCAL_SCRIPTS, LoginError, She
 from console.platforms.processes.ssh import MAX_SESSIONS, SshShell
 from tests.ports import reserve_port
 
-from .conftest import is_listening, wait_until
-from .test_tiup import SSHD_PATH
+from .conftest import SSHD_PATH, is_listening, wait_until
 
 pytestmark = pytest.mark.thorough
 

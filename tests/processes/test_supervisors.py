@@ -25,7 +25,7 @@ from console.settings import get_state_dir
 from console.tikv.tls import NO_TLS
 
 from .conftest import StandIns, inject, open_console, revert, wait_until
-from .test_shared_host import plan_fault
+from .plans import plan_fault
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
 

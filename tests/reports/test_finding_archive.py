@@ -4,25 +4,20 @@ from __future__ import annotations
 
 import json
 import socket
-import tarfile
 from pathlib import Path
 
 from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment
 from console.reports.finding_archive import ARCHIVE_NAME, Evidence, Pseudonyms, write_archive
 from console.util.structs import replace
-from tests.experiments.test_protocol import FakeWorld, run_experiment
+from tests.experiments.fake_world import FakeWorld, run_experiment
+
+from .archives import read_archive
 
 LOG = f"""[INFO] [server.rs:1] ["listening"] [addr=10.1.2.3:20160] [pd=db-7.example.org:2379] [version=8.5.7]
 [INFO] [config.rs:2] [data-dir=/home/ann/tikv] [host={socket.gethostname()}] [password=hunter2hunter2]
 \x1b[31m[FATAL] [lib.rs:481] ["send to 10.1.2.3:20160 and [fd00::7]:20160 failed"] [local=127.0.0.1:2379]
 """
-
-
-def read_archive(path: Path) -> dict[str, str]:
-    with tarfile.open(path) as archive:
-        assert {(entry.uname, entry.uid) for entry in archive} == {("", 0)}
-        return {entry.name.partition("/")[2]: archive.extractfile(entry).read().decode() for entry in archive}
 
 
 async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) -> None:

@@ -24,15 +24,14 @@ from console.settings import get_state_dir
 from console.storage import runs
 from console.storage.database import open_database
 from console.util.structs import replace
-from tests.experiments.runs.test_campaign import (
+from tests.experiments.fake_world import FakeWorld, run_experiment
+from tests.experiments.runs.campaigns import (
     CampaignSession,
     begin_campaign,
     build_campaign,
     create_runner,
     read_campaign_record,
-    stage,  # noqa: F401 - a fixture
 )
-from tests.experiments.test_protocol import FakeWorld, run_experiment
 
 MARKUP = """<script>x</script> ]]> &amp; *a* ![b](c) "d" <!-- </title>"""
 
@@ -147,7 +146,7 @@ def test_a_bad_path_costs_no_run(tmp_path: Path) -> None:
         collect_results("x", tmp_path / "file" / "junit.xml", None, lambda _: pytest.fail("it ran"))
 
 
-async def test_a_stopped_campaign_names_its_outage_and_what_it_left_out(stage: CampaignSession) -> None:  # noqa: F811
+async def test_a_stopped_campaign_names_its_outage_and_what_it_left_out(stage: CampaignSession) -> None:
     stage.ends = {
         "tier-client": {"outage": "Nothing was served for 3 s", "outage_s": 3.0},
         "domain-n-1": {"outage": "Nothing was served for 10 s", "outage_s": 10.0},

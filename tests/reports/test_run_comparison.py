@@ -17,7 +17,7 @@ from console.session.run_reports import Reports
 from console.storage import Database, campaigns, runs, started_runs
 from console.storage.campaigns import StoredCampaign
 from console.util.structs import replace
-from tests.experiments.test_protocol import FakeWorld, run_experiment
+from tests.experiments.fake_world import FakeWorld, run_experiment
 
 
 async def store_two_runs(tmp_path: Path) -> tuple[Database, Run, Run]:

@@ -21,7 +21,7 @@ from console.reports.tuning_verdict import TuningSide
 from console.storage import runs
 from console.storage.database import open_database
 from console.util.structs import replace
-from tests.experiments.test_protocol import FakeWorld, run_experiment
+from tests.experiments.fake_world import FakeWorld, run_experiment
 
 SETTINGS = ("raftstore.raft-base-tick-interval=200ms", "raftstore.raft-store-max-leader-lease=1800ms")
 TUNED = RaftSettings(tick_s=0.2, lease_s=1.8)

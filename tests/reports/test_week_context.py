@@ -7,7 +7,7 @@ from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
 from console.storage.watch_log import WatchedTime
 from console.util.structs import replace
-from tests.ui.fakes import build_ticket
+from tests.ui.screen_data import build_ticket
 
 
 def build_run(verdict: str, week: int) -> StoredRun:

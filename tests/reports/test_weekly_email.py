@@ -13,7 +13,7 @@ from console.reports.period_figures import PeriodFigures, format_kpi_table
 from console.reports.period_report import draw_plot
 from console.reports.weekly_email import build_letter, build_subject, build_text
 from console.util.structs import replace
-from tests.ui.fakes import build_ticket
+from tests.ui.screen_data import build_ticket
 
 DAY_S = 86400.0
 KPIS = [Kpi("uptime <b>tikv0", 99.2, "%", "≥ 99.9%", KpiResult.FAIL, "100h")]

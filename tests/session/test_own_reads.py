@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
 
 from console.model.cluster import Cluster
-from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 from console.session.own_reads import NOT_ALLOWED, TURNED_OFF
@@ -18,21 +15,13 @@ from console.sim.physics.store.numbers import STATUS_PORT, STORE_PORT
 from console.sim.physics.world import World
 from console.sim.server import SimServer
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
-from tests.kubernetes.test_pod_tunnel import build_settings
+from tests.kubernetes.settings import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.pki import build_server_context
 
+from .read_probe_session import run_session
+
 pytestmark = pytest.mark.thorough
-
-
-@asynccontextmanager
-async def run_session(options: Options) -> AsyncIterator[Session]:
-    session = await open_session(options)
-    try:
-        await session.start()
-        yield session
-    finally:
-        await session.close("the test is over")
 
 
 def is_read_stalled(cluster: Cluster) -> bool | None:

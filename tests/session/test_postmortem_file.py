@@ -10,7 +10,7 @@ import pytest
 from console.model.ticket import TicketAct
 from console.session.tickets import Tickets, draft_postmortem, write_postmortem
 from console.storage import Database, tickets
-from tests.storage.test_tickets import EXIT_SIGHTING
+from tests.storage.builders import EXIT_SIGHTING
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from console.session.resources import SessionResources
 from console.session.watch_feeds import RepositoryFeed
 from console.storage import Database, watch_news
 
-from .test_ticket_writer import WALL_OFFSET, build_diagnosed_incident
+from .incidents import WALL_OFFSET, build_diagnosed_incident
 
 
 class FeedSession:

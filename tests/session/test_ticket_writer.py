@@ -15,7 +15,7 @@ import pytest
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Cluster
-from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
+from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
 from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Incident, Vantage
@@ -34,21 +34,9 @@ from console.storage.leases import CONSOLE_LEASE, read_boot_clock, read_boot_id
 from console.util.structs import replace
 from tests.ui.parts import build_cluster as healthy
 
+from .incidents import WALL_OFFSET, build_diagnosed_incident
+
 KILL_INJECTION = Injection("x1", "lab", "kill", (Target("tikv1", "c", "n", "s"),))
-WALL_OFFSET = 10_000.0
-
-
-def build_diagnosed_incident(
-    id_: str = "i1", severity: str = "critical", *, sure: bool = True, over: float | None = None
-) -> DiagnosedIncident:
-    findings = (
-        Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 100.0, 100.0, "refuses connections"),
-        Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 100.1, 100.1, "exited with code 137"),
-    )
-    said = Diagnosis(
-        "kill", "tikv1", 0.9, "it was killed", (Hypothesis("kill", "tikv1", 0.9),), "start it", severity=severity
-    )
-    return DiagnosedIncident(Incident(id_, 100.0, 100.0, findings, ("tikv1",), over, sure), said)
 
 
 @dataclass

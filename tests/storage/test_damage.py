@@ -18,7 +18,7 @@ from console.storage.journal import Journal, acknowledge_damages, list_unacknowl
 from console.storage.labs import remember_lab, set_disarmed
 from console.storage.salvage import Salvaged, Value, insert_rows, read_schema, salvage_rows
 
-from .test_storage import build_injection
+from .builders import build_injection
 
 PAGE_SIZE, INJECTION_COUNT = 4096, 60
 RANDOM = random.Random(7)

@@ -22,7 +22,7 @@ from console.storage.migrations import MIGRATION_STEPS
 from console.storage.search import search_texts
 from console.util.structs import replace
 
-from .test_tickets import EXIT_SIGHTING
+from .builders import EXIT_SIGHTING
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
+from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState
 from console.storage import Database, StorageError, audit
 from console.storage.journal import ConcurrentUpdateError, Journal
 from console.storage.labs import (
@@ -37,17 +37,14 @@ from console.storage.watch_log import list_minutes
 from console.util.structs import replace
 from tests.faults.journal_file import list_steps
 
+from .builders import build_injection
+
 
 @pytest.fixture
 async def db(tmp_path: Path):  # type: ignore[no-untyped-def]
     database = await Database.open(tmp_path / "console.db")
     yield database
     await database.close()
-
-
-def build_injection(id_: str = "a1", lab: str = "lab/1", **more: object) -> Injection:
-    target = Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z")
-    return Injection(id_, lab, "kill", (target,), undo={"container": "c" * 64}, owner="console x", **more)  # type: ignore[arg-type]
 
 
 async def test_every_state_is_kept_with_its_time(db: Database) -> None:

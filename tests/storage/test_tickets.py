@@ -9,12 +9,10 @@ import pytest
 
 from console.model.ticket import TicketAct, TicketState
 from console.storage import Database, tickets
-from console.storage.tickets import IncidentSnapshot, TicketError
+from console.storage.tickets import TicketError
 from console.util.structs import replace
 
-EXIT_SIGHTING = IncidentSnapshot(
-    "lab/1", "lab", "LIVE", "tikv1", "exited", "warning", 1000.0, 1001.0, ["it exited"], {"fault": "kill"}, "r1"
-)
+from .builders import EXIT_SIGHTING
 
 
 @pytest.fixture

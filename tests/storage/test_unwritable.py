@@ -12,7 +12,7 @@ from console.storage import database as opening
 from console.storage.journal import Journal, list_unacknowledged_damages
 from tests.conftest import SmallDisk
 
-from .test_storage import build_injection
+from .builders import build_injection
 
 DATABASE_NAME = "console.db"
 

@@ -17,7 +17,7 @@ from console.model.view import ComponentDetails, ExperimentEntry, View
 from console.util.own_process import BEAT_S
 from console.util.structs import replace
 
-from . import fakes, happenings
+from . import fakes, happenings, screen_data
 
 
 @dataclass
@@ -33,11 +33,11 @@ class FakeReports:
 
     async def read_report(self, run: str) -> tuple[str, ...]:
         self.session._record("report", run)
-        return tuple(fakes.REPORT_TEXT.splitlines())
+        return tuple(screen_data.REPORT_TEXT.splitlines())
 
     async def compare(self, first: str, second: str) -> Comparison:
         self.session._record("compare", first, second)
-        return fakes.COMPARISON
+        return screen_data.COMPARISON
 
 
 @dataclass
@@ -53,7 +53,7 @@ class FakeTickets:
 
     async def read_history(self, ticket: str) -> tuple[TicketEntry, ...]:
         self.session._record("history", ticket)
-        return fakes.TICKET_ENTRIES
+        return screen_data.TICKET_ENTRIES
 
     async def act(self, ticket: str, what: TicketAct, text: str) -> tuple[str, str]:
         self.session._record("act", ticket, what, text)
@@ -80,7 +80,7 @@ class FakeAudit:
     """A fake AuditApi."""
 
     async def list_rows(self) -> tuple[AuditEntry, ...]:
-        return fakes.AUDIT_ROWS
+        return screen_data.AUDIT_ROWS
 
     async def read_row(self, seq: int) -> tuple[str, ...]:
         return (f"row {seq}", "{", '  "kind": "kill"', "}")
@@ -97,7 +97,7 @@ class FakeFigures:
 
     async def list_kpis(self, days: int) -> tuple[Kpi, ...]:
         self.session._record("kpis", days)
-        return fakes.KPIS
+        return screen_data.KPIS
 
 
 @dataclass
@@ -110,7 +110,7 @@ class FakeAdvisor:
         self, question: str, mode: str = "", ticket: str = "", material: AttachedFile | None = None
     ) -> AsyncGenerator[Advice, None]:
         self.session._record("ask", question, mode, ticket)
-        whole = replace(fakes.ADVICE, question=question, mode=mode, conversation=ticket)
+        whole = replace(screen_data.ADVICE, question=question, mode=mode, conversation=ticket)
         yield replace(whole, status=DiagnosisStatus.STREAMING, text=whole.text[:60])
         if self.session.hold is not None:
             await self.session.hold.wait()
@@ -124,7 +124,7 @@ class FakeTrials:
     session: FakeSession
 
     async def list_trials(self) -> tuple[TrialEntry, ...]:
-        return fakes.TRIALS
+        return screen_data.TRIALS
 
     def run_trial(self, name: str) -> str:
         self.session._record("trial", name)
@@ -168,10 +168,10 @@ class FakeSession:
     fail_on: str = ""
     calls: list[tuple[str, tuple[Any, ...]]] = field(default_factory=list)
     hold: asyncio.Event | None = None  # if given, `revert_all`, `close` and the advisor wait for this event
-    past: tuple[ReportEntry, ...] = fakes.REPORT_ENTRIES
-    kept: tuple[Ticket, ...] = fakes.TICKETS
+    past: tuple[ReportEntry, ...] = screen_data.REPORT_ENTRIES
+    kept: tuple[Ticket, ...] = screen_data.TICKETS
     unavailable: str = ""  # if set, run, ticket and search queries raise UnavailableError with this message
-    found: tuple[SearchResult, ...] = fakes.SEARCH_RESULTS
+    found: tuple[SearchResult, ...] = screen_data.SEARCH_RESULTS
     eased: bool = False
     _version: int = 0
 
@@ -306,7 +306,7 @@ class FakeSession:
 
     async def check_services(self) -> tuple[ServiceStatus, ...]:
         self._record("services")
-        return fakes.SERVICE_STATES if self.shown.playback is None else ()
+        return screen_data.SERVICE_STATES if self.shown.playback is None else ()
 
     @property
     def search(self) -> FakeSearch:
@@ -335,7 +335,7 @@ class FakeSession:
     async def inspect_component(self, component: str) -> ComponentDetails:
         self._record("details", component)
         rows = (("Image", "pingcap/tikv:v8.5.5"), ("Exit code", "137"), ("Restart policy", "on-failure"))
-        return ComponentDetails(component, "", self.log, "", rows, fakes.USAGE_SERIES)
+        return ComponentDetails(component, "", self.log, "", rows, screen_data.USAGE_SERIES)
 
     def note(self, text: str) -> None:
         self._record("note", text)

@@ -17,7 +17,7 @@ from console.ui.closing_card import ClosingCard
 from console.ui.styled_text import get_plain_text
 from console.util.private_text import hide_private
 from console.util.structs import replace
-from tests.detect.test_exits import ENDED, end_server
+from tests.detect.builders import ENDED, end_server
 
 from . import fakes
 from .driving import open_app

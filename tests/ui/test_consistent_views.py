@@ -15,8 +15,7 @@ from console.model.fault import InjectionState
 from console.model.fault_catalogue import FAULTS
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.view import View
-from console.observe.record import FlightRecord, read_record
-from console.session.replay.playback import ReplaySession
+from console.observe.record import read_record
 from console.ui.panes.faults import list_shown_injections
 from console.ui.panes.regions import RegionTable
 from console.ui.panes.timer import format_figure
@@ -27,6 +26,7 @@ from tests.marks import parametrize_first_quick
 
 from .driving import open_app, read_board
 from .playing import play, play_and_record
+from .replaying import replay
 from .time_checks import check_summary, check_times
 
 STORE_FAULTS = (
@@ -179,16 +179,6 @@ async def check_views(views: Sequence[View]) -> None:
                 assert figure >= figures.get(key, 0.0), "a timer ran back"
                 figures[key] = figure
     assert figures
-
-
-async def replay(record: FlightRecord, times: Sequence[float], *, reveal: bool = False) -> list[View]:
-    session = ReplaySession(record, reveal=reveal)
-    await session.build_views(record.duration)
-    views = []
-    for t in times:
-        session.seek(t)
-        views.append(session.view())
-    return views
 
 
 def list_fault_figures(view: View) -> list[tuple[str, str]]:

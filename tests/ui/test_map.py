@@ -16,16 +16,12 @@ from console.util.structs import replace
 
 from . import fakes, parts
 from .driving import open_app
+from .map_reading import read_map
 from .playing import play
 
 
 async def play_to_end(*steps: str | int, **options) -> View:
     return (await asyncio.to_thread(play, *steps, **options))[-1]
-
-
-async def read_map(view: View, size: tuple[int, int] = (120, 40)) -> str:
-    async with open_app(view=view, size=size) as d:
-        return d.read_text("#topology")
 
 
 def read_inside(text: str) -> str:

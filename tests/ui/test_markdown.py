@@ -7,7 +7,7 @@ import pytest
 from console.ui.markdown import render_markdown
 from console.ui.styled_text import get_plain_text, measure_width
 
-from .fakes import REPORT_TEXT
+from .screen_data import REPORT_TEXT
 
 
 @pytest.mark.parametrize("columns", [40, 76, 116, 196])

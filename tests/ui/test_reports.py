@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from . import fakes
+from . import screen_data
 from .driving import open_app
 from .fake_session import FakeSession
 
@@ -18,7 +18,7 @@ async def test_the_selected_run_is_shown_and_moving_shows_another() -> None:
         assert "Throughput >= 50% failed" in text
         assert "FAIL" in text
         await d.press("j")
-        assert d.session.list_calls("report")[-1] == (fakes.REPORT_ENTRIES[1].id,)
+        assert d.session.list_calls("report")[-1] == (screen_data.REPORT_ENTRIES[1].id,)
         await d.press("escape")
         assert not d.app.screen.query("#reports")
 
@@ -30,12 +30,18 @@ async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> N
         await d.press("j", "m")
         assert "on another run compares the two" in d.read_text("#reports")
         await d.press("k", "m")
-        assert d.session.list_calls("compare")[-1] == (fakes.REPORT_ENTRIES[1].id, fakes.REPORT_ENTRIES[0].id)
+        assert d.session.list_calls("compare")[-1] == (
+            screen_data.REPORT_ENTRIES[1].id,
+            screen_data.REPORT_ENTRIES[0].id,
+        )
         text = d.read_text("#reading")
         for said in ("Comparison", "+6.10s worse", "-1.00s better", "tikv1, tikv2"):
             assert said in text
         await d.press("j", "j", "m")  # a third mark replaces the older one
-        assert d.session.list_calls("compare")[-1] == (fakes.REPORT_ENTRIES[0].id, fakes.REPORT_ENTRIES[2].id)
+        assert d.session.list_calls("compare")[-1] == (
+            screen_data.REPORT_ENTRIES[0].id,
+            screen_data.REPORT_ENTRIES[2].id,
+        )
         await d.press("m")  # removes the mark
         assert "Report" in d.read_text("#reading")
         await d.press("escape")  # removes the other mark

@@ -23,7 +23,7 @@ from tests.marks import parametrize_first_quick
 from . import fakes
 from .driving import open_app, read_board
 from .playing import play
-from .test_consistent_views import replay
+from .replaying import replay
 
 MAX_FLAP_S = 3  # a state this brief, between two equal ones, is a flap
 RECORDS = Path(__file__).parents[1] / "records"

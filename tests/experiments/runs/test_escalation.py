@@ -4,23 +4,13 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from types import SimpleNamespace
-from typing import cast
 
 from console.experiments.runs.follow_up import escalate_run
-from console.model.experiment import Run
-from console.model.fault import Outcome
 from console.model.ticket import TicketState
 from console.storage import audit, tickets
 from console.storage.database import open_database
 
-
-def build_run(id_: str, ended: float) -> Run:
-    experiment = SimpleNamespace(title="N-1", on_call="ann, 555-0100")
-    given = {"project": "lab", "mode": "LIVE", "rollback": Outcome.PARTIAL, "why": "it died again", "record": ""}
-    return cast(
-        Run, SimpleNamespace(id=id_, experiment=experiment, ended_wall=ended, reverts=("kill: PARTIAL",), **given)
-    )
+from .finished_runs import build_run
 
 
 async def test_a_rollback_that_is_not_complete_leaves_a_ticket_that_stays(tmp_path: Path) -> None:

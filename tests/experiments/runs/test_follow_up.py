@@ -11,7 +11,7 @@ import pytest
 from console.experiments.runs.follow_up import SHARED_FILES, build_ci_script, copy_to_outbox
 from console.model.experiment import GateResult, Run
 from console.util.structs import replace
-from tests.experiments.test_protocol import FakeWorld, run_experiment
+from tests.experiments.fake_world import FakeWorld, run_experiment
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from console.platforms.docker.lab import _parse_time
 from console.storage import Database, audit, runs, started_runs
 from console.storage.journal import Journal
 from console.util.structs import replace
-from tests.experiments.test_protocol import FakeWorld, run_experiment
+from tests.experiments.fake_world import FakeWorld, run_experiment
 
 RUN_LOCATION = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
 

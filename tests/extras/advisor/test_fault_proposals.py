@@ -4,7 +4,7 @@ import pytest
 
 from tests.ui import fakes
 
-from .test_rule_answer import ask_advisor
+from .grounds import ask_advisor
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command
 from console.ui.keys import list_command_keys
 from console.util.structs import replace
-from tests.ui import fakes
+from tests.ui import fakes, screen_data
 
 from .grounds import ask_advisor, build_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
 
@@ -194,7 +194,7 @@ async def test_a_key_that_injects_nothing_is_not_blamed_on_the_kill_switch() -> 
 
 async def test_the_detection_of_an_earlier_session_comes_from_its_ticket(monkeypatch: pytest.MonkeyPatch) -> None:
     async def list_tickets(_: object) -> tuple[Ticket, ...]:
-        return (replace(fakes.build_ticket(4), evidence=("+11.2s pd: no heartbeat",)),)
+        return (replace(screen_data.build_ticket(4), evidence=("+11.2s pd: no heartbeat",)),)
 
     monkeypatch.setattr("console.session.tickets.Tickets.list_tickets", list_tickets)
     answer = await ask_advisor(fakes.build_view(), "how fast was it detected?")

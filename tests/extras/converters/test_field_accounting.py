@@ -14,7 +14,7 @@ import yaml
 from console.experiments.parser import FileDocument, ReadingError
 from console.extras.converters.importer import convert_documents, import_file
 
-from .test_other_tools import STORES, build_chaos, build_engine, build_proxy, convert
+from .source_files import STORES, build_chaos, build_engine, build_proxy, convert
 
 COMPONENT = "app.kubernetes.io/component"
 SELECTORS = [

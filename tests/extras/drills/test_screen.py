@@ -6,7 +6,7 @@ import pytest
 
 from console.model.view import DrillEntry
 from console.util.structs import replace
-from tests.ui import fakes
+from tests.ui import fakes, screen_data
 from tests.ui.driving import open_app
 
 
@@ -34,7 +34,11 @@ async def test_the_dashboard_says_that_space_buys_a_hint() -> None:
 
 async def test_ended_drill_shows_its_lesson() -> None:
     over = replace(
-        fakes.DRILL_SHEET, points=80, parts=("kind: right", "hints: 1, 10 points each"), learned="Resume it.", ends=None
+        screen_data.DRILL_SHEET,
+        points=80,
+        parts=("kind: right", "hints: 1, 10 points each"),
+        learned="Resume it.",
+        ends=None,
     )
     async with open_app(view=replace(fakes.build_drilling(), drill=over)) as d:
         await d.press("w")

@@ -14,7 +14,8 @@ from click.testing import CliRunner, Result
 from console.extras.synthesis import model_reader
 from console.extras.synthesis.command import synth
 from console.extras.synthesis.local_models import INFERENCE_MODEL, LocalModelError, locate_model
-from tests.extras.synthesis.test_local_reader import REWORDED_PAIR, FakeClassifier
+
+from .fake_classifier import REWORDED_PAIR, FakeClassifier
 
 
 def run_synth(folder: Path, *words: str, text: str = REWORDED_PAIR) -> Result:

@@ -2,33 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
-
 import pytest
 
 from console.extras.synthesis import local_reader
 from console.extras.synthesis.claim import split_statements
 
-REWORDED_PAIR = "Ann: We test a restore every month.\nBo: We have never tried restoring from a backup."
+from .fake_classifier import REWORDED_PAIR, FakeClassifier
+
 FIGURES = "Ann: The store recovers within 30 s.\nBo: The store recovers within 90 s."
-
-
-@dataclass
-class FakeClassifier:
-    """Finds all sentences equally similar. `scores`: of the first question, and of all later ones."""
-
-    similarity: float = 0.8
-    scores: tuple[float, float] = (1.0, 1.0)
-    name: str = "fake"
-    asked: list[tuple[str, str]] = field(default_factory=list)
-
-    def measure_similarities(self, sentences: Sequence[str]) -> list[list[float]]:
-        return [[self.similarity] * len(sentences) for _ in sentences]
-
-    def score_contradiction(self, premise: str, hypothesis: str) -> float:
-        self.asked.append((premise, hypothesis))
-        return self.scores[len(self.asked) > 1]
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from console.extras.synthesis.decision_record import Decision
-from tests.cli.test_command_line import run_console
+from tests.cli.console_process import run_console
 
 NOTES = (
     "Ann: The store recovers within 30 s after a kill.\nBo: The store recovers within 90 s after a kill.\n"

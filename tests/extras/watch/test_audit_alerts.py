@@ -11,7 +11,7 @@ from console.reports.period_figures import load_period_figures
 from console.settings import AlertRoute
 from console.storage import audit
 from console.storage.database import open_database
-from tests.experiments.runs.test_escalation import build_run
+from tests.experiments.runs.finished_runs import build_run
 
 PRODUCTION = {"code": "ENV_PRODUCTION", "why": "tikv0 is labelled production"}
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.cli.test_web import run_console
+from tests.cli.web_process import run_console
 from tests.ports import reserve_port
 
 

@@ -1,0 +1,18 @@
+"""Runs the console as a child process."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str]:
+    env = {**os.environ, "PYTHONPATH": str(ROOT), **more}
+    return subprocess.run(
+        [sys.executable, "-m", "console", *arguments],
+        capture_output=True, text=True, env=env, timeout=240, check=False, stdin=subprocess.DEVNULL,
+    )  # fmt: skip

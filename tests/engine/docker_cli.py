@@ -1,0 +1,12 @@
+"""Runs the Docker CLI."""
+
+from __future__ import annotations
+
+import subprocess
+
+from .conftest import ENGINE_URL
+
+
+def run_docker(*words: str, given: bytes = b"") -> str:
+    done = subprocess.run(["docker", "-H", ENGINE_URL, *words], input=given, capture_output=True, check=True)
+    return done.stdout.decode().strip()

@@ -1,0 +1,124 @@
+"""Builds and runs campaigns on a mock session."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import yaml
+
+from console.experiments.campaign_file import check_campaign
+from console.experiments.chaoslib_journal import build_journal
+from console.experiments.parser import parse_document
+from console.experiments.run_state import RunState
+from console.experiments.runs import campaign
+from console.experiments.runs.campaign import CampaignListener, CampaignRunner
+from console.experiments.runs.harness import RunHarness
+from console.model.campaign import Campaign, CampaignState
+from console.model.experiment import Experiment, Run, Sample, Status
+from console.model.fault import Outcome
+from console.model.health.cluster_level import Level
+from console.reports.campaign_report import CampaignRecord
+from console.storage import Database, campaigns, runs
+from console.storage.campaigns import StoredCampaign
+
+EXPERIMENT_NAMES = ["tier-client", "domain-n-1", "tier-storage"]
+
+
+def build_campaign(**fields: Any) -> Campaign:
+    found = check_campaign(
+        parse_document(yaml.safe_dump({"title": "x", "experiments": EXPERIMENT_NAMES, **fields}).encode(), "c.yaml")
+    )
+    assert isinstance(found, Campaign), found
+    return found
+
+
+@dataclass
+class CampaignSession:
+    """A fake session whose runs end as told, each after `took` seconds with `bad` of them outside any SLO."""
+
+    db: Database
+    ends: dict[str, dict[str, Any]] = field(default_factory=dict)
+    took: float = 60.0
+    bad: int = 0
+    t: float = 0.0
+    ran: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    disarmed: str = ""
+    hang: str = ""
+
+    project = mode = is_embedded = settings = pipeline = None  # unused by campaigns
+
+    @property
+    def actor(self) -> Any:
+        return self
+
+    @property
+    def clock(self) -> Any:
+        return SimpleNamespace(speed=1.0, now=self.now)
+
+    def view(self) -> Any:
+        return SimpleNamespace(level=Level.GREEN)
+
+    def now(self) -> float:
+        return self.t
+
+    def report_action(self, text: str) -> None:
+        self.notes.append(text)
+
+    async def execute(self, harness: RunHarness, e: Experiment, emit: Any, run_id: str, seen: Any) -> Run:
+        course = RunState(e)
+        seen(course)
+        self.ran.append(e.name)
+        if e.name == self.hang:
+            await asyncio.sleep(60)
+        course.samples += [Sample(self.t, "baseline", ops=100.0, latency_ms=1.0)]
+        course.samples += [Sample(self.t + n + 1, "fault", ops=0.0, latency_ms=1.0) for n in range(self.bad)]
+        self.t += self.took
+        given = {
+            "status": Status.CONFIRMED,
+            "rollback": Outcome.COMPLETE,
+            "why": "so it was",
+            **self.ends.get(e.name, {}),
+        }
+        wall = 1000.0 + len(self.ran)
+        run = Run(run_id, e, project="lab", mode="LIVE", began_wall=wall, ended_wall=wall, recovery_s=20.0, **given)
+        await runs.add_run(harness.db, run, "/nowhere", build_journal(run))
+        return run
+
+
+@pytest.fixture
+async def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    db = await Database.open(tmp_path / "console.db")
+    made = CampaignSession(db)
+    monkeypatch.setattr(campaign, "run_experiment", made.execute)
+    monkeypatch.setattr(campaign, "BEAT_S", 0.02)
+    yield made
+    await db.close()
+
+
+async def begin_campaign(stage: CampaignSession, plan: Campaign, id_: str = "c1") -> str:
+    stored = StoredCampaign(
+        id_, plan.title, plan.source, plan.digest, plan.budget, plan.stop_on, {}, "lab", "LIVE", "lab/1", 1000.0, None,
+        CampaignState.INTERRUPTED, "",
+    )  # fmt: skip
+    await campaigns.add_campaign(stage.db, stored, plan)
+    return id_
+
+
+def create_runner(stage: CampaignSession, id_: str = "c1", **telling: Any) -> CampaignRunner:
+    return CampaignRunner(RunHarness(stage, Path("/nowhere")), id_, CampaignListener(**telling))  # type: ignore[arg-type]
+
+
+async def read_campaign_record(stage: CampaignSession, id_: str = "c1") -> CampaignRecord:
+    found = await campaigns.find_campaign(stage.db, id_)
+    assert found is not None
+    everything = await runs.list_runs(stage.db)
+    items = await campaigns.list_items(stage.db, id_)
+    mine = {i.run for i in items}
+    earlier = [r for r in everything if r.id not in mine]
+    return CampaignRecord(found, items, {r.id: r for r in everything if r.id in mine}, earlier)

@@ -1,0 +1,30 @@
+"""The fault types and targets that are tested on every engine."""
+
+from __future__ import annotations
+
+from console.model.component import Role
+from console.model.fault import Refusal
+
+from .bed import Bed
+from .fixtures import KINDS, Hand
+from .journal_file import map_states
+
+TARGET_BY_KIND = {Role.STORE: "tikv1", Role.PD: "pd1", Role.LOAD: "ycsb"}
+CASES = [
+    (name, TARGET_BY_KIND[target])
+    for name, kind in KINDS.items()
+    for target in kind.spec.targets
+    if target in TARGET_BY_KIND
+    if not kind.spec.majority
+]
+
+
+async def check_refusal(bed: Bed, hand: Hand, kind: str, target: str, code: str, why: str) -> None:
+    """Check that a fault which cannot work here is refused with this reason, and never begun."""
+    began = await bed.read_time()
+    said = await hand.inject(kind, target)
+    assert isinstance(said, Refusal)
+    assert said.code == code
+    assert why in said.reason
+    assert await bed.list_changes(began) == []
+    assert map_states(hand.database) == {}

@@ -1,0 +1,12 @@
+"""Reads the cluster map from the screen."""
+
+from __future__ import annotations
+
+from console.model.view import View
+
+from .driving import open_app
+
+
+async def read_map(view: View, size: tuple[int, int] = (120, 40)) -> str:
+    async with open_app(view=view, size=size) as d:
+        return d.read_text("#topology")
