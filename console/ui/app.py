@@ -40,6 +40,7 @@ from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewF
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
 PRELOAD_DELAY_S = 1.0  # Delay preloading until the cluster has been drawn.
+CRASH_TRACEBACK_FRAMES = 12  # Only the innermost frames are kept.
 # Screens that can be opened by name. Each is imported on first use to keep startup fast. Textual's `SCREENS` is not
 # used because it caches instances, and these screens must be recreated each time they open.
 CORE_SCREENS = {
@@ -175,6 +176,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             self.current.refresh_chrome()
             self.show_notice(f"no session: {self.failure} — {remedy}", "bad", keep=True)
             return
+
         self.session = self.shutdown.session = session
         self._feed = ViewFeed(session)
         self.tick()
@@ -203,19 +205,21 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         """Draw the latest view if it has changed."""
         try:
             frame = self._feed.poll_frame() if self._feed is not None else None
-            if frame is not None and frame.clock_only:
+            if frame is None:
+                return
+            if frame.clock_only:
                 self.current.update_clock(frame.view.now)
-            elif frame is not None:
+            else:
                 self._send_notification(describe_new_incident(self.view, frame.view))
                 self.view = frame.view
                 self.current.show_view(self.view, frame.quiet)
         except Exception as error:  # noqa: BLE001  (a failed frame must not stop later frames)
             self.handle_error(error)
 
-    def _send_notification(self, news: str) -> None:
+    def _send_notification(self, text: str) -> None:
         """Send a terminal notification if notifications are enabled."""
-        if news and self._notify != "off":
-            self.write_sequence(build_terminal_sequence(self._notify, news))
+        if text and self._notify != "off":
+            self.write_sequence(build_terminal_sequence(self._notify, text))
 
     def show_screen(self, name: str, initial_row: str = "") -> None:
         """Open a screen by name, unless it is already open.
@@ -223,13 +227,12 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         Args:
             initial_row: The ticket or run to select initially.
         """
-        kind = (
-            resolve_name(f"console.ui.screens.{CORE_SCREENS[name]}")
-            if name in CORE_SCREENS
-            else load_extra(f"{name} screen")
-        )
-        if not isinstance(self.current, kind):
-            screen = kind()
+        if name in CORE_SCREENS:
+            screen_class = resolve_name(f"console.ui.screens.{CORE_SCREENS[name]}")
+        else:
+            screen_class = load_extra(f"{name} screen")
+        if not isinstance(self.current, screen_class):
+            screen = screen_class()
             screen.initial_row = initial_row
             self.push_screen(screen)
 
@@ -241,11 +244,11 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     def ask_advisor(self, question: str) -> None:
         """Ask the advisor a question, in the context of the selected ticket if there is one."""
-        kind = load_extra("advice screen")
-        if isinstance(self.current, kind):
+        screen_class = load_extra("advice screen")
+        if isinstance(self.current, screen_class):
             self.current.ask_question(question)
         else:
-            self.push_screen(kind(question, self.current.ticket_id))
+            self.push_screen(screen_class(question, self.current.ticket_id))
 
     def show_help(self, places: tuple[Where, ...]) -> None:
         """Open the help screen for the given key scopes."""
@@ -278,10 +281,12 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         A screen or dialog that failed before it was mounted is closed, because its keys may not work.
         """
         frames = traceback.extract_tb(error.__traceback__)
-        place = (type(error), *((frame.filename, frame.lineno) for frame in frames[-1:]))
-        is_new = place not in self.error_places
+        location: tuple[object, ...] = (type(error),)
+        if frames:
+            location += ((frames[-1].filename, frames[-1].lineno),)
+        is_new = location not in self.error_places
         if is_new:
-            self.error_places.add(place)
+            self.error_places.add(location)
             LOG.error("UI error", exc_info=error)
         if isinstance(source, ConsoleScreen | Overlay) and not source.is_mounted:
             self.call_later(source.close)
@@ -366,5 +371,5 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
 
     def note_crash(self) -> None:
         """Save the traceback of an unhandled exception, without local variable values."""
-        self.crash = clean_block(traceback.format_exc(limit=-12))
+        self.crash = clean_block(traceback.format_exc(limit=-CRASH_TRACEBACK_FRAMES))
         self.shutdown.code = self.shutdown.code or CRASH_EXIT_CODE

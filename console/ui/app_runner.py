@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 HANGUP_EXIT_CODE = 128 + signal.SIGHUP
 TERMINAL_CHECK_PERIOD_S = 2.0
+MAX_DIMENSION_DIGITS = 3
 SCREEN_ERRORS_MESSAGE = "UI errors occurred."
 
 
@@ -89,34 +90,47 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
         code = app.shutdown.code or HANGUP_EXIT_CODE
     if is_terminal_gone(ttys):
         _redirect_to_null(ttys)
-    card = "" if app.crash or app.chosen_drill else app.shutdown.format_card()
-    errors = f"{SCREEN_ERRORS_MESSAGE} See {LOG_FILE} in the data directory for tracebacks." if app.error_places else ""
-    for line in (card, *app.shutdown.list_last_messages(), errors, app.crash):
-        if line:
-            sys.stderr.write(f"{make_plain(line) if app.is_ascii else line}\n")
+    _print_exit_messages(app)
     return code
+
+
+def _print_exit_messages(app: ConsoleApp) -> None:
+    """Print the session summary, the shutdown messages and any errors to stderr."""
+    summary = "" if app.crash or app.chosen_drill else app.shutdown.format_card()
+    errors = f"{SCREEN_ERRORS_MESSAGE} See {LOG_FILE} in the data directory for tracebacks." if app.error_places else ""
+    for message in (summary, *app.shutdown.list_last_messages(), errors, app.crash):
+        if message:
+            text = make_plain(message) if app.is_ascii else message
+            sys.stderr.write(f"{text}\n")
 
 
 def read_page_size(environ: Mapping[str, str]) -> tuple[int, int] | None:
     """Return the (columns, rows) of the browser page in web mode, or None in a terminal."""
-    words = (environ.get("COLUMNS", ""), environ.get("ROWS", ""))
-    if "TEXTUAL_DRIVER" not in environ or not all(w.isascii() and w.isdecimal() and len(w) < 4 for w in words):
+    if "TEXTUAL_DRIVER" not in environ:
         return None
-    return int(words[0]), int(words[1])
+    columns = environ.get("COLUMNS", "")
+    rows = environ.get("ROWS", "")
+    if _is_valid_dimension(columns) and _is_valid_dimension(rows):
+        return int(columns), int(rows)
+    return None
+
+
+def _is_valid_dimension(text: str) -> bool:
+    return text.isascii() and text.isdecimal() and len(text) <= MAX_DIMENSION_DIGITS
 
 
 def _redirect_to_null(ttys: list[int]) -> None:
     """Redirect a closed terminal's file descriptors to /dev/null so that the interpreter can exit without an error."""
-    nowhere = os.open(os.devnull, os.O_RDWR)
+    null_fd = os.open(os.devnull, os.O_RDWR)
     for fd in ttys:
         with contextlib.suppress(OSError):
-            os.dup2(nowhere, fd)
+            os.dup2(null_fd, fd)
 
 
 @contextlib.contextmanager
 def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]:
     """Call `report_loss` instead of raising when a write to stderr fails inside this context."""
-    plain = sys.stderr
+    previous_stderr = sys.stderr
     real_stderr = sys.__stderr__
     if real_stderr is None:
         yield
@@ -126,7 +140,7 @@ def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]
     try:
         yield
     finally:
-        sys.stderr = plain
+        sys.stderr = previous_stderr
         sys.__stderr__ = real_stderr  # type: ignore[misc]
 
 

@@ -10,7 +10,7 @@ import io
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from itertools import groupby, zip_longest
+from itertools import zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,6 +30,7 @@ from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import list_components
 from console.model.view import Mode, View
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
+from console.ui.styled_text import wrap_after
 from console.util.data_folder import make_private_folder, refuse_link
 from console.util.formatting import format_duration, format_table_head, join_words, pluralize
 from console.util.private_text import hide_private
@@ -52,6 +53,7 @@ _CHART_TITLE_BY_SOURCE = {
 }
 MIN_CHART_ROWS = 4
 MAX_CHART_ROWS = 18
+CHART_EXTRA_ROWS = 4  # A gap, the heading and two consistency check lines.
 LABEL_WIDTH = 12
 COLUMN_GAP = 2
 MAX_OUTCOMES = 40  # Only the most recent outcomes are shown.
@@ -97,15 +99,18 @@ class ClosingCard:
 
     def format_text(self, columns: int = CARD_COLUMNS) -> str:
         """Return the summary as plain text for the given terminal width, without the chart."""
-        rows = (get_plain_text(row).rstrip() for row in self._draw_words(min(columns, CARD_COLUMNS)))
+        rows = (get_plain_text(row).rstrip() for row in self._draw_tables_and_facts(min(columns, CARD_COLUMNS)))
         return "\n".join([self.title, "", *rows])
 
     def format_markdown(self, picture: str) -> str:
         """Return the summary as Markdown that embeds the image file named `picture`."""
         tables = list[str]()
         for titles, rows in self._list_tables():
-            cells = (" | ".join(escape_markdown_cell(cell, MAX_TEXT_LENGTH) for cell in row) for row in rows)
-            tables += [*format_table_head(*titles), *(f"| {row} |" for row in cells), ""]
+            tables += format_table_head(*titles)
+            for row in rows:
+                cells = " | ".join(escape_markdown_cell(cell, MAX_TEXT_LENGTH) for cell in row)
+                tables.append(f"| {cells} |")
+            tables.append("")
         facts = [f"- **{label}:** {escape_markdown(text, MAX_TEXT_LENGTH)}" for label, text in self._list_facts()]
         return "\n".join([f"## {self.title}", "", *tables, *facts, "", f"![Client throughput]({picture})", ""])
 
@@ -113,7 +118,7 @@ class ClosingCard:
         """Return the summary and the session chart as a self-contained SVG image."""
         console = Console(file=io.StringIO(), record=True, width=CARD_COLUMNS, color_system="truecolor")
         heading = [line((self.title, "strong")), EMPTY_LINE]
-        for row in (*heading, *self._draw_words(CARD_COLUMNS), *self._draw_chart(CARD_COLUMNS, CHART_ROWS)):
+        for row in (*heading, *self._draw_tables_and_facts(CARD_COLUMNS), *self._draw_chart(CARD_COLUMNS, CHART_ROWS)):
             console.print(Text.assemble(*((text, CARD_STYLES.get(style, "")) for text, style in row)), crop=True)
         theme = TerminalTheme(CARD_BACKGROUND, (255, 255, 255), [CARD_BACKGROUND] * 8)
         svg = console.export_svg(title="Chaos Console", theme=theme, unique_id="card")
@@ -121,9 +126,11 @@ class ClosingCard:
 
     def draw_body(self, columns: int, rows: int) -> list[Line]:
         """Return the summary lines for a screen, without the title. The chart is included if it fits."""
-        words = [EMPTY_LINE, *self._draw_words(columns)]
-        chart_rows = min(MAX_CHART_ROWS, rows - len(words) - 4)  # 4 rows: gap, heading and two check lines.
-        return words if chart_rows < MIN_CHART_ROWS else words + self._draw_chart(columns, chart_rows)
+        lines = [EMPTY_LINE, *self._draw_tables_and_facts(columns)]
+        chart_rows = min(MAX_CHART_ROWS, rows - len(lines) - CHART_EXTRA_ROWS)
+        if chart_rows >= MIN_CHART_ROWS:
+            lines += self._draw_chart(columns, chart_rows)
+        return lines
 
     def save(self, folder: Path) -> Path:
         """Write the SVG and Markdown files and return the Markdown path. Raises OSError on failure."""
@@ -179,11 +186,15 @@ class ClosingCard:
         cluster = self._view.cluster
         incidents = self._view.incidents
         facts = [("crash", self._hide_names(crash.summary)) for crash in list_seen_crashes(cluster, incidents)]
-        ordered_incidents = {record.incident for record in self._view.fault_records if is_ending_fault(record.kind)}
-        if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered_incidents)):
+        expected_ids = {record.incident for record in self._view.fault_records if is_ending_fault(record.kind)}
+        unexpected_incidents = (incident for incident in incidents if incident.id not in expected_ids)
+        if names := list_possible_crashes(cluster, unexpected_incidents):
             facts.append(("crashes", self._hide_names(f"possible: {join_words(names)} {EndReason.SILENT.label}")))
-        none_seen = "no unexpected crashes" if ordered_incidents else "none detected"
-        return facts or [("crashes", none_seen if cluster.instances else "not visible from PD alone")]
+        if facts:
+            return facts
+        if not cluster.instances:
+            return [("crashes", "not visible from PD alone")]
+        return [("crashes", "no unexpected crashes" if expected_ids else "none detected")]
 
     def _list_check_facts(self) -> list[tuple[str, str]]:
         """Return each consistency check's verdict, the faults it covered and its read mode."""
@@ -192,9 +203,10 @@ class ClosingCard:
         for check in checks:
             facts.append(("data", self._hide_names(format_analysis(check.analysis))))
             facts.append(("checked", f"{self._describe_coverage(check)}, {_describe_reads(check)}"))
-        unchecked_numbers = [
-            n for n, record in self._faults.items() if not any(_is_partly_checked(check, record) for check in checks)
-        ]
+        unchecked_numbers = []
+        for number, record in self._faults.items():
+            if not any(_is_partly_checked(check, record) for check in checks):
+                unchecked_numbers.append(number)
         if checks and unchecked_numbers:
             facts.append(("unchecked", self._name_faults(unchecked_numbers)))
         return facts
@@ -204,12 +216,14 @@ class ClosingCard:
         application = self._view.cluster.application
         if application is None or not application.verifications:
             return []
-        failures = (each for each in application.verifications if each.status is DataStatus.FAILED)
-        result = next(failures, application.verifications[-1])
+        failures = [each for each in application.verifications if each.status is DataStatus.FAILED]
+        result = failures[0] if failures else application.verifications[-1]
         earlier = [number for number, record in self._faults.items() if record.began < result.t]
-        when = f"after {self._name_faults(earlier[-1:])}" if earlier else "before any fault"
+        later = [number for number in self._faults if number not in earlier]
+
+        when = f"after {self._name_faults([earlier[-1]])}" if earlier else "before any fault"
         text = f"verify {result.status.label} {when}"
-        if result.status is not DataStatus.FAILED and (later := [n for n in self._faults if n not in earlier]):
+        if later and not failures:
             text += f"; not checked after {self._name_faults(later)}"
         return [("app data", text)]
 
@@ -218,34 +232,47 @@ class ClosingCard:
         return [] if cluster.consistency is None else [*cluster.earlier_checks, cluster.consistency]
 
     def _describe_coverage(self, check: CheckState) -> str:
-        wholly_checked = [number for number, record in self._faults.items() if _is_wholly_checked(check, record)]
-        partly = [
-            number
-            for number, record in self._faults.items()
-            if _is_partly_checked(check, record) and number not in wholly_checked
-        ]
-        parts = [f"throughout {self._name_faults(wholly_checked)}"] if wholly_checked else []
-        if partly:
-            parts.append(f"during part of {self._name_faults(partly)}")
+        wholly_checked = []
+        partly_checked = []
+        for number, record in self._faults.items():
+            if _is_wholly_checked(check, record):
+                wholly_checked.append(number)
+            elif _is_partly_checked(check, record):
+                partly_checked.append(number)
+
+        parts = []
+        if wholly_checked:
+            parts.append(f"throughout {self._name_faults(wholly_checked)}")
+        if partly_checked:
+            parts.append(f"during part of {self._name_faults(partly_checked)}")
         return " and ".join(parts) or "outside any fault"
 
     def _name_faults(self, numbers: Sequence[int]) -> str:
         """Format fault numbers, for example `the fault`, `fault 2` or `faults 1 to 4 and 7`."""
         if self._fault_count == 1:
             return "the fault"
-        words = list[str]()
-        for _, group in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
-            run = [str(number) for _, number in group]
-            words += [f"{run[0]} to {run[-1]}"] if len(run) > 2 else run
-        return f"{'fault' if len(numbers) == 1 else 'faults'} {join_words(words)}"
+        consecutive_runs: list[list[int]] = []
+        for number in numbers:
+            if consecutive_runs and number == consecutive_runs[-1][-1] + 1:
+                consecutive_runs[-1].append(number)
+            else:
+                consecutive_runs.append([number])
 
-    def _draw_words(self, columns: int) -> list[Line]:
+        words = list[str]()
+        for run in consecutive_runs:
+            if len(run) > 2:
+                words.append(f"{run[0]} to {run[-1]}")
+            else:
+                words += map(str, run)
+        noun = "fault" if len(numbers) == 1 else "faults"
+        return f"{noun} {join_words(words)}"
+
+    def _draw_tables_and_facts(self, columns: int) -> list[Line]:
         lines = list[Line]()
         for table in self._list_tables():
             lines += [*_draw_table(table, columns), EMPTY_LINE]
         for label, text in self._list_facts():
-            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH)):
-                lines.append(line(*pad(line(("" if n else label, "dim")), LABEL_WIDTH), part))
+            lines += wrap_after(pad(line((label, "dim")), LABEL_WIDTH), text, columns - LABEL_WIDTH)
         return lines
 
     def _draw_chart(self, columns: int, rows: int) -> list[Line]:
@@ -254,14 +281,14 @@ class ClosingCard:
         impact = build_cluster_status(view).client_impact
         # Prefer client traffic, which covers more of the session than read probes even if the client has finished.
         has_client = impact.traffic is not None and impact.traffic.source.is_conclusive
-        shown = impact.traffic if has_client else impact.shown
-        if shown is None:
+        series = impact.traffic if has_client else impact.shown
+        if series is None:
             return []
-        axis = fit_time_axis(shown.samples, view.marks, columns - AXIS_WIDTH)
-        subject = _CHART_TITLE_BY_SOURCE.get(shown.source, "throughput (ops/s)")
+        axis = fit_time_axis(series.samples, view.marks, columns - AXIS_WIDTH)
+        subject = _CHART_TITLE_BY_SOURCE.get(series.source, "throughput (ops/s)")
         numbered_marks = [(record.began, str(number)) for number, record in self._faults.items()]
         marks = numbered_marks if self._fault_count > 1 else view.marks
-        lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(shown, impact.periods, marks, axis, rows)]
+        lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, impact.periods, marks, axis, rows)]
         if (check := view.cluster.consistency) is not None:
             lines.append(draw_check_line(check, axis, view.cluster.earlier_checks))
             lines.append(line(" " * AXIS_WIDTH, *draw_check_legend(check)))
@@ -300,7 +327,8 @@ def _is_partly_checked(check: CheckState, record: FaultRecord) -> bool:
     if check.recorded is None:
         return False
     began, ended = check.recorded
-    return record.began < ended and (record.ended is None or began < record.ended)
+    began_before_fault_ended = record.ended is None or began < record.ended
+    return began_before_fault_ended and record.began < ended
 
 
 def _is_wholly_checked(check: CheckState, record: FaultRecord) -> bool:
@@ -308,7 +336,10 @@ def _is_wholly_checked(check: CheckState, record: FaultRecord) -> bool:
     if check.recorded is None or not _is_partly_checked(check, record):
         return False
     began, ended = check.recorded
-    return began <= record.began and (check.is_running or (record.ended is not None and record.ended <= ended))
+    if began > record.began:
+        return False
+    outlasted_fault = record.ended is not None and record.ended <= ended
+    return check.is_running or outlasted_fault
 
 
 def _measure_columns(table: Table) -> list[int]:
@@ -319,25 +350,40 @@ def _draw_table(table: Table, columns: int) -> list[Line]:
     """Draw a table. If it is too wide, abbreviate cells first, then wrap the widest columns."""
     room = columns - COLUMN_GAP * (len(table.titles) - 1)
     if sum(_measure_columns(table)) > room:
-        table = Table(table.titles, [tuple(_BRIEF_CELLS.get(cell, cell) for cell in row) for row in table.rows])
+        table = Table(table.titles, [_abbreviate_row(row) for row in table.rows])
     widths = _measure_columns(table)
     while sum(widths) > room and max(widths) > 1:
         widths[widths.index(max(widths))] -= 1
-    lines = list[Line]()
-    for row in (table.titles, *table.rows):
-        style = "dim" if row is table.titles else "strong"
-        cells = ([text] if count_cells(text) <= n else wrap(text, n) for text, n in zip(row, widths, strict=True))
-        for parts in zip_longest(*cells, fillvalue=""):
-            padded_cells = (text + " " * (n - count_cells(text)) for text, n in zip(parts, widths, strict=True))
-            lines.append(line(((" " * COLUMN_GAP).join(padded_cells), style)))
+
+    lines = _draw_row(table.titles, widths, "dim")
+    for row in table.rows:
+        lines += _draw_row(row, widths, "strong")
+    return lines
+
+
+def _abbreviate_row(row: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(_BRIEF_CELLS.get(cell, cell) for cell in row)
+
+
+def _draw_row(row: Sequence[str], widths: Sequence[int], style: str) -> list[Line]:
+    """Draw a table row. It takes several lines if a cell has to wrap."""
+    wrapped_cells = []
+    for text, width in zip(row, widths, strict=True):
+        wrapped_cells.append([text] if count_cells(text) <= width else wrap(text, width))
+
+    lines = []
+    gap = " " * COLUMN_GAP
+    for parts in zip_longest(*wrapped_cells, fillvalue=""):
+        padded_parts = [text + " " * (width - count_cells(text)) for text, width in zip(parts, widths, strict=True)]
+        lines.append(line((gap.join(padded_parts), style)))
     return lines
 
 
 def _choose_aliases(cluster: Cluster) -> dict[str, str]:
     """Return an alias for each server whose name may be a hostname."""
-    return {
-        name: f"{role.traits.title} {number}"
-        for role in SERVER_ROLES
-        for number, name in enumerate(list_components(cluster, role, voters=False), 1)
-        if not _PLAIN_NAME_PATTERN.fullmatch(name)
-    }
+    aliases = {}
+    for role in SERVER_ROLES:
+        for number, name in enumerate(list_components(cluster, role, voters=False), 1):
+            if not _PLAIN_NAME_PATTERN.fullmatch(name):
+                aliases[name] = f"{role.traits.title} {number}"
+    return aliases

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from .commands import Command, Problem, parse_command
-from .keys import list_command_keys
+from .commands import Command, Problem, find_command_key, find_fault, parse_command
 from .messages import FilterChanged
 from .screens.base import ScreenApp
 
@@ -18,21 +17,25 @@ async def run_command(app: ScreenApp, text: str) -> None:
     if isinstance(command, Problem):
         app.show_notice(command.reason, "warn")
         return
-    key = next(k for k in list_command_keys() if k.verb == command.verb)
+    key = find_command_key(command.verb)
+    assert key is not None  # The parser rejects unknown verbs.
     if not app.is_key_enabled(key):
         app.show_notice(app.read_only_message, "warn")
         return
     handler = _COMMAND_HANDLERS.get(command.verb)
     if handler is None:  # Commands without arguments run their key's action.
         await app.current.run_action(key.action)
-    elif isinstance(result := handler(app, command), Awaitable):
+        return
+    result = handler(app, command)
+    if isinstance(result, Awaitable):
         await result
 
 
 async def _open_preview(app: ScreenApp, command: Command) -> None:
     from console.ui.overlays.preview import PreviewForm
 
-    fault = next(e.fault for e in app.view.faults if e.fault.kind == command.kind)
+    fault = find_fault(app.view, command.kind)
+    assert fault is not None  # The parser rejects unknown fault types.
     form = PreviewForm(fault, command.target, duration_s=command.number, params=command.params)
     await app.current.open_overlay(form)
 
@@ -57,7 +60,7 @@ def _add_note(app: ScreenApp, command: Command) -> None:
         app.show_notice("note added to the timeline", "good")
 
 
-def _set_reading(app: ScreenApp, command: Command) -> None:
+def _set_read_probes(app: ScreenApp, command: Command) -> None:
     if not command.text:
         app.show_notice("missing argument; usage: reads on|off", "warn")
     elif app.session is not None:
@@ -114,7 +117,7 @@ _COMMAND_HANDLERS: dict[str, CommandHandler] = {
     "load": lambda app, command: app.operator.control_load(command.text),
     "theme": _select_theme,
     "note": _add_note,
-    "reads": _set_reading,
+    "reads": _set_read_probes,
     "details": lambda app, command: app.show_details(command.target),
     "logs": lambda app, command: app.show_details(command.target, only_log=True),
     "regions": lambda app, _: app.show_screen("regions"),

@@ -58,14 +58,16 @@ class Problem(Struct, frozen=True):
     reason: str
 
 
-def _find_command_key(word: str) -> Key | None:
+def find_command_key(word: str) -> Key | None:
+    """Return the key whose command verb is `word`, or None."""
     for key in list_command_keys():
         if key.verb == word:
             return key
     return None
 
 
-def _find_fault(view: View, kind: str) -> Fault | None:
+def find_fault(view: View, kind: str) -> Fault | None:
+    """Return the fault type named `kind`, or None."""
     for entry in view.faults:
         if entry.fault.kind == kind:
             return entry.fault
@@ -87,50 +89,51 @@ def parse_command(text: str, view: View) -> Command | Problem:
         return Problem("no command entered")
     verb = words[0]
     arguments = words[1:]
-    key = _find_command_key(verb)
-    is_chat_question = key is None or (verb == "logs" and len(arguments) > 1)
-    if is_chat_question:
+    key = find_command_key(verb)
+    is_logs_question = verb == "logs" and len(arguments) > 1
+    if key is None or is_logs_question:
         translated_command = _translate_chat_command(verb, " ".join(arguments))
         if translated_command:
             return parse_command(translated_command, view)
     if key is None:
-        return Problem(f"unknown command {verb}{_suggest_correction(verb, [k.verb for k in list_command_keys()])}")
-    after = text.strip()[len(verb) :].strip()
-    return _parse_arguments(key, after, view)
+        verbs = [command_key.verb for command_key in list_command_keys()]
+        return Problem(f"unknown command {verb}{_suggest_correction(verb, verbs)}")
+    argument_text = text.strip().removeprefix(verb).strip()
+    return _parse_arguments(key, argument_text, view)
 
 
-def _parse_arguments(key: Key, after: str, view: View) -> Command | Problem:
+def _parse_arguments(key: Key, argument_text: str, view: View) -> Command | Problem:
     """Parse the text after a known verb."""
     verb = key.verb
-    arguments = after.split()
+    arguments = argument_text.split()
     if verb == "inject":
         return _parse_injection(arguments, view)
     if verb in ("seek", "speed"):
-        return _parse_number(verb, after, key)
-    if after and verb in WORDS_BY_VERB and after not in WORDS_BY_VERB[verb]:
-        return Problem(f"invalid {verb} argument {after}; use {', '.join(WORDS_BY_VERB[verb])}")
+        return _parse_number(verb, argument_text, key)
+    if argument_text and verb in WORDS_BY_VERB and argument_text not in WORDS_BY_VERB[verb]:
+        return Problem(f"invalid {verb} argument {argument_text}; use {', '.join(WORDS_BY_VERB[verb])}")
     if verb in ("details", "logs"):
-        return _parse_component(verb, after, view)
-    if verb == "arm" and not after:
+        return _parse_component(verb, argument_text, view)
+    if verb == "arm" and not argument_text:
         return Command(verb)
-    if verb == "note" and not after:
+    if verb == "note" and not argument_text:
         return Problem("missing text; usage: note TEXT")
-    if verb == "search" and not after:
+    if verb == "search" and not argument_text:
         return Problem("missing query; usage: search WORDS")
     if verb == "ask":
-        return _parse_question(after)
+        return _parse_question(argument_text)
     if verb == "load":
-        return _parse_load(after)
+        return _parse_load(argument_text)
     if arguments and not key.usage:
         return Problem(f"{verb} takes no argument")
-    return Command(verb, after)
+    return Command(verb, argument_text)
 
 
 def _translate_chat_command(word: str, text: str) -> str:
     """Translate a Discord or Slack command, with or without its slash. Return an empty string if it is unknown."""
     name = word.removeprefix("/")
     verb = "kpi" if name == "stats" else name
-    if verb != "logs" and _find_command_key(verb) is not None:  # In chat, `logs` is an advisor question.
+    if verb != "logs" and find_command_key(verb) is not None:  # In chat, `logs` is an advisor question.
         return f"{verb} {text}"
     translated_command = load_extra("translate_command")(name, text)
     if translated_command is None:
@@ -196,15 +199,30 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
     if len(words) < 2:
         return Problem("inject KIND TARGET [SECONDS] [NAME=VALUE]: requires a fault type and target")
     kind, target, *options = words
-    fault = _find_fault(view, kind)
+    fault = find_fault(view, kind)
     if fault is None:
-        return Problem(f"unknown fault type {kind}{_suggest_correction(kind, [e.fault.kind for e in view.faults])}")
+        kinds = [entry.fault.kind for entry in view.faults]
+        return Problem(f"unknown fault type {kind}{_suggest_correction(kind, kinds)}")
+
     valid_targets = list_targets(view, fault)
     if target not in valid_targets and not is_open_selector(target):
         if target in list_targets(view):
             return Problem(f"{kind} cannot target {target}; valid targets: {', '.join(fault.target_words)}")
         return Problem(f"unknown target {target}{_suggest_correction(target, valid_targets)}")
-    units = {**{p.name: p.unit for p in fault.params}, "duration": "s"}
+
+    params = _parse_injection_options(options, fault, target, valid_targets)
+    if isinstance(params, Problem):
+        return params
+    duration = params.pop("duration", None)
+    return Command("inject", text=" ".join(words), kind=kind, target=target, number=duration, params=params)
+
+
+def _parse_injection_options(
+    options: Sequence[str], fault: Fault, target: str, valid_targets: Sequence[str]
+) -> dict[str, float] | Problem:
+    """Parse `NAME=VALUE` options. A value without a name is the duration."""
+    units = {param.name: param.unit for param in fault.params}
+    units["duration"] = "s"
     params: dict[str, float] = {}
     for option in options:
         name, equals, value = option.partition("=")
@@ -212,18 +230,17 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
             name = "duration"
             value = option
         if fault.kind == FaultWord.CUT_BETWEEN and option in valid_targets:
-            return Problem(f"{kind} takes both sides as one argument: {target}~{option}")
+            return Problem(f"{fault.kind} takes both sides as one argument: {target}~{option}")
         if hint := suggest_parameter(fault, option):
             return Problem(hint)
         if name not in units:
             names = ", ".join(p.name for p in fault.params) or "none"
-            return Problem(f"{kind} has no parameter {name}; available: {names}")
+            return Problem(f"{fault.kind} has no parameter {name}; available: {names}")
         try:
             params[name] = parse_quantity(value, units[name])
         except ValueError as error:
             return Problem(f"{name}: {error}" if equals else f"{option} must be a duration in seconds or NAME=VALUE")
-    duration = params.pop("duration", None)
-    return Command("inject", text=" ".join(words), kind=kind, target=target, number=duration, params=params)
+    return params
 
 
 # Completion
@@ -233,7 +250,8 @@ def suggest_completions(text: str, view: View) -> list[Suggestion]:
     """Return the possible completions of a line, best first."""
     words = text.split(" ")
     if len(words) == 1:
-        return _match_choices(words[0], "", [(k.verb, f"{k.usage}  {k.help}".strip()) for k in list_command_keys()])
+        verbs = [(key.verb, f"{key.usage}  {key.help}".strip()) for key in list_command_keys()]
+        return _match_choices(words[0], "", verbs)
     verb = words[0]
     head = " ".join(words[:-1]) + " "
     return _match_choices(words[-1], head, _list_arguments(verb, words[1:-1], view))[:MAX_SUGGESTIONS]
@@ -285,14 +303,15 @@ def _list_fault_types(view: View) -> list[tuple[str, str]]:
 def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str, str]]:
     if not before:
         return _list_fault_types(view)
-    fault = _find_fault(view, before[0])
+    fault = find_fault(view, before[0])
     if len(before) == 1:
         return [(n, "") for n in list_targets(view, fault)]
     if fault is None:
         return []
-    given_names = {w.partition("=")[0] for w in before[2:]}
+    options = before[2:]  # They follow the fault type and the target.
+    given_names = {option.partition("=")[0] for option in options}
     choices = []
-    if len(before) == 2:
+    if not options:
         choices += [("60", "fault duration in seconds"), ("300", "")]
     for param in fault.params:
         if param.name not in given_names:

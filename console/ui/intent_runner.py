@@ -142,7 +142,8 @@ class IntentRunner:
 
     async def _revert_one(self, live: Live, injection: str) -> None:
         self._app.show_notice("reverting…", "info")
-        self._app.show_notice(*_describe_reverts((await live.revert(injection),)))
+        result = await live.revert(injection)
+        self._app.show_notice(*_describe_reverts((result,)))
 
     def revert_named(self, name: str) -> None:
         """Revert the injection with this ID, or all injections on this target.
@@ -156,7 +157,8 @@ class IntentRunner:
         if not injections:
             self._app.show_notice(f"no active faults on {name}", "warn")
         # Reverting one injection of a host or zone fault reverts all of them.
-        for injection in {each.domain or each.id: each for each in injections}.values():
+        one_per_fault = {injection.domain or injection.id: injection for injection in injections}
+        for injection in one_per_fault.values():
             self.revert(injection.id)
 
     def quit(self) -> None:
@@ -239,7 +241,10 @@ class IntentRunner:
 
     async def _arm_console(self, live: Live, reason: str) -> None:
         refusal = await live.arm(reason)
-        self._app.show_notice(*(("armed", "good") if refusal is None else (f"refused: {refusal.reason}", "warn")))
+        if refusal is None:
+            self._app.show_notice("armed", "good")
+        else:
+            self._app.show_notice(f"refused: {refusal.reason}", "warn")
 
     # Consistency check
 
@@ -247,18 +252,24 @@ class IntentRunner:
         """Handle the `:check` command. Without an argument, show the current check or offer to start one."""
         check = self._app.view.cluster.consistency
         is_running = check is not None and check.is_running
-        if not word and (check is not None or self._app.transport is not None):
+        is_replay = self._app.transport is not None
+        can_show_check = check is not None or is_replay
+        if not word and can_show_check:
             self._show_screen("consistency")
-        elif (live := self._find_live()) is None:
             return
-        elif word in ("stop", "fresh") and not is_running:
+
+        live = self._find_live()
+        if live is None:
+            return
+        if word in ("stop", "fresh") and not is_running:
             self._app.show_notice("no consistency check is running", "warn")
         elif word == "stop":
             self._start_worker(self._stop_check(live), "stop check")
         elif word in ("stale", "fresh") and is_running:
             live.check.set_stale_reads(word == "stale")
         else:
-            self._start_worker(self._preview_check(live, CheckRequest(word == "raw", word == "stale")), "preview check")
+            request = CheckRequest(is_raw=word == "raw", stale_reads=word == "stale")
+            self._start_worker(self._preview_check(live, request), "preview check")
 
     async def _preview_check(self, live: Live, request: CheckRequest) -> None:
         from console.ui.overlays.check import CheckDialog
@@ -291,7 +302,8 @@ class IntentRunner:
             self._start_worker(self._change_ticket(self.session, request), "ticket")
 
     async def _change_ticket(self, session: SessionApi, request: TicketActRequested) -> None:
-        self._app.show_notice(*await session.lookups.tickets.act(request.ticket, request.act, request.text))
+        message, tone = await session.lookups.tickets.act(request.ticket, request.act, request.text)
+        self._app.show_notice(message, tone)
         self._get_host().post_message(TicketsChanged())
 
     def toggle_load(self) -> None:
@@ -345,8 +357,8 @@ class IntentRunner:
             self._start_worker(self._abort_demo(demo), "abort demo")
 
     async def _abort_demo(self, demo: Demo) -> None:
-        live = self.session is not None and self.session.view().active
-        self._app.show_notice("demo ended, reverting its faults" if live else "demo ended", "warn")
+        has_faults = self.session is not None and self.session.view().active
+        self._app.show_notice("demo ended, reverting its faults" if has_faults else "demo ended", "warn")
         await demo.abort()
 
 

@@ -86,7 +86,9 @@ class Key(Struct, frozen=True):
     @property
     def key_text(self) -> str:
         """The keys in display form, such as `↑/k`, `?/f1` or `ctrl+r`."""
-        return "/".join(_KEY_NAMES.get(k, k) for k in self.keys.split(",")) if self.keys else ""
+        if not self.keys:
+            return ""
+        return "/".join(_KEY_NAMES.get(name, name) for name in self.keys.split(","))
 
     @property
     def first_key(self) -> str:

@@ -47,7 +47,8 @@ def has_size(screen: tuple[int, int], least: tuple[int, int]) -> bool:
 
 def arrange_zoomed(columns: int, rows: int, open_pane: int) -> Places:
     """Give one pane the whole area. The other panes get zero rows."""
-    return Places(*(Region(0, 0, columns, rows if n == open_pane else 0) for n in range(len(Places._fields))))
+    heights = [rows if pane == open_pane else 0 for pane in range(len(Places._fields))]
+    return Places(*(Region(0, 0, columns, height) for height in heights))
 
 
 def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
@@ -55,47 +56,55 @@ def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
     heights = [1] * len(Places._fields)
     spare = rows - sum(heights)
     if spare < 0:
-        heights[-1] = 0
+        heights[-1] = 0  # Hide the timeline.
     elif spare + 1 >= MIN_OPEN_ROWS:
         heights[open_pane] += spare
     else:
-        heights[-1] += min(1, spare)
+        heights[-1] += min(1, spare)  # The timeline can use a second row.
     return Places(*(Region(0, sum(heights[:n]), columns, height) for n, height in enumerate(heights)))
 
 
 def arrange_compact(columns: int, rows: int) -> Places:
     """Place the map beside the diagnosis, the chart below, then one line each for faults, timer and timeline."""
-    timeline = 1 if rows >= MIN_TIMELINE_ROWS else 0  # A demo caption takes this row.
-    framed_rows = rows - 2 - timeline
-    chart = max(MIN_OPEN_ROWS, round(framed_rows * 0.37))
-    top = framed_rows - chart
+    timeline_rows = 1 if rows >= MIN_TIMELINE_ROWS else 0  # A demo caption takes this row.
+    framed_rows = rows - 2 - timeline_rows
+    chart_rows = max(MIN_OPEN_ROWS, round(framed_rows * 0.37))
+    top_rows = framed_rows - chart_rows
     left_columns = max(MIN_MAP_COLUMNS, round(columns * 0.55))
     return Places(
-        topology=Region(0, 0, left_columns, top),
-        diagnosis=Region(left_columns, 0, columns - left_columns, top),
-        throughput=Region(0, top, columns, chart),
+        topology=Region(0, 0, left_columns, top_rows),
+        diagnosis=Region(left_columns, 0, columns - left_columns, top_rows),
+        throughput=Region(0, top_rows, columns, chart_rows),
         faults=Region(0, framed_rows, columns, 1),
         timer=Region(0, framed_rows + 1, columns, 1),
-        timeline=Region(0, framed_rows + 2, columns, timeline),
+        timeline=Region(0, framed_rows + 2, columns, timeline_rows),
     )
 
 
 def arrange_wide(columns: int, rows: int) -> Places:
     """Place the map beside the timer and diagnosis, the chart below, then the faults beside the timeline."""
-    bottom = max(4, round(rows * 0.2))
-    chart = max(6, round(rows * 0.27))
-    top = rows - chart - bottom
-    timer = next((height for height, least_top in TIMER_ROWS if top >= least_top), LOW_TIMER_ROWS)
+    bottom_rows = max(4, round(rows * 0.2))
+    chart_rows = max(6, round(rows * 0.27))
+    top_rows = rows - chart_rows - bottom_rows
+    timer_rows = _choose_timer_rows(top_rows)
     left_columns = round(columns * 0.52)
-    right = columns - left_columns
+    right_columns = columns - left_columns
     return Places(
-        topology=Region(0, 0, left_columns, top),
-        timer=Region(left_columns, 0, right, timer),
-        diagnosis=Region(left_columns, timer, right, top - timer),
-        throughput=Region(0, top, columns, chart),
-        faults=Region(0, top + chart, left_columns, bottom),
-        timeline=Region(left_columns, top + chart, right, bottom),
+        topology=Region(0, 0, left_columns, top_rows),
+        timer=Region(left_columns, 0, right_columns, timer_rows),
+        diagnosis=Region(left_columns, timer_rows, right_columns, top_rows - timer_rows),
+        throughput=Region(0, top_rows, columns, chart_rows),
+        faults=Region(0, top_rows + chart_rows, left_columns, bottom_rows),
+        timeline=Region(left_columns, top_rows + chart_rows, right_columns, bottom_rows),
     )
+
+
+def _choose_timer_rows(shared_rows: int) -> int:
+    """Return the timer's share of the rows that it shares with the diagnosis."""
+    for timer_rows, min_shared_rows in TIMER_ROWS:
+        if shared_rows >= min_shared_rows:
+            return timer_rows
+    return LOW_TIMER_ROWS
 
 
 def choose_places(screen: tuple[int, int], rows: int, layout_input: LayoutInput) -> Places:

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import zip_longest
 
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
-from .styled_text import EMPTY_LINE, Line, count_cells, line, measure_width, pad, wrap
+from .styled_text import EMPTY_LINE, Line, Span, count_cells, line, measure_width, pad, wrap
 
 _MARKDOWN_PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")
 COLUMN_GAP = 2
 MIN_COLUMN_WIDTH = 8  # Table columns are not shrunk below this width.
+_OPENING_TAG = 1  # Values of `Token.nesting`.
+_CLOSING_TAG = -1
+_VERDICT_STYLES = {"PASS": "ok", "FAIL": "bad", "NOT CHECKED": "warn"}
 
 
 def render_markdown(text: str, columns: int) -> list[Line]:
@@ -25,10 +29,8 @@ def render_markdown(text: str, columns: int) -> list[Line]:
         if token.type == "table_open":
             rows += [*_render_table(tokens[index:end], columns), EMPTY_LINE]
         elif token.type == "heading_open":
-            rows += [
-                *_wrap_lines(tokens[index + 1].content, columns, "title-focus" if token.tag == "h1" else "title"),
-                EMPTY_LINE,
-            ]
+            style = "title-focus" if token.tag == "h1" else "title"
+            rows += [*_wrap_lines(tokens[index + 1].content, columns, style), EMPTY_LINE]
         elif token.type in ("bullet_list_open", "ordered_list_open"):
             rows += [*_render_list(tokens[index:end], columns), EMPTY_LINE]
         elif token.type == "paragraph_open":
@@ -36,15 +38,18 @@ def render_markdown(text: str, columns: int) -> list[Line]:
         elif token.type in ("fence", "code_block"):
             rows += [*(line((part, "dim")) for part in token.content.splitlines()), EMPTY_LINE]
         index = end
-    return rows[:-1] if rows else rows
+    return rows[:-1]  # Drop the gap after the last block.
 
 
 def _find_block_end(tokens: Sequence[Token], index: int) -> int:
     """Return the index just past the block that starts at `index`."""
-    level = tokens[index].level
-    if tokens[index].nesting != 1:
+    opening = tokens[index]
+    if opening.nesting != _OPENING_TAG:
         return index + 1
-    return next(n for n in range(index + 1, len(tokens)) if tokens[n].nesting == -1 and tokens[n].level == level) + 1
+    end = index + 1
+    while tokens[end].nesting != _CLOSING_TAG or tokens[end].level != opening.level:
+        end += 1
+    return end + 1
 
 
 def _read_inline_text(inline: Token) -> str:
@@ -65,11 +70,12 @@ def _wrap_lines(text: str, columns: int, style: str) -> list[Line]:
 def _render_list(tokens: Sequence[Token], columns: int) -> list[Line]:
     is_ordered = tokens[0].type == "ordered_list_open"
     rows: list[Line] = []
-    texts = [_read_inline_text(t) for t in tokens if t.type == "inline"]
-    for n, text in enumerate(texts, 1):
-        mark = f"{n}. " if is_ordered else "· "
-        for m, part in enumerate(wrap(text, columns - len(mark))):
-            rows.append(line((mark if m == 0 else " " * len(mark), "dim"), (part, "t")))
+    texts = [_read_inline_text(token) for token in tokens if token.type == "inline"]
+    for number, text in enumerate(texts, 1):
+        marker = f"{number}. " if is_ordered else "· "
+        for part in wrap(text, columns - len(marker)):
+            rows.append(line((marker, "dim"), (part, "t")))
+            marker = " " * len(marker)  # Only the first line has a marker.
     return rows
 
 
@@ -81,33 +87,47 @@ def _render_table(tokens: Sequence[Token], columns: int) -> list[Line]:
             table.append([])
         elif token.type == "inline":
             table[-1].append(_read_inline_text(token))
-    sizes = _fit_column_widths(table, columns)
-    wide = [*(s + COLUMN_GAP for s in sizes[:-1]), sizes[-1]]
-    rows: list[Line] = []
-    for n, texts in enumerate(table):
-        parts = [wrap(text, size) or [""] for text, size in zip(texts, sizes, strict=True)]
-        for y in range(max(len(p) for p in parts)):
-            cells_ = [
-                pad(line((p[y] if y < len(p) else "", _choose_cell_style(p[0], n, x))), wide[x])
-                for x, p in enumerate(parts)
-            ]
-            rows.append(tuple(span for cell in cells_ for span in cell))
-    return [row for row in rows if measure_width(row)]
+
+    widths = _fit_column_widths(table, columns)
+    lines: list[Line] = []
+    for row_index, texts in enumerate(table):
+        lines += _render_table_row(texts, widths, is_header=row_index == 0)
+    return [each for each in lines if measure_width(each)]
 
 
-def _choose_cell_style(text: str, row: int, column: int) -> str:
-    if row == 0:
-        return "dim"
-    return {"PASS": "ok", "FAIL": "bad", "NOT CHECKED": "warn"}.get(text, "t" if column else "strong")
+def _render_table_row(texts: Sequence[str], widths: Sequence[int], *, is_header: bool) -> list[Line]:
+    """Render a table row. It takes several lines if a cell has to wrap."""
+    wrapped_cells = [wrap(text, width) for text, width in zip(texts, widths, strict=True)]
+    lines: list[Line] = []
+    for parts in zip_longest(*wrapped_cells, fillvalue=""):
+        spans: list[Span] = []
+        for column, part in enumerate(parts):
+            style = "dim" if is_header else _choose_cell_style(wrapped_cells[column][0], column)
+            gap = COLUMN_GAP if column < len(widths) - 1 else 0
+            spans += pad(line((part, style)), widths[column] + gap)
+        lines.append(tuple(spans))
+    return lines
+
+
+def _choose_cell_style(first_line: str, column: int) -> str:
+    if first_line in _VERDICT_STYLES:
+        return _VERDICT_STYLES[first_line]
+    return "strong" if column == 0 else "t"
 
 
 def _fit_column_widths(table: Sequence[Sequence[str]], columns: int) -> list[int]:
-    sizes = [max([1, *(count_cells(row[x]) for row in table)]) for x in range(len(table[0]))]
-    excess = sum(sizes) + COLUMN_GAP * (len(sizes) - 1) - columns
-    while excess > 0 and max(sizes) > MIN_COLUMN_WIDTH:
-        widest = sizes.index(max(sizes))
-        second = max([MIN_COLUMN_WIDTH, *(s for n, s in enumerate(sizes) if n != widest)])
-        cut = min(excess, max(1, sizes[widest] - second))
-        sizes[widest] -= cut
-        excess -= cut
-    return sizes
+    """Return each column's width, shrinking the widest columns until the table fits."""
+    widths = []
+    for column in range(len(table[0])):
+        longest_cell = max(count_cells(row[column]) for row in table)
+        widths.append(max(1, longest_cell))
+
+    excess = sum(widths) + COLUMN_GAP * (len(widths) - 1) - columns
+    while excess > 0 and max(widths) > MIN_COLUMN_WIDTH:
+        widest = widths.index(max(widths))
+        other_widths = widths[:widest] + widths[widest + 1 :]
+        target_width = max([MIN_COLUMN_WIDTH, *other_widths])
+        reduction = min(excess, max(1, widths[widest] - target_width))
+        widths[widest] -= reduction
+        excess -= reduction
+    return widths

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import StrEnum
 
 from console.impact.attribution import ImpactSummary
@@ -13,6 +14,13 @@ from console.model.health.cluster_status import Impact
 from console.model.load_tool import ToolPhase
 from console.model.view import Mode, View
 
+# A workload is silent after this many reporting intervals without output, but never sooner than `MIN_SILENCE_S`.
+SILENT_INTERVALS = 2.5
+MIN_SILENCE_S = 3.0
+# A source is stale after this many poll periods without a response, but never sooner than `MIN_STALE_S`.
+STALE_PERIODS = 4
+MIN_STALE_S = 5.0
+FAILING_STALE_S = 1.0  # A source that reports errors is stale sooner.
 IMPACT_TONES = {
     Impact.NONE: "ok",
     Impact.RECOVERING: "info",
@@ -79,30 +87,40 @@ def find_tool_name(view: View) -> str:
 
 def find_load_state(view: View) -> LoadState:
     """Return the workload state, distinguishing between a silent client, zero throughput and no workload."""
-    work = view.cluster.workload
+    workload = view.cluster.workload
     last = find_last_interval(view)
     tool = view.cluster.load_tool
-    if tool is not None and tool.phase in _STATE_BY_TOOL_PHASE and not (work.by_check or work.by_application):
+    has_other_client = workload.by_check or workload.by_application
+    is_tool_finished = tool is None or tool.phase is ToolPhase.FINISHED
+
+    if tool is not None and tool.phase in _STATE_BY_TOOL_PHASE and not has_other_client:
         return _STATE_BY_TOOL_PHASE[tool.phase]
-    if work.by_stores and last is not None:
-        if work.by_sql:
-            return LoadState.SQL
-        if has_tidb(view.cluster):
-            return LoadState.NO_SQL
-        return LoadState.SERVED if last.count or _has_lost_requests(view) else LoadState.IDLE
-    if work.finished and (tool is None or tool.phase is ToolPhase.FINISHED):
+    if workload.by_stores and last is not None:
+        return _find_server_load_state(view, last)
+    if workload.finished and is_tool_finished:
         return LoadState.DONE
-    if view.load_on is False and not (work.by_check or work.by_application):
+    if view.load_on is False and not has_other_client:
         return LoadState.OFF
-    if work.not_understood >= MAX_UNREAD_LINES:
+    if workload.not_understood >= MAX_UNREAD_LINES:
         return LoadState.UNREAD
     if last is None:
         source = view.cluster.sources.get("ycsb")
-        return LoadState.UNREADABLE if view.load_on and source is not None and not source.ok else LoadState.UNKNOWN
-    quiet = measure_silence_s(view)
-    if quiet is not None and quiet > max(3.0, 2.5 * last.seconds):
+        is_log_unreadable = source is not None and not source.ok
+        return LoadState.UNREADABLE if view.load_on and is_log_unreadable else LoadState.UNKNOWN
+
+    silence_s = measure_silence_s(view)
+    if silence_s is not None and silence_s > max(MIN_SILENCE_S, SILENT_INTERVALS * last.seconds):
         return LoadState.SILENT
     return LoadState.ZERO if last.count == 0 else LoadState.FLOWS
+
+
+def _find_server_load_state(view: View, last: Interval) -> LoadState:
+    """Return the workload state when the request rate comes from server metrics instead of a client."""
+    if view.cluster.workload.by_sql:
+        return LoadState.SQL
+    if has_tidb(view.cluster):
+        return LoadState.NO_SQL
+    return LoadState.SERVED if last.count or _has_lost_requests(view) else LoadState.IDLE
 
 
 def _has_lost_requests(view: View) -> bool:
@@ -120,26 +138,38 @@ def is_reverting(view: View) -> bool:
 
 def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
     """Return the (label, style) for the console's most urgent state. The label is empty if it is only observing."""
-    stuck = any(i.state.stuck for i in view.active)
-    rules = (
-        (failed, "NO SESSION", "chip-bad"),
-        (is_reverting(view), "REVERTING", "chip-warn"),
-        (stuck, "NOT REVERTED", "chip-bad"),
-        (any(not i.state.undone for i in view.active), "FAULT ACTIVE", "chip-act"),
-        (bool(view.active), "MONITORING", "chip-warn"),
-        (bool(view.starting), "STARTING", "chip-info"),
-        (bool(view.journal), "NO JOURNAL", "chip-bad"),
-        (bool(view.disarmed), "DISARMED", "chip-warn"),
-        (view.playback is not None and view.playback.playing, "PLAYING", "chip-info"),
-        (view.playback is not None, "PAUSED", "badge"),
-        (view.drill is not None and view.drill.points is None, "DRILL", "badge"),  # The drill's fault is hidden.
-    )
-    return next(((text, style) for applies, text, style in rules if applies), ("", "badge"))
+    if failed:
+        return ("NO SESSION", "chip-bad")
+    if is_reverting(view):
+        return ("REVERTING", "chip-warn")
+    if view.active:
+        return _describe_active_faults(view.active)
+    if view.starting:
+        return ("STARTING", "chip-info")
+    if view.journal:
+        return ("NO JOURNAL", "chip-bad")
+    if view.disarmed:
+        return ("DISARMED", "chip-warn")
+    if view.playback is not None:
+        return ("PLAYING", "chip-info") if view.playback.playing else ("PAUSED", "badge")
+    if view.drill is not None and view.drill.points is None:  # The drill's fault is hidden.
+        return ("DRILL", "badge")
+    return ("", "badge")
+
+
+def _describe_active_faults(active: Sequence[Injection]) -> tuple[str, str]:
+    if any(injection.state.stuck for injection in active):
+        return ("NOT REVERTED", "chip-bad")
+    if any(not injection.state.undone for injection in active):
+        return ("FAULT ACTIVE", "chip-act")
+    return ("MONITORING", "chip-warn")
 
 
 def has_active_faults(view: View) -> bool:
     """Return whether the kill switch has anything to revert."""
-    return view.playback is None and (bool(view.active) or is_reverting(view))
+    if view.playback is not None:
+        return False
+    return bool(view.active) or is_reverting(view)
 
 
 def explain_read_only(view: View) -> str:
@@ -156,12 +186,13 @@ def measure_time_left(injection: Injection, view: View) -> float:
 
 def measure_staleness_s(view: View, source: SourceHealth) -> float | None:
     """Return the seconds since a stale source last responded, or None if the source is not stale."""
-    if view.starting or (view.mode is Mode.REPLAY and view.cluster.sparse):
+    is_sparse_replay = view.mode is Mode.REPLAY and view.cluster.sparse
+    if view.starting or is_sparse_replay:
         return None
     seen_at = source.last_ok if source.last_ok is not None else source.since
     silence = view.now - seen_at
-    limit = max(5.0, 4 * (source.period_s or 1.0))
-    if not source.ok and silence >= 1.0:
+    limit = max(MIN_STALE_S, STALE_PERIODS * (source.period_s or 1.0))
+    if not source.ok and silence >= FAILING_STALE_S:
         return silence
     is_event_stream = source.name.endswith("events")  # Event streams are often silent for long periods.
     return silence if silence > limit and not is_event_stream else None
@@ -174,20 +205,27 @@ def is_source_stale(view: View, prefix: str) -> bool:
     no source matches.
     """
     sources = view.cluster.sources
-    matching_sources = (
-        [sources[prefix]] if prefix in sources else [s for n, s in sources.items() if n.startswith(prefix)]
-    )
-    return bool(matching_sources) and all(measure_staleness_s(view, s) is not None for s in matching_sources)
+    if prefix in sources:
+        return measure_staleness_s(view, sources[prefix]) is not None
+    matches = [source for name, source in sources.items() if name.startswith(prefix)]
+    return bool(matches) and all(measure_staleness_s(view, source) is not None for source in matches)
 
 
 def find_stalest_source(view: View, prefixes: tuple[str, ...]) -> tuple[SourceHealth, float] | None:
     """Return the stalest source matching any of the prefixes and its staleness in seconds, or None."""
-    stale_sources = [
-        (source, seconds)
-        for name, source in view.cluster.sources.items()
-        if name.startswith(prefixes) and (seconds := measure_staleness_s(view, source)) is not None
-    ]
-    return max(stale_sources, key=lambda f: (f[1], f[0].name), default=None)
+    stale_sources = []
+    for name, source in view.cluster.sources.items():
+        if not name.startswith(prefixes):
+            continue
+        seconds = measure_staleness_s(view, source)
+        if seconds is not None:
+            stale_sources.append((source, seconds))
+
+    def rank(entry: tuple[SourceHealth, float]) -> tuple[float, str]:
+        source, seconds = entry
+        return seconds, source.name
+
+    return max(stale_sources, key=rank, default=None)
 
 
 def choose_impact_tone(impact: ImpactSummary) -> str:

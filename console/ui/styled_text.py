@@ -176,6 +176,15 @@ def wrap(text: str, size: int) -> list[str]:
     return out
 
 
+def wrap_after(head: Line, text: str, size: int, style: str = "t") -> list[Line]:
+    """Word-wrap text to `size` cells beside `head`, with a hanging indent. `size` does not include `head`."""
+    first_row, *other_rows = wrap(text, size)
+    lines = [line(*head, (first_row, style))]
+    for row in other_rows:
+        lines.append(line(" " * measure_width(head), (row, style)))
+    return lines
+
+
 @lru_cache(maxsize=2048)
 def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
     paragraph = clean_text(paragraph)
@@ -201,7 +210,10 @@ def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
 
 def merge_spans(cells: Iterable[Span]) -> Line:
     """Merge adjacent cells with the same style into spans."""
-    return tuple(("".join(text for text, _ in group), style) for style, group in groupby(cells, lambda cell: cell[1]))
+    spans: list[Span] = []
+    for style, group in groupby(cells, key=lambda cell: cell[1]):
+        spans.append(("".join(text for text, _ in group), style))
+    return tuple(spans)
 
 
 def draw_bar(part: float, size: int, style: str, rest: str = "faint") -> Line:

@@ -12,7 +12,7 @@ from console.util.structs import replace
 from .styled_text import Line, Span, count_cells, cut, line, measure_width
 
 Cell = Span | Line
-MINOR_COLUMN = 60
+MINOR_COLUMN = 60  # Columns with a lower `keep` are minor.
 
 
 def normalize_cell(cell: Cell) -> Line:
@@ -42,10 +42,12 @@ class Grid(Struct, frozen=True):
 
     def build_row(self, values: Mapping[str, Cell]) -> Line:
         """Build a row from cells keyed by column. Missing cells are left blank."""
-        out: list[Span] = []
-        for n, column in enumerate(self.columns):
-            out += _align_cell(values.get(column.key, ("", "t")), column.width, column.right, self.gap if n else 0)
-        return tuple(out)
+        spans: list[Span] = []
+        gap = 0  # There is no gap before the first column.
+        for column in self.columns:
+            spans += _align_cell(values.get(column.key, ("", "t")), column.width, column.right, gap)
+            gap = self.gap
+        return tuple(spans)
 
     @property
     def width(self) -> int:
@@ -67,23 +69,27 @@ def fit_grid(columns: Sequence[Column], room: int, max_gap: int = 3, *, grows: s
         grows: The key of the column that takes the remaining space.
     """
     kept_columns = list(columns)
-    while (
-        len(kept_columns) > 1
-        and sum(c.width for c in kept_columns) + (len(kept_columns) - 1) * _find_min_gap(kept_columns) > room
-    ):
-        kept_columns.remove(min(kept_columns, key=lambda c: c.keep))
-    gaps = max(1, len(kept_columns) - 1)
-    spare = room - sum(c.width for c in kept_columns)
-    gap = max(1, min(max_gap, spare // gaps))
-    spare_columns = max(0, spare - gap * (len(kept_columns) - 1))
-    return Grid(tuple(replace(c, width=c.width + spare_columns) if c.key == grows else c for c in kept_columns), gap)
+    while len(kept_columns) > 1 and _measure_min_width(kept_columns) > room:
+        kept_columns.remove(min(kept_columns, key=lambda column: column.keep))
+
+    gap_count = len(kept_columns) - 1
+    spare_width = room - sum(column.width for column in kept_columns)
+    gap = max(1, min(max_gap, spare_width // max(1, gap_count)))
+    extra_width = max(0, spare_width - gap * gap_count)
+    for index, column in enumerate(kept_columns):
+        if column.key == grows:
+            kept_columns[index] = replace(column, width=column.width + extra_width)
+    return Grid(tuple(kept_columns), gap)
 
 
-def _find_min_gap(columns: Sequence[Column]) -> int:
-    """Return the minimum column gap. Minor columns are kept only if a two-cell gap still fits."""
-    return 2 if min(c.keep for c in columns) < MINOR_COLUMN else 1
+def _measure_min_width(columns: Sequence[Column]) -> int:
+    """Return the width of a row with the smallest gaps. Minor columns are kept only if two-cell gaps still fit."""
+    has_minor_column = any(column.keep < MINOR_COLUMN for column in columns)
+    min_gap = 2 if has_minor_column else 1
+    return sum(column.width for column in columns) + min_gap * (len(columns) - 1)
 
 
 def fit_column(column: Column, texts: Sequence[str], limit: int) -> Column:
     """Widen the column to fit its longest text, up to `limit`."""
-    return replace(column, width=min(limit, max([column.width, *(count_cells(t) for t in texts)])))
+    width = max([column.width, *map(count_cells, texts)])
+    return replace(column, width=min(limit, width))

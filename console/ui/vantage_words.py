@@ -18,6 +18,8 @@ _PD_STYLES = {"Up": "t", "Serving": "t", "Disconnected": "warn", "Down": "bad", 
 _MEMBER_PROBES = ("ping", "health", "members", "stores", "leader")
 HEARTBEAT_PERIOD_S = 10.5  # Stores send a heartbeat every 10s, and PD is polled every 0.5s.
 LATE_HEARTBEAT_S = 12.0  # PD does not report Disconnected until 20s.
+SLOW_RTT_FACTOR = 5  # Relative to the baseline round-trip time.
+MIN_SLOW_RTT_MS = 50.0
 
 
 def describe_instance(instance: Instance | None, engine_asked: bool = False) -> Span:
@@ -46,11 +48,11 @@ def describe_probe(probe: Probe | None, now: float) -> Span:
     if probe is None or probe.reach is Reach.UNKNOWN:
         return ("—", "dim")
     if probe.reach is Reach.OK:
-        slow = probe.rtt_ms and probe.baseline_rtt_ms and probe.rtt_ms > max(50.0, 5 * probe.baseline_rtt_ms)
-        return (
-            f"ok {format_milliseconds(probe.rtt_ms)}" if probe.rtt_ms is not None else "ok",
-            "warn" if slow else "t",
-        )
+        if probe.rtt_ms is None:
+            return ("ok", "t")
+        baseline_ms = probe.baseline_rtt_ms
+        is_slow = baseline_ms and probe.rtt_ms > max(MIN_SLOW_RTT_MS, SLOW_RTT_FACTOR * baseline_ms)
+        return (f"ok {format_milliseconds(probe.rtt_ms)}", "warn" if is_slow else "t")
     tone = "warn" if probe.reach is Reach.ERROR or probe.misses == 1 else "bad"  # A single miss may be a fluke.
     return (f"{probe.reach.label} {format_age(now - probe.since)}", tone)
 
@@ -58,7 +60,10 @@ def describe_probe(probe: Probe | None, now: float) -> Span:
 def find_member_probe(cluster: Cluster, member: str) -> Probe | None:
     """Return the probe that represents a PD member, preferring the simplest endpoint."""
     probes = cluster.get_probes(member)
-    return next((probes[name] for name in (*_MEMBER_PROBES, *sorted(probes)) if name in probes), None)
+    for name in _MEMBER_PROBES:
+        if name in probes:
+            return probes[name]
+    return probes[min(probes)] if probes else None
 
 
 def measure_heartbeat_age_s(pd: PdStore, now: float) -> float | None:
@@ -69,7 +74,9 @@ def measure_heartbeat_age_s(pd: PdStore, now: float) -> float | None:
     """
     if pd.beat_at is None:
         return None
-    return max(0.0, (now if pd.at - pd.beat_at > LATE_HEARTBEAT_S else pd.at) - pd.beat_at)
+    was_overdue = pd.at - pd.beat_at > LATE_HEARTBEAT_S
+    measured_at = now if was_overdue else pd.at
+    return max(0.0, measured_at - pd.beat_at)
 
 
 def describe_pd_state(pd: PdStore | None) -> Span:
@@ -102,14 +109,14 @@ def count_healthy_votes(name: str, cluster: Cluster) -> Span:
     votes = [member.health[name] for member in other_members if name in member.health]
     if not votes:
         return ("—", "dim")
-    good = sum(votes)
-    if good == len(votes):
+    healthy_votes = sum(votes)
+    if healthy_votes == len(votes):
         tone = "t"
-    elif good == 0:
+    elif healthy_votes == 0:
         tone = "bad"
     else:
         tone = "warn"
-    return (f"{good} of {len(votes)}", tone)
+    return (f"{healthy_votes} of {len(votes)}", tone)
 
 
 def choose_status_tone(component_status: ComponentStatus) -> str:
@@ -133,16 +140,18 @@ def choose_glyph(view: View, name: str) -> Span:
         return choose_status_glyph(component_status)
     if name in view.cluster.members:
         role = Role.PD
+    elif name in view.cluster.instances:
+        role = view.cluster.instances[name].role
     else:
-        role = view.cluster.instances[name].role if name in view.cluster.instances else Role.STORE
-    is_known = not status.is_unknown and evaluate_component(view.cluster, name, role).condition is Condition.WELL
-    return ("●", "ok") if is_known else ("○", "dim")
+        role = Role.STORE
+    is_healthy = not status.is_unknown and evaluate_component(view.cluster, name, role).condition is Condition.WELL
+    return ("●", "ok") if is_healthy else ("○", "dim")
 
 
 def list_injected_kinds(view: View) -> dict[str, str]:
     """Map each component to the comma-separated fault types that this console has injected into it."""
-    out: dict[str, str] = {}
+    kinds_by_component: dict[str, list[str]] = {}
     for injection in view.begun:
         for target in injection.targets:
-            out[target.service] = ",".join(filter(None, (out.get(target.service, ""), injection.kind)))
-    return out
+            kinds_by_component.setdefault(target.service, []).append(injection.kind)
+    return {component: ",".join(filter(None, kinds)) for component, kinds in kinds_by_component.items()}

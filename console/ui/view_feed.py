@@ -26,7 +26,7 @@ CHECK_PERIOD_S = BEAT_S  # How often to check for a new view.
 # Check more often at startup, until PD responds.
 FIRST_CHECKS = 50
 FIRST_CHECK_PERIOD_S = 0.02
-_NEWS_FIELDS = (
+_EVENT_FIELDS = (
     "level",
     "timeline",
     "incidents",
@@ -55,12 +55,12 @@ class ViewFeed:
     def __init__(self, session: SessionApi) -> None:
         self._session = session
         self._version: int | None = None
-        self._base: View | None = None
+        self._view: View | None = None  # The latest view from the session.
         self._last_known = LastKnownState()
         self._last_view_at = 0.0  # Session time of the latest view.
         self._last_frame_at = -IDLE_FRAME_PERIOD_S  # Session time of the latest frame.
         self._drawn_second = 0
-        self._news: int | None = None
+        self._event_version: int | None = None  # The session's `news` counter at the latest view.
         self._last_input_at = -INPUT_FOLLOW_S  # Session time of the operator's last action.
         self._last_change_at = 0.0  # Session time of the last event.
         self._relaxed = False  # Whether the session has been asked to poll less often.
@@ -82,30 +82,43 @@ class ViewFeed:
     def poll_frame(self) -> Frame | None:
         """Return the next frame, or None if the screen is up to date."""
         now = self._session.now()
-        has_news = self._base is None or self._session.news != self._news
-        is_active = has_news or (self._base is not None and _is_active(self._base))
+        if self._view is None or self._session.news != self._event_version:
+            has_events = is_active = True
+        else:
+            has_events = False
+            is_active = _is_active(self._view)
         self._relax_polling(now, is_active)
+
         version = self._session.version
-        if version != self._version or self._base is None:
-            if not is_active and self._can_wait(now):
-                return self._build_clock_frame(now)
-            if not has_news and _find_clock_second(now) == self._drawn_second and not self._follows_input(now):
-                return None  # During activity, metrics are drawn with the clock, once a second.
-            before = self._base
-            self._base = self._last_known.attach_to(self._session.view())
-            self._version = version
-            self._news = self._session.news
-            self._last_view_at = now
-            if before is not None and self._is_recently_drawn(now) and not _has_changed(before, self._base):
-                return self._build_clock_frame(now)
-            self._last_frame_at = now
-            self._drawn_second = _find_clock_second(now)
-            return Frame(self._base, 0)
-        if _find_clock_second(now) == self._drawn_second or not _is_time_running(self._base):
+        if version == self._version and self._view is not None:
+            return self._build_aged_frame(self._view, now)
+        if not is_active and self._can_wait(now):
+            return self._build_clock_frame(now)
+        if not has_events and _find_clock_second(now) == self._drawn_second and not self._follows_input(now):
+            return None  # During activity, metrics are drawn with the clock, once a second.
+        return self._fetch_frame(version, now)
+
+    def _fetch_frame(self, version: int, now: float) -> Frame | None:
+        """Fetch the session's new view. If little has changed since a recent frame, advance only the clock."""
+        previous = self._view
+        self._view = self._last_known.attach_to(self._session.view())
+        self._version = version
+        self._event_version = self._session.news
+        self._last_view_at = now
+        if previous is not None and self._is_recently_drawn(now) and not _has_changed(previous, self._view):
+            return self._build_clock_frame(now)
+        self._last_frame_at = now
+        self._drawn_second = _find_clock_second(now)
+        return Frame(self._view, quiet=0)
+
+    def _build_aged_frame(self, view: View, now: float) -> Frame | None:
+        """Return the unchanged view with its time advanced, once a second."""
+        if _find_clock_second(now) == self._drawn_second or not _is_time_running(view):
             return None
         self._drawn_second = _find_clock_second(now)
-        silent = now - self._last_view_at
-        return Frame(_advance_time(self._base, now), int(silent) if silent >= SILENCE_NOTICE_S else 0)
+        silence_s = now - self._last_view_at
+        quiet = int(silence_s) if silence_s >= SILENCE_NOTICE_S else 0
+        return Frame(_advance_time(view, now), quiet)
 
     def _relax_polling(self, now: float, is_active: bool) -> None:
         """Slow down the session's polling when idle, and restore it on an event or input."""
@@ -118,11 +131,11 @@ class ViewFeed:
 
     def _build_clock_frame(self, now: float) -> Frame | None:
         """Return a frame that advances the clock, or None if the displayed second has not changed."""
-        if self._base is None or _find_clock_second(now) == self._drawn_second:
+        if self._view is None or _find_clock_second(now) == self._drawn_second:
             return None
         self._drawn_second = _find_clock_second(now)
-        is_aging = isinstance(self._base, StaleView)  # The panes show the age of a stale view.
-        return Frame(_advance_time(self._base, now), 0, clock_only=not is_aging)
+        is_aging = isinstance(self._view, StaleView)  # The panes show the age of a stale view.
+        return Frame(_advance_time(self._view, now), 0, clock_only=not is_aging)
 
     def _can_wait(self, now: float) -> bool:
         """Return whether drawing new metrics can be deferred because the last frame is recent and there is no input."""
@@ -134,8 +147,8 @@ class ViewFeed:
         return 0 <= now - self._last_input_at < INPUT_FOLLOW_S
 
     def _is_recently_drawn(self, now: float) -> bool:
-        apart = IDLE_FRAME_PERIOD_S if self._relaxed else CALM_FRAME_PERIOD_S
-        return 0 <= now - self._last_frame_at < apart - CHECK_PERIOD_S / 2
+        period_s = IDLE_FRAME_PERIOD_S if self._relaxed else CALM_FRAME_PERIOD_S
+        return 0 <= now - self._last_frame_at < period_s - CHECK_PERIOD_S / 2
 
 
 def _find_clock_second(now: float) -> int:
@@ -144,17 +157,23 @@ def _find_clock_second(now: float) -> int:
 
 
 def _is_active(view: View) -> bool:
-    experiment = view.experiment is not None and view.experiment.running
-    is_timing = view.latest_record is not None and view.latest_record.running
-    signs = (view.active, view.starting, view.playback, view.chapter, experiment, is_timing)
-    return any(signs) or any(not i.ended for i in view.incidents)
+    """Return whether anything is in progress that needs frequent frames."""
+    if view.active or view.starting:
+        return True
+    if view.playback or view.chapter:
+        return True
+    if view.experiment is not None and view.experiment.running:
+        return True
+    if view.latest_record is not None and view.latest_record.running:
+        return True
+    return any(not incident.ended for incident in view.incidents)
 
 
 def _has_changed(before: View, view: View) -> bool:
     """Return whether the view shows activity or differs significantly from the previous one."""
     if _is_active(view) or _summarize_cluster(before) != _summarize_cluster(view):
         return True
-    return any(getattr(before, name) != getattr(view, name) for name in _NEWS_FIELDS)
+    return any(getattr(before, name) != getattr(view, name) for name in _EVENT_FIELDS)
 
 
 def _summarize_cluster(view: View) -> tuple[object, ...]:
@@ -165,10 +184,11 @@ def _summarize_cluster(view: View) -> tuple[object, ...]:
 
 
 def _advance_time(view: View, now: float) -> View:
-    passed = max(0.0, now - view.now)
-    return replace(view, now=view.now + passed, wall=view.wall + passed)
+    elapsed_s = max(0.0, now - view.now)
+    return replace(view, now=view.now + elapsed_s, wall=view.wall + elapsed_s)
 
 
 def _is_time_running(view: View) -> bool:
     """Return whether the view's clock is running, which it is not during startup or a paused replay."""
-    return not view.starting and (view.playback is None or view.playback.playing)
+    is_paused = view.playback is not None and not view.playback.playing
+    return not view.starting and not is_paused

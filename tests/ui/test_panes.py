@@ -11,7 +11,7 @@ from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault_record import FaultRecord
 from console.model.view import TimelineEvent, View
-from console.ui.panes.diagnosis import find_contradiction, find_deciding_test
+from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_test
 from console.ui.panes.strip import filter_events
 from console.ui.panes.timer import compare_with_pd, format_figure, list_lanes
 from console.ui.panes.topology_table import draw_share_bar

@@ -1,1 +1,1 @@
-"""Cluster map: `nodes.py` builds the content; `boxes.py` or `stack.py` draws it on a `Canvas`."""
+"""Cluster map: `map_reader.py` builds the content; `boxes.py` or `stack.py` draws it on a `Canvas`."""

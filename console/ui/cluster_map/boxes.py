@@ -14,143 +14,50 @@ Boxes that do not fit in one row continue in a second row below the clients, lin
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from itertools import pairwise
-
-from msgspec import Struct
+from typing import NamedTuple
 
 from console.model.health.component_status import Links, LinkState
 from console.ui.styled_text import Line, Span, clip, get_plain_text, measure_width, wrap
 from console.util.structs import replace
 
+from .box_plan import MIN_GAP, RAIL_COLUMNS, RING_COLUMNS, SQL_BOX_WIDTH, BoxPlan, can_list_stores
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
-from .cell_grid import CELL_SIZES, draw_cells, fit_grid
-from .nodes import APPLICATION_TITLE, EMPTY_CELL, MAX_SORTED_BY_NAME, MapContent, Node, find_worse_link, join_labels
+from .cell_grid import draw_cells
+from .nodes import APPLICATION_TITLE, EMPTY_CELL, MapContent, Node, find_worse_link, join_labels
 from .store_list import draw_store_list
 
-MIN_BOX_WIDTH = 12  # The longest status word plus two borders.
-MAX_BOX_WIDTH = 48
 APPLICATION_WIDTH = 21
-MIN_GAP = 1  # Space for a link marker.
-GOOD_GAP = 3
-MAX_GAP = 9
-FRAME_ROWS = 2
-MIN_INNER_ROWS = 2  # One row for regions and one for the status.
-MIN_BOX_ROWS = FRAME_ROWS + MIN_INNER_ROWS
-# Rows needed for PD, the clients and their bus lines, with one and with two rows of boxes.
-OTHER_ROWS = (4, 6)
-MAX_PLAIN_REGION_ROWS = 4  # Limit for region cells drawn without spacing.
-MAX_STEM_ROWS = 3
-RING_COLUMNS = 2
-RAIL_COLUMNS = 2  # Space for the links from the second row to PD.
+APPLICATION_ROWS = 3
 RING_TITLE = " store links "
 RAIL_TITLE = " to PD "
-_PLAIN_WALLS = "╭╮╰╯─│┤├┬"
-_HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # Makes an unhealthy store stand out even without color.
 # Glyphs for the left end, middle and right end of a bus line, keyed by (has upward link, has downward link).
 _JUNCTIONS = {(False, False): "───", (True, False): "└┴┘", (False, True): "┌┬┐", (True, True): "├┼┤"}
-SQL_BOX_WIDTH = 14
-SQL_BOX_ROWS = 3
-MIN_PARTIAL_LIST_ROWS = 6  # With fewer rows, one cell per store is more informative than a partial list.
 
 
-class BoxPlan(Struct, frozen=True):
-    """The dimensions of the box layout, in terminal cells."""
+class _Border(NamedTuple):
+    """The glyphs of a box border."""
 
-    in_row: int  # Boxes per row.
-    width: int  # Width of each box.
-    gap: int
-    left: int
-    top: int
-    region_rows: int
-    detail_rows: int  # Rows for the status detail. If 0, the detail uses a region row.
-    stem_rows: int  # Height of each box's link to PD, and of its link to the clients.
-    has_ring: bool
-    frame_rows: int = 0  # Border rows of the application box. If 0, the box is drawn as one line.
-    sql_rows: int = 0  # Rows for the TiDB boxes between the stores and the clients.
-    load_rows: int = 0  # Rows in each box for the request rate and latency.
+    top_left: str
+    top_right: str
+    bottom_left: str
+    bottom_right: str
+    edge: str  # Horizontal.
+    wall: str  # Vertical.
+    left_link: str
+    right_link: str
+    bottom_link: str
 
-    @property
-    def box_rows(self) -> int:
-        """The height of a box, including its status and border."""
-        return self.region_rows + self.detail_rows + self.load_rows + 1 + FRAME_ROWS
+    def draw_top(self, inner_width: int) -> str:
+        return self.top_left + self.edge * inner_width + self.top_right
 
-    @property
-    def lefts(self) -> list[int]:
-        """The left column of each box in a row."""
-        return [self.left + n * (self.width + self.gap) for n in range(self.in_row)]
-
-    @property
-    def centres(self) -> list[int]:
-        """The center column of each box in a row."""
-        return [left + self.width // 2 for left in self.lefts]
+    def draw_bottom(self, inner_width: int) -> str:
+        return self.bottom_left + self.edge * inner_width + self.bottom_right
 
 
-def plan_boxes(content: MapContent, columns: int, rows: int) -> BoxPlan | None:
-    """Return the best layout with one row of boxes, falling back to two rows. Return None if neither fits."""
-    return _plan_tiers(content, columns, rows, 1) or _plan_tiers(content, columns, rows, 2)
-
-
-def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> BoxPlan | None:
-    in_row = math.ceil(len(content.nodes) / tiers)
-    rail = RAIL_COLUMNS * (tiers - 1)
-    room = columns - RING_COLUMNS - rail
-    spare = rows - OTHER_ROWS[tiers - 1] - tiers * MIN_BOX_ROWS
-    if not 0 < in_row <= (room + MIN_GAP) // (MIN_BOX_WIDTH + MIN_GAP) or spare < 0:
-        return None
-    width = max(MIN_BOX_WIDTH, min(MAX_BOX_WIDTH, (room + GOOD_GAP) // in_row - GOOD_GAP))
-    gap = min(MAX_GAP, (room - in_row * width) // max(1, in_row - 1))
-    cells = max(1, *(len(node.cells) for node in content.nodes))
-    sql_rows = SQL_BOX_ROWS if tiers == 1 and spare > SQL_BOX_ROWS and _has_room_for_sql(content, room) else 0
-    has_load = any(node.load for node in content.nodes) and spare - sql_rows > 2 * tiers
-    load_rows = 1 if has_load else 0
-    spare -= sql_rows + tiers * load_rows
-    max_list_rows = MIN_INNER_ROWS + spare // tiers
-    listed = max(
-        (min(len(node.stores), max_list_rows) for node in content.nodes if _can_list(node, max_list_rows)), default=0
-    )
-    # Allocate spare rows in order of importance, starting with store names.
-    unlisted_rows = spare - tiers * max(0, listed - MIN_INNER_ROWS)
-    ring_rows = min(1, unlisted_rows) if tiers == 1 and in_row > 2 else 0
-    has_frame = content.application is not None and tiers == 1 and unlisted_rows - ring_rows >= FRAME_ROWS
-    frame_rows = FRAME_ROWS if has_frame else 0
-    rows_per_tier = (spare - ring_rows - frame_rows) // tiers
-    inner_width = width - 2
-    grid = fit_grid(cells, inner_width, rows_per_tier)  # Leaves one row for the detail.
-    if listed:
-        region_rows = 2 * listed - 1 if 2 * listed <= rows_per_tier else min(listed, 1 + rows_per_tier)
-    elif grid is not None and grid.size is not CELL_SIZES[-1]:
-        region_rows = grid.rows
-        if width > MIN_BOX_WIDTH:
-            width -= (inner_width - grid.columns) % 2  # Center the cells.
-    else:
-        region_rows = min(MAX_PLAIN_REGION_ROWS, math.ceil(cells / inner_width), 1 + rows_per_tier)
-    detail_rows = min(1, rows_per_tier - (region_rows - 1))
-    rows_per_tier -= region_rows - 1 + detail_rows
-    stem_rows = min(MAX_STEM_ROWS, rows_per_tier // 2)
-    used_rows = ring_rows + frame_rows + tiers * (region_rows - 1 + detail_rows + 2 * stem_rows)
-    left = rail + (columns - rail - in_row * width - (in_row - 1) * gap) // 2
-    has_ring = ring_rows > 0 or tiers > 1
-    top = (spare - used_rows) // 2
-    return BoxPlan(
-        in_row=in_row,
-        width=width,
-        gap=gap,
-        left=left,
-        top=top,
-        region_rows=region_rows,
-        detail_rows=detail_rows,
-        stem_rows=stem_rows,
-        has_ring=has_ring,
-        frame_rows=frame_rows,
-        sql_rows=sql_rows,
-        load_rows=load_rows,
-    )
-
-
-def _has_room_for_sql(content: MapContent, columns: int) -> bool:
-    return 0 < len(content.sql_nodes) * (SQL_BOX_WIDTH + MIN_GAP) <= columns
+_PLAIN_BORDER = _Border(*"╭╮╰╯─│┤├┬")
+_HEAVY_BORDER = _Border(*"┏┓┗┛━┃┨┠┯")  # Makes an unhealthy store stand out even without color.
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
@@ -162,10 +69,12 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
     tier_rows = plan.box_rows + 2 * plan.stem_rows + 2
     pd_bus = plan.top + 1
     clients_row = pd_bus + tier_rows
+
     members = join_labels(content.members, canvas.columns - measure_width(content.pd_title), (" ─ ", LINE_STYLE))
     _write_centred(canvas, middle, plan.top, [("", content.pd_title), *members])
     _draw_bus(canvas, pd_bus, centres, middle, is_above=True)
     _draw_bus(canvas, clients_row - 1, centres, middle, is_above=False)
+
     link_row = pd_bus + plan.stem_rows + 2
     if lower:
         _draw_bus(canvas, clients_row + 1, centres[: len(lower)], middle, is_above=True)
@@ -175,22 +84,30 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
     elif plan.has_ring:
         ring_columns = range(plan.left - 1, plan.lefts[-1] + plan.width + 1)
         _draw_ring(canvas, content, ring_columns, range(link_row, clients_row + plan.sql_rows + plan.frame_rows + 2))
+
     if plan.sql_rows:
         _draw_sql_servers(canvas, content.sql_nodes, middle, clients_row, centres)
     _draw_tier(canvas, content, nodes=upper, plan=plan, upper_bus=pd_bus, links=(Links.PD, Links.CLIENTS))
+
     if plan.sql_rows:
         clients_row += plan.sql_rows
         boxed = {node.stores[0] for node in content.sql_nodes}
         content = replace(content, servers=tuple(label for label in content.servers if label.name not in boxed))
     if plan.frame_rows:
         _draw_application(canvas, content, plan, middle, clients_row)
-        return
-    room = canvas.columns - RING_COLUMNS - (RAIL_COLUMNS if lower else 0)
+    else:
+        rail_columns = RAIL_COLUMNS if lower else 0
+        _draw_clients(canvas, content, middle, clients_row, room=canvas.columns - RING_COLUMNS - rail_columns)
+
+
+def _draw_clients(canvas: Canvas, content: MapContent, middle: int, y: int, room: int) -> None:
+    """Draw the client status on one line, after the unboxed servers that fit."""
+    link = " ─ "
     clients = content.fit_clients(room)
-    servers = join_labels(content.servers, room - measure_width(clients) - 3, (" ", "t"))
+    servers = join_labels(content.servers, room - measure_width(clients) - len(link), (" ", "t"))
     if servers:
-        servers.append(("", ((" ─ ", LINE_STYLE),)))
-    _write_centred(canvas, middle, clients_row, [*servers, ("", clients)])
+        servers.append(("", ((link, LINE_STYLE),)))
+    _write_centred(canvas, middle, y, [*servers, ("", clients)])
 
 
 def _draw_sql_servers(
@@ -203,14 +120,14 @@ def _draw_sql_servers(
     _draw_junction(canvas, top - 1, above=store_centres, below=centres)
     inner_width = SQL_BOX_WIDTH - 2
     for node, centre in zip(nodes, centres, strict=True):
-        top_left, top_right, bottom_left, bottom_right, edge, wall, *_ = _choose_walls(node)
+        border = _choose_border(node)
         left = centre - SQL_BOX_WIDTH // 2
         name = node.stores[0]
         text, style = node.status
         status = (clip(text, inner_width).center(inner_width), style)
-        canvas.write(left, top, (top_left + edge * inner_width + top_right, node.tone), name=name)
-        canvas.write(left, top + 1, (wall, node.tone), status, (wall, node.tone), name=name)
-        canvas.write(left, top + 2, (bottom_left + edge * inner_width + bottom_right, node.tone), name=name)
+        canvas.write(left, top, (border.draw_top(inner_width), node.tone), name=name)
+        canvas.write(left, top + 1, (border.wall, node.tone), status, (border.wall, node.tone), name=name)
+        canvas.write(left, top + 2, (border.draw_bottom(inner_width), node.tone), name=name)
         _write_centred(canvas, centre, top, [(name, ((" ", "t"), *node.build_title(inner_width - 2), (" ", "t")))])
 
 
@@ -219,25 +136,36 @@ def _draw_junction(canvas: Canvas, y: int, above: Sequence[int], below: Sequence
     first = min(*above, *below)
     last = max(*above, *below)
     for x in range(first, last + 1):
-        glyphs = _JUNCTIONS[x in above, x in below]
-        canvas.draw_line(x, y, "│" if first == last else glyphs[(x > first) + (x == last)])
+        left_end, middle, right_end = tuple(_JUNCTIONS[x in above, x in below])
+        if first == last:
+            glyph = "│"
+        elif x == first:
+            glyph = left_end
+        elif x == last:
+            glyph = right_end
+        else:
+            glyph = middle
+        canvas.draw_line(x, y, glyph)
 
 
 def _draw_application(canvas: Canvas, content: MapContent, plan: BoxPlan, middle: int, top: int) -> None:
     """Draw the application box, with unboxed servers on its left and the transaction state on its right."""
     assert content.application is not None
     text, tone = content.application
-    is_well = tone == "ok"
-    top_left, top_right, bottom_left, bottom_right, edge, wall = tuple((_PLAIN_WALLS if is_well else _HEAVY_WALLS)[:6])
-    style = "dim" if is_well else tone
+    is_healthy = tone == "ok"
+    border = _PLAIN_BORDER if is_healthy else _HEAVY_BORDER
+    style = "dim" if is_healthy else tone
     left = middle - APPLICATION_WIDTH // 2
     inner_width = APPLICATION_WIDTH - 2
-    canvas.write(left, top, (top_left + edge * inner_width + top_right, style))
+    canvas.write(left, top, (border.draw_top(inner_width), style))
     _write_centred(canvas, middle, top, [("", ((APPLICATION_TITLE, "strong"),))])
-    canvas.write(left, top + 1, (wall, style), (clip(text, inner_width).center(inner_width), tone), (wall, style))
-    canvas.write(left, top + 2, (bottom_left + edge * inner_width + bottom_right, style))
+    status = (clip(text, inner_width).center(inner_width), tone)
+    canvas.write(left, top + 1, (border.wall, style), status, (border.wall, style))
+    canvas.write(left, top + 2, (border.draw_bottom(inner_width), style))
+
     room = left - plan.left - 2
-    for y, part in enumerate(wrap(get_plain_text(content.transactions), max(1, room))[:3], top):
+    transaction_lines = wrap(get_plain_text(content.transactions), max(1, room))
+    for y, part in enumerate(transaction_lines[:APPLICATION_ROWS], top):
         canvas.write(left + APPLICATION_WIDTH + 1, y, (part, "bad"))
     x = plan.left + 1
     for name, label in join_labels(content.servers, room, (" ", "t")):
@@ -258,12 +186,13 @@ def _draw_tier(
     Args:
         links: The upward and downward link types.
     """
+    upward_link, downward_link = links
     top = upper_bus + 1 + plan.stem_rows
     below = top + plan.box_rows
     for node, left, centre in zip(nodes, plan.lefts, plan.centres, strict=False):
         _draw_box(canvas, node, left, top, plan, is_last=node is nodes[-1])
-        _draw_stem(canvas, centre, range(upper_bus, top), node.get_link_state(links[0]))
-        _draw_stem(canvas, centre, range(below + plan.stem_rows, below - 1, -1), node.get_link_state(links[1]))
+        _draw_stem(canvas, centre, range(upper_bus, top), node.get_link_state(upward_link))
+        _draw_stem(canvas, centre, range(below + plan.stem_rows, below - 1, -1), node.get_link_state(downward_link))
     for (node, neighbour), left in zip(pairwise(nodes), plan.lefts, strict=False):
         canvas.draw_line(left + plan.width, top + 1, "─" * plan.gap)
         _mark_peer_link(canvas, content, left=node, right=neighbour, x=left + plan.width + plan.gap // 2, y=top + 1)
@@ -286,11 +215,16 @@ def _draw_double_ring(canvas: Canvas, content: MapContent, plan: BoxPlan, rows: 
     right = plan.lefts[-1] + plan.width
     lower_end = plan.lefts[len(nodes) - plan.in_row - 1] + plan.width
     canvas.draw_line(lower_end, rows[-1], "─" * (right - lower_end))
-    ends = ((plan.left - 1, "╭╰", nodes[0], nodes[plan.in_row]), (right, "╮╯", nodes[plan.in_row - 1], nodes[-1]))
-    for x, corners, upper, lower in ends:
-        for y in rows:
-            canvas.draw_line(x, y, {rows[0]: corners[0], rows[-1]: corners[1]}.get(y, "│"))
+
+    def draw_side(x: int, top_corner: str, bottom_corner: str, upper: Node, lower: Node) -> None:
+        canvas.draw_line(x, rows[0], top_corner)
+        for y in rows[1:-1]:
+            canvas.draw_line(x, y, "│")
+        canvas.draw_line(x, rows[-1], bottom_corner)
         _mark_peer_link(canvas, content, left=upper, right=lower, x=x, y=rows[len(rows) // 2])
+
+    draw_side(plan.left - 1, "╭", "╰", upper=nodes[0], lower=nodes[plan.in_row])
+    draw_side(right, "╮", "╯", upper=nodes[plan.in_row - 1], lower=nodes[-1])
 
 
 def _write_centred(canvas: Canvas, middle: int, y: int, pieces: Sequence[tuple[str, Line]]) -> None:
@@ -344,31 +278,33 @@ def _mark_peer_link(canvas: Canvas, content: MapContent, left: Node, right: Node
         canvas.write(x - 1, y, INJECTED_MARK)
 
 
-def _choose_walls(node: Node) -> tuple[str, ...]:
+def _choose_border(node: Node) -> _Border:
     is_unhealthy = node.component_status is not None and not node.component_status.is_over
-    return tuple(_HEAVY_WALLS if is_unhealthy else _PLAIN_WALLS)
+    return _HEAVY_BORDER if is_unhealthy else _PLAIN_BORDER
 
 
 def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *, is_last: bool) -> None:
-    top_left, top_right, bottom_left, bottom_right, edge, wall, to_left, to_right, to_below = _choose_walls(node)
+    border = _choose_border(node)
     inner_width = plan.width - 2
     name = node.stores[0]
     bottom = top + plan.box_rows - 1
-    canvas.write(left, top, (top_left + edge * inner_width + top_right, node.tone), name=name)
+    canvas.write(left, top, (border.draw_top(inner_width), node.tone), name=name)
     for y in range(top + 1, bottom):
-        canvas.write(left, y, (wall + " " * inner_width + wall, node.tone), name=name)
-    canvas.write(left, bottom, (bottom_left + edge * inner_width + bottom_right, node.tone), name=name)
-    canvas.write(left + plan.width // 2, bottom, (to_below, node.tone))
+        canvas.write(left, y, (border.wall + " " * inner_width + border.wall, node.tone), name=name)
+    canvas.write(left, bottom, (border.draw_bottom(inner_width), node.tone), name=name)
+    canvas.write(left + plan.width // 2, bottom, (border.bottom_link, node.tone))
     if left > plan.left or plan.has_ring:
-        canvas.write(left, top + 1, (to_left, node.tone))
+        canvas.write(left, top + 1, (border.left_link, node.tone))
     if not is_last or plan.has_ring:
-        canvas.write(left + plan.width - 1, top + 1, (to_right, node.tone))
+        canvas.write(left + plan.width - 1, top + 1, (border.right_link, node.tone))
+
     columns = range(left + 1, left + 1 + inner_width)
     rows = range(top + 1, bottom)
-    is_listed = _can_list(node, len(rows) - plan.load_rows)
+    is_listed = can_list_stores(node, len(rows) - plan.load_rows)
     if node.load and len(node.load) <= inner_width and plan.load_rows:
         canvas.write(columns.start, rows[-1], (node.load.center(inner_width), "dim"))
     rows = rows[: len(rows) - plan.load_rows]
+
     # In a store list, the selection and injection markers go on the store's row instead of the title.
     titled_node = replace(node, is_selected=False, is_injected=False) if is_listed else node
     title = ((" ", "t"), *titled_node.build_title(inner_width - 2), (" ", "t"))
@@ -376,16 +312,7 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
     if is_listed:
         _draw_listed_stores(canvas, node, columns, rows)
     else:
-        _draw_cells_and_status(canvas, node, _list_words(node, plan), columns, rows)
-
-
-def _can_list(node: Node, row_count: int) -> bool:
-    """Return whether a group's box has enough rows to list its stores by name. A large group may list only some."""
-    if not node.listed_stores:
-        return False
-    return len(node.stores) <= row_count or (
-        len(node.stores) > MAX_SORTED_BY_NAME and row_count >= MIN_PARTIAL_LIST_ROWS
-    )
+        _draw_cells_and_status(canvas, node, _list_status_rows(node, plan), columns, rows)
 
 
 def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range) -> None:
@@ -395,26 +322,29 @@ def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range)
     """
     text, style = node.status
     text = clip(text, len(columns))
+    reports_problem = style != "dim"
     has_status_row = len(rows) != len(node.stores)
     list_rows = rows[:-1] if has_status_row else rows
     stores = node.listed_stores[: len(list_rows)]
-    if len(stores) < len(node.stores) and style == "dim":
+    if len(stores) < len(node.stores) and not reports_problem:
         text = clip(f"+{len(node.stores) - len(stores)} more", len(columns))
     draw_store_list(canvas, stores, columns, list_rows)
-    if has_status_row or style != "dim":
+    if has_status_row or reports_problem:
         y = rows[-1] if has_status_row else rows.stop
         canvas.write(columns.start + (len(columns) - len(text)) // 2, y, (text, style))
 
 
-def _draw_cells_and_status(canvas: Canvas, node: Node, words: Sequence[Span], columns: range, rows: range) -> None:
-    region_rows = rows[: len(rows) - len(words)]
+def _draw_cells_and_status(
+    canvas: Canvas, node: Node, status_rows: Sequence[Span], columns: range, rows: range
+) -> None:
+    region_rows = rows[: len(rows) - len(status_rows)]
     if region_rows:
         draw_cells(canvas, node.fit_cells(len(columns) * len(region_rows)), columns, region_rows)
-    for y, (text, style) in enumerate(words, rows.start + len(region_rows)):
+    for y, (text, style) in enumerate(status_rows, rows.start + len(region_rows)):
         canvas.write(columns.start, y, (clip(text, len(columns)).center(len(columns)), style))
 
 
-def _list_words(node: Node, plan: BoxPlan) -> list[Span]:
+def _list_status_rows(node: Node, plan: BoxPlan) -> list[Span]:
     """Return the bottom rows of a box: the status, and the detail if it fits."""
     text, style = node.detail
     detail = [(row, style) for row in wrap(text, plan.width - 2) if row]

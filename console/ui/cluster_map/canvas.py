@@ -30,14 +30,17 @@ class Canvas:
         Args:
             name: The component to select when these cells are clicked.
         """
-        cells = (
-            (character if count_cells(character) == 1 else "?", style) for text, style in spans for character in text
-        )
-        for column, cell in enumerate(cells, x):
-            if 0 <= y < len(self._cells) and 0 <= column < self.columns:
-                self._cells[y][column] = cell
-                if name:
-                    self._names[column, y] = name
+        if not 0 <= y < len(self._cells):
+            return
+        column = x
+        for text, style in spans:
+            for character in text:
+                if 0 <= column < self.columns:
+                    glyph = character if count_cells(character) == 1 else "?"
+                    self._cells[y][column] = (glyph, style)
+                    if name:
+                        self._names[column, y] = name
+                column += 1
 
     def draw_line(self, x: int, y: int, glyphs: str) -> None:
         """Draw a link segment."""

@@ -41,7 +41,8 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
     if not requests or not seconds:
         return text
     latency_ms = round_to_two_digits(1000 * seconds / requests)
-    return f"{text} · {format_milliseconds(latency_ms) if latency_ms >= MIN_SHOWN_MS else f'<{MIN_SHOWN_MS}ms'}"
+    latency = format_milliseconds(latency_ms) if latency_ms >= MIN_SHOWN_MS else f"<{MIN_SHOWN_MS}ms"
+    return f"{text} · {latency}"
 
 
 def describe_sql_load(cluster: Cluster, name: str) -> str:

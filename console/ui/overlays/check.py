@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from console.model.consistency import CheckPreview, CheckRequest
 from console.ui.messages import Notice
-from console.ui.styled_text import EMPTY_LINE, Line, line, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, line, pad, wrap_after
 from console.ui.widgets.listing import Row
 
 from .base import Overlay
@@ -38,17 +38,13 @@ class CheckDialog(Overlay):
         return "Consistency check"
 
     def build_rows(self, columns: int) -> list[Row]:
-        refusal = [("✖ refused", self._preview.refusal)] if self._preview.refusal else []
-        return [
-            Row(
-                line(
-                    *pad(line(("" if n else label, "dim")), LABEL_WIDTH),
-                    (part, "bad" if refusal == [(label, text)] else "t"),
-                )
-            )
-            for label, text in (*self._preview.rows, *refusal)
-            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
-        ]
+        fields = [(label, text, "t") for label, text in self._preview.rows]
+        if self._preview.refusal:
+            fields.append(("✖ refused", self._preview.refusal, "bad"))
+        lines: list[Line] = []
+        for label, text, style in fields:
+            lines += wrap_after(pad(line((label, "dim")), LABEL_WIDTH), text, columns - LABEL_WIDTH, style)
+        return [Row(each) for each in lines]
 
     def build_footer(self) -> Line:
         start = EMPTY_LINE if self._preview.refusal else line(("enter", "key"), (" start · ", "dim"))

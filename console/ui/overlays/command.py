@@ -118,11 +118,12 @@ class CommandPrompt(Prompt):
     def on_key(self, event: events.Key) -> None:
         """Handle the navigation and completion keys."""
         moves = {"up": -1, "down": 1, "ctrl+p": -1, "ctrl+n": 1}
+        is_right_at_end = event.key == "right" and self._at_end
         if event.key in moves:
             event.stop()
             event.prevent_default()
             self._move_or_browse(moves[event.key])
-        elif event.key in ("tab", "right") and (event.key == "tab" or self._at_end):
+        elif event.key == "tab" or is_right_at_end:
             event.stop()
             event.prevent_default()
             self._complete_input()

@@ -28,13 +28,16 @@ PICKER_KEYS = line(
     *(("type", "key"), (" to filter", "dim"), (" · ", "faint")),
     *(("enter", "key"), (" preview", "dim"), (" · ", "faint"), ("esc", "key"), (" back", "dim")),
 )
+TARGET_WIDTH = 26
 NAME_CHARACTERS = string.ascii_lowercase + string.digits + "-_.:"
 
 
 def find_target_roles(view: View, target: str) -> tuple[Role, ...]:
     """Return the roles that a selector matches, or the role of a named component."""
+    if roles := ROLES_BY_SELECTOR.get(target):
+        return roles
     role = find_role(view.cluster, target)
-    return ROLES_BY_SELECTOR.get(target) or (() if role is Role.OTHER else (role,))
+    return () if role is Role.OTHER else (role,)
 
 
 def can_inject(view: View, fault: Fault, target: str) -> bool:
@@ -44,15 +47,19 @@ def can_inject(view: View, fault: Fault, target: str) -> bool:
 
 def list_targets(view: View, fault: Fault | None = None) -> list[str]:
     """Return the components, selectors and domains that `fault` can target, or all of them if `fault` is None."""
+    instances = view.cluster.instances
     services = {*view.cluster.stores, *view.cluster.members}
-    services |= {n for n, c in view.cluster.instances.items() if c.role is not Role.OTHER}
-    absent = set(PLAIN_ROLES) - {c.role for c in view.cluster.instances.values()}
-    selectors = (name for name, roles in ROLES_BY_SELECTOR.items() if not absent.issuperset(roles))
-    names = [*sorted(services, key=natural_sort_key), *selectors]
-    domains = [domain.selector for domain in list_domains(view.cluster) if _has_target(view, domain, fault)]
-    changes_pd = fault is not None and fault.targets == (Role.PD,)
-    whole_pd = [WHOLE_PD] if changes_pd and WHOLE_PD not in services else []
-    return [*whole_pd, *(n for n in names if fault is None or can_inject(view, fault, n)), *domains]
+    services |= {name for name, instance in instances.items() if instance.role is not Role.OTHER}
+    absent_roles = set(PLAIN_ROLES) - {instance.role for instance in instances.values()}
+    selectors = [name for name, roles in ROLES_BY_SELECTOR.items() if not absent_roles.issuperset(roles)]
+
+    targets = [*sorted(services, key=natural_sort_key), *selectors]
+    if fault is not None:
+        targets = [name for name in targets if can_inject(view, fault, name)]
+        if fault.targets == (Role.PD,) and WHOLE_PD not in services:
+            targets.insert(0, WHOLE_PD)
+    targets += [domain.selector for domain in list_domains(view.cluster) if _has_target(view, domain, fault)]
+    return targets
 
 
 def _has_target(view: View, domain: Domain, fault: Fault | None) -> bool:
@@ -87,10 +94,15 @@ class Picker(Overlay):
             return
         event.stop()
         self.refresh_content()
-        matching_kinds = [row.key for row in self.build_rows(self.columns) if row.key]
-        self.sheet.select_row(
-            next((name for name in matching_kinds if name.startswith(self.typed)), next(iter(matching_kinds), ""))
-        )
+        self.sheet.select_row(self._find_best_match())
+
+    def _find_best_match(self) -> str:
+        """Return the first name that starts with the filter, or else the first name that is listed."""
+        names = [row.key for row in self.build_rows(self.columns) if row.key]
+        for name in names:
+            if name.startswith(self.typed):
+                return name
+        return names[0] if names else ""
 
     async def cancel(self) -> None:
         """Clear the filter, or close the dialog if there is no filter."""
@@ -131,9 +143,15 @@ class KindPicker(Picker):
     def _choose_heading(self, entry: FaultEntry) -> str:
         return entry.fault.family if can_inject(self.view, entry.fault, self.target) else "for other targets"
 
+    def _find_selected_entry(self) -> FaultEntry | None:
+        for entry in self.view.faults:
+            if entry.fault.kind == self.sheet.cursor:
+                return entry
+        return None
+
     async def accept(self) -> None:
         """Open the preview for the selected fault type, or show why it is unavailable."""
-        entry = next((e for e in self.view.faults if e.fault.kind == self.sheet.cursor), None)
+        entry = self._find_selected_entry()
         if entry is None:
             return
         if not entry.availability.ok:
@@ -165,11 +183,16 @@ class TargetPicker(Picker):
     def build_rows(self, columns: int) -> list[Row]:
         rows = []
         names = list_targets(self.view, self.fault)
-        for name in (n for n in names if self.typed in n):
+        for name in names:
+            if self.typed not in name:
+                continue
             note = "resolved at injection time" if name in ROLES_BY_SELECTOR else ""
-            rows.append(Row(line((f"{name:<26}", "t"), *fit_words(note, max(0, columns - 26), "dim")), name))
-        why_none = f"no target matches {self.typed!r}" if names else "no targets for this fault type"
-        return rows or [Row(EMPTY_LINE), Row(line((why_none, "dim")))]
+            fitted_note = fit_words(note, max(0, columns - TARGET_WIDTH), "dim")
+            rows.append(Row(line(name.ljust(TARGET_WIDTH), *fitted_note), name))
+        if rows:
+            return rows
+        reason = f"no target matches {self.typed!r}" if names else "no targets for this fault type"
+        return [Row(EMPTY_LINE), Row(line((reason, "dim")))]
 
     async def accept(self) -> None:
         """Open the preview for the selected target."""

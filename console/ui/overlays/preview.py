@@ -10,7 +10,7 @@ from textual.timer import Timer
 from console.model.domains import format_domain
 from console.model.fault import Fault, InjectionRequest, Param, Preview
 from console.ui.messages import InjectRequested, Notice, PreviewRequested
-from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap_after
 from console.ui.widgets.listing import Row
 from console.util.finite_number import MAX_DIGITS
 from console.util.private_text import hide_private
@@ -24,11 +24,10 @@ PREVIEW_DELAY_S = 0.15  # Debounce, so that typing "120" requests one preview in
 
 def choose_step(param: Param) -> float:
     """Return a round step for a parameter: about a twentieth of its range, with one significant digit."""
-    raw = (param.high - param.low) / 20
-    if raw <= 0:
+    exact_step = (param.high - param.low) / 20
+    if exact_step <= 0:
         return 1.0
-    digits = f"{raw:.0e}"
-    return float(digits)
+    return float(f"{exact_step:.0e}")
 
 
 def format_value(value: float) -> str:
@@ -54,7 +53,8 @@ class PreviewForm(Overlay):
         self.fault = fault
         self.target = target
         self.fields = (DURATION_PARAM, *fault.params)
-        self.values = {p.name: (params or {}).get(p.name, p.default) for p in fault.params}
+        params = params or {}
+        self.values = {param.name: params.get(param.name, param.default) for param in fault.params}
         self.values[DURATION_PARAM.name] = duration_s or fault.default_duration_s
         self._is_duration_chosen = bool(duration_s)  # If False, use the default, which depends on the target.
         self.preview: Preview | None = None
@@ -149,14 +149,11 @@ class PreviewForm(Overlay):
         preview = self.preview
         if preview is None:
             return [Row(line(("running safety checks…", "dim")))]
-        names = (
-            t.service if t.container_name == t.service else f"{t.service} ({t.container_name})" for t in preview.targets
-        )
-        targets = ", ".join(names) or self.target
-        if preview.domain:
-            targets = f"{format_domain(preview.domain)}: {', '.join(t.service for t in preview.targets)}"
+        targets = self._describe_targets(preview)
         limit = "exceeded for this fault; recorded in the audit log" if self._is_limit_exceeded else ""
-        offer = preview.effect.offer_text and f"o sets {preview.effect.offer_text} for an effect"
+        offer = f"o sets {preview.effect.offer_text} for an effect" if preview.effect.offer_text else ""
+        effect_style = "t" if preview.effect.is_felt else "warn"
+        expiry = f"automatically after {format_value(preview.expires_s)}s"
         return [
             *self._build_text_rows("targets", targets, columns),
             *self._build_text_rows("not included", preview.describe_unlocated(), columns, "warn"),
@@ -164,22 +161,34 @@ class PreviewForm(Overlay):
             *self._build_text_rows("mechanism", preview.mechanism, columns),
             *self._build_text_rows("symptoms", preview.signature, columns),
             *self._build_text_rows("current load", preview.current_load, columns),
-            *self._build_text_rows("effect", preview.effect.text, columns, "t" if preview.effect.is_felt else "warn"),
+            *self._build_text_rows("effect", preview.effect.text, columns, effect_style),
             *self._build_text_rows("", offer, columns, "act"),
             *self._build_text_rows("quorum", preview.quorum, columns, "warn"),
             *self._build_text_rows("reverted by", preview.undo, columns),
-            *self._build_text_rows(
-                "expires", f"automatically after {format_value(preview.expires_s)}s", columns, "dim"
-            ),
+            *self._build_text_rows("expires", expiry, columns, "dim"),
         ]
+
+    def _describe_targets(self, preview: Preview) -> str:
+        if preview.domain:
+            services = ", ".join(target.service for target in preview.targets)
+            return f"{format_domain(preview.domain)}: {services}"
+        names = []
+        for target in preview.targets:
+            if target.container_name == target.service:
+                names.append(target.service)
+            else:
+                names.append(f"{target.service} ({target.container_name})")
+        return ", ".join(names) or self.target
 
     def _build_text_rows(
         self, label: str, text: str, columns: int, style: str = "t", label_style: str = "head"
     ) -> list[Row]:
+        """Return a label and its wrapped text, or no rows if the text is empty."""
+        if not text:
+            return []
         shown_text = hide_private(text) if self.view.is_presented else text
-        rows = wrap(shown_text, columns - LABEL_WIDTH - 1) if text else []
-        leads = [pad(line((label if n == 0 else "", label_style)), LABEL_WIDTH + 1) for n in range(len(rows))]
-        return [Row(line(*lead, (r, style))) for lead, r in zip(leads, rows, strict=True)]
+        head = pad(line((label, label_style)), LABEL_WIDTH + 1)
+        return [Row(each) for each in wrap_after(head, shown_text, columns - LABEL_WIDTH - 1, style)]
 
     def _build_field(self, param: Param, columns: int) -> Line:
         is_typing = self._current_field is param and self._typed_digits
@@ -190,7 +199,9 @@ class PreviewForm(Overlay):
         return join_parts([head, line((limits, "dim")), line((param.help, "dim"))], columns, ("  ", "t"))
 
     def build_footer(self) -> Line:
-        parts = [line(("enter", "key"), (" inject", "dim"))] if not self.problem else []
+        parts = []
+        if not self.problem:
+            parts.append(line(("enter", "key"), (" inject", "dim")))
         if self._needs_confirmation:
             parts.append(line(("o", "key"), (" exceed limit", "dim")))
         parts += [
@@ -206,13 +217,17 @@ class PreviewForm(Overlay):
     def _current_field(self) -> Param | None:
         if not self.is_mounted:
             return None
-        return next((p for p in self.fields if f"p:{p.name}" == self.sheet.cursor), None)
+        for param in self.fields:
+            if self.sheet.cursor == f"p:{param.name}":
+                return param
+        return None
 
     def set_value(self, name: str, value: float) -> None:
         """Set a field, and request a new preview when typing pauses."""
         self.values[name] = value
         self._is_accepted = False
-        self._is_duration_chosen |= name == DURATION_PARAM.name
+        if name == DURATION_PARAM.name:
+            self._is_duration_chosen = True
         self.refusal = ""
         self.refresh_content()
         if self._preview_timer is not None:
@@ -248,19 +263,23 @@ class PreviewForm(Overlay):
         param = self._current_field
         if param is None:
             return
-        if event.character == "-" and param.low < 0:
-            self._typed_digits = (
-                self._typed_digits.removeprefix("-") if "-" in self._typed_digits else f"-{self._typed_digits}"
-            )
-        elif event.character is not None and event.character in "0123456789." and len(self._typed_digits) < MAX_DIGITS:
-            if event.character != "." or "." not in self._typed_digits:
-                self._typed_digits += event.character
+        typed = self._typed_digits
+        character = event.character
+        if character == "-" and param.low < 0:
+            typed = typed.removeprefix("-") if "-" in typed else f"-{typed}"
+        elif character is not None and character in "0123456789." and len(typed) < MAX_DIGITS:
+            is_second_point = character == "." and "." in typed
+            if not is_second_point:
+                typed += character
         elif event.key == "backspace":
-            self._typed_digits = self._typed_digits[:-1]
+            typed = typed[:-1]
         else:
             return
+
+        self._typed_digits = typed
         event.stop()
-        self.set_value(param.name, float(self._typed_digits) if self._typed_digits.strip("-.") else param.low)
+        has_digits = bool(typed.strip("-."))
+        self.set_value(param.name, float(typed) if has_digits else param.low)
 
     def on_listing_moved(self) -> None:
         self._typed_digits = ""

@@ -134,7 +134,8 @@ class RevertOverlay(Overlay):
         text = "The console is disarmed. Press A to re-arm."
         if not self.all_reverted:
             text = "Revert incomplete (see above): run `chaos-console revert` or revert manually. " + text
-        return [Row(EMPTY_LINE), *(Row(line((r, "dim" if self.all_reverted else "bad"))) for r in wrap(text, columns))]
+        style = "dim" if self.all_reverted else "bad"
+        return [Row(EMPTY_LINE), *(Row(line((part, style))) for part in wrap(text, columns))]
 
     def build_footer(self) -> Line:
         return line(("enter", "key"), (" close", "dim")) if self.finished else EMPTY_LINE

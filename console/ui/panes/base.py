@@ -119,4 +119,8 @@ class Pane(Listing):
 
 def build_empty_state(columns: int, *texts: str) -> list[Row]:
     """Return dimmed placeholder rows for an empty pane."""
-    return [Row(EMPTY_LINE), *(Row(line((r, "dim"))) for text in texts if text for r in wrap(text, columns))]
+    rows = [Row(EMPTY_LINE)]
+    for text in texts:
+        if text:
+            rows += [Row(line((part, "dim"))) for part in wrap(text, columns)]
+    return rows

@@ -44,10 +44,13 @@ def _skip_warm_up(check: CheckState) -> CheckState:
 
 def _merge_cells(column: Sequence[str]) -> Span:
     """Return the most severe cell across all clients."""
-    cells = [cell for cell in column if cell != consistency.IDLE_CELL]
-    if not cells:
+    active_cells = [cell for cell in column if cell != consistency.IDLE_CELL]
+    if not active_cells:
         return (" ", "t")
-    glyph, style, _ = next((look for cell, look in LOOK_BY_CELL.items() if cell in cells), DONE_LOOK)
+    for cell, (glyph, style, _) in LOOK_BY_CELL.items():
+        if cell in active_cells:
+            return (glyph, style)
+    glyph, style, _ = DONE_LOOK
     return (glyph, style)
 
 
@@ -60,10 +63,12 @@ def describe_check(check: CheckState) -> list[Line]:
         verdict = line((format_counts(analysis), "t" if analysis.verdict is Verdict.VALID else "warn"))
     else:
         verdict = line(("starting the check", "dim"))
-    limit = check.error or (check.describe_unled() if check.is_running else "")
+    caveat = check.error
+    if not caveat and check.is_running:
+        caveat = check.describe_unled()
     stale = "stale reads" if check.stale_reads and check.is_running else ""
     keys = line(("C", "key"), (" details", "dim"))
-    return [verdict, line((limit, "warn")), line((stale, "warn")), draw_check_legend(check), keys]
+    return [verdict, line((caveat, "warn")), line((stale, "warn")), draw_check_legend(check), keys]
 
 
 def draw_check_legend(check: CheckState) -> Line:
@@ -71,7 +76,10 @@ def draw_check_legend(check: CheckState) -> Line:
 
     Without a legend, the glyph could be mistaken for data loss.
     """
-    glyph, style, word = LOOK_BY_CELL[consistency.FAILED_CELL]
-    lanes = (lane for tick in _skip_warm_up(check).ticks for lane in tick.lanes)
-    has_failure = bool(check.not_done) and any(consistency.FAILED_CELL in lane for lane in lanes)
-    return line((glyph, style), (f" request {word}", "dim")) if has_failure else EMPTY_LINE
+    if not check.not_done:
+        return EMPTY_LINE
+    for tick in _skip_warm_up(check).ticks:
+        if any(consistency.FAILED_CELL in lane for lane in tick.lanes):
+            glyph, style, label = LOOK_BY_CELL[consistency.FAILED_CELL]
+            return line((glyph, style), (f" request {label}", "dim"))
+    return EMPTY_LINE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from typing import cast
+from typing import NamedTuple, cast
 
 from console.model.diagnosis import (
     RULES_AUTHOR,
@@ -31,6 +31,14 @@ from console.util.structs import replace
 from .base import NAME_WIDTH, Pane
 from .faults import list_shown_injections
 from .labeled_rows import LABEL_WIDTH, LabeledRow, fit_rows
+from .shown_diagnosis import (
+    find_contradiction,
+    find_deciding_test,
+    find_open_cause,
+    find_open_diagnosis,
+    find_shown_run,
+    list_unseen_faults,
+)
 
 _STATUS_WORDS = {
     DiagnosisStatus.STREAMING: ("streaming", "accent"),
@@ -44,117 +52,6 @@ MAX_OTHER_INCIDENTS = 3
 MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.
 
 
-def find_rules_answer(view: View) -> DiagnosisRun | None:
-    """Return the current rule-based diagnosis of the incident that a model is diagnosing, or None."""
-    run = view.diagnosis
-    if run is None or run.author == RULES_AUTHOR or run.incident not in view.verdicts:
-        return None
-    diagnosis = view.verdicts[run.incident]
-    return DiagnosisRun(run.incident, RULES_AUTHOR, DiagnosisStatus.DONE, run.started, diagnosis=diagnosis)
-
-
-def find_shown_run(view: View) -> DiagnosisRun | None:
-    """Return the diagnosis run to display, or None.
-
-    A diagnosis of a cause that has ended is hidden once a new fault or incident starts.
-    """
-    run = None if build_cluster_status(view).is_unknown else view.diagnosis
-    if run is None or run.status is DiagnosisStatus.STREAMING:
-        return run
-    causes = build_cluster_status(view).causes
-    if any(cause.incident.id == run.incident and not cause.is_over for cause in causes):
-        return run
-    is_of_present_fault = any(record.has_incident(run.incident) for record in view.fault_records if record.running)
-    news = [cause.incident.opened for cause in causes if not cause.is_over]
-    in_force = {cause.incident.id for cause in causes if cause.is_in_force} - {run.incident}
-    news += [record.began for record in view.fault_records if not record.incident or record.incident in in_force]
-    is_newest = view.latest_record is not None and view.latest_record.incident == run.incident and is_of_present_fault
-    return None if any(t > run.started for t in news) and not is_newest else run
-
-
-def list_unseen_faults(view: View) -> list[str]:
-    """Return a message for each undetected active fault. If no fault is active, consider the most recent one."""
-    if build_cluster_status(view).is_unknown:
-        return []
-    present = [record for record in view.fault_records if record.running] or view.fault_records[-1:]
-    return [
-        f"Not detected yet: {record.title}." if record.running else f"Not detected: {record.title}."
-        for record in present
-        if record.detected is None and record.injections
-    ]
-
-
-def find_open_diagnosis(view: View) -> Diagnosis | None:
-    """Return the diagnosis to display and take commands from, or None.
-
-    If the symptoms have ended but the fault is still active, the diagnosis says so. If the cause is ongoing, the
-    severity is raised to match the cluster status.
-    """
-    run = find_shown_run(view)
-    if run is None:
-        return None
-    status = build_cluster_status(view)
-    cause = next((cause for cause in status.causes if cause.incident.id == run.incident), None)
-    if cause is not None and cause.is_in_force and cause.diagnosis.is_over:
-        return _mark_still_active(cause.diagnosis)
-    if cause is None or cause.diagnosis.is_over:
-        return _choose_author(view)
-    diagnosis = _choose_author(view)
-    return diagnosis and replace(diagnosis, severity=status.raise_severity(diagnosis.severity))
-
-
-def _mark_still_active(diagnosis: Diagnosis) -> Diagnosis:
-    note = "No symptoms now; fault still active."
-    sections = diagnosis.sections and replace(diagnosis.sections, evidence=(note,))
-    return replace(diagnosis, narrative=f"{diagnosis.headline}. {note}", sections=sections)
-
-
-def _choose_author(view: View) -> Diagnosis | None:
-    """Return the model's diagnosis if there is one, otherwise the rule-based diagnosis.
-
-    The rule-based diagnosis is also preferred if the model contradicts it on an incident with a reported cause (a
-    fact), or if the cause has ended, because only the rule-based text says so.
-    """
-    rules = find_rules_answer(view)
-    if rules and rules.diagnosis:
-        is_stated = any(i.facts for i in view.incidents if i.id == rules.incident)
-        if rules.diagnosis.is_over or (is_stated and find_contradiction(view)):
-            return rules.diagnosis
-    return next((r.diagnosis for r in (view.diagnosis, rules) if r and r.diagnosis), None)
-
-
-def find_contradiction(view: View) -> DiagnosisRun | None:
-    """Return the rule-based run, or else the latest run by another author, if it contradicts the diagnosis.
-
-    Two diagnoses of an incident disagree if they name a different fault or component.
-    """
-    run = view.diagnosis
-    if run is None or run.diagnosis is None:
-        return None
-    answer = (run.diagnosis.fault, run.diagnosis.component)
-    for other in (find_rules_answer(view), *reversed(view.earlier)):
-        if other and other.incident == run.incident and other.author != run.author and other.diagnosis is not None:
-            return other if (other.diagnosis.fault, other.diagnosis.component) != answer else None
-    return None
-
-
-def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
-    """Return a test that distinguishes two diagnoses, or an empty string.
-
-    If one diagnosis lists the other as a hypothesis, that hypothesis's test is used. Otherwise the first test is used.
-    """
-    for a, b in ((run, other), (other, run)):
-        if a.diagnosis is None or b.diagnosis is None:
-            continue
-        rival = (b.diagnosis.fault, b.diagnosis.component)
-        rival_tests = [h.test for h in a.diagnosis.hypotheses if (h.fault, h.component) == rival and h.test]
-        if rival_tests:
-            return rival_tests[0]
-    diagnoses = [each.diagnosis for each in (run, other) if each.diagnosis is not None]
-    tests = [hypothesis.test for diagnosis in diagnoses for hypothesis in diagnosis.hypotheses if hypothesis.test]
-    return tests[0] if tests else ""
-
-
 def _is_reading(run: DiagnosisRun) -> bool:
     return run.status is DiagnosisStatus.STREAMING and run.author != RULES_AUTHOR and not run.text
 
@@ -166,9 +63,21 @@ def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
 
 def _wrap_paragraph(text: str, columns: int, style: str = "t", label: Line = EMPTY_LINE, indent: int = 0) -> list[Line]:
     """Wrap text, with an optional label before the first line."""
-    rows = wrap(clean_block(text), columns - indent)
-    first = pad(label, indent) if indent else label
-    return [line(*(first if n == 0 else ((" " * indent, "t"),)), (row, style)) for n, row in enumerate(rows)]
+    prefix = pad(label, indent) if indent else label
+    lines = []
+    for row in wrap(clean_block(text), columns - indent):
+        lines.append(line(*prefix, (row, style)))
+        prefix = line(" " * indent)
+    return lines
+
+
+class _RunState(NamedTuple):
+    """The parts of a diagnosis run that affect scrolling."""
+
+    author: str
+    started: float
+    status: DiagnosisStatus
+    has_text: bool
 
 
 class DiagnosisView(Pane):
@@ -182,20 +91,22 @@ class DiagnosisView(Pane):
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
         self.shows_evidence = False  # Whether the hypotheses are shown below the diagnosis.
-        # The displayed run's author, start time, status and whether it has any text yet.
-        self._shown_run: tuple[str, float, DiagnosisStatus, bool] | None = None
+        self._shown_run: _RunState | None = None
 
     def watch_view(self) -> None:
         """Auto-scroll while a new diagnosis streams in. Before and after streaming, scroll to the top."""
         run = self.view.diagnosis
-        run_state = None if run is None else (run.author, run.started, run.status, bool(run.text))
-        before = self._shown_run
-        self._shown_run = run_state
-        if run_state is not None and run_state != before:
-            is_new = before is None or before[:2] != run_state[:2]
-            read_along = self.follow or (before is not None and not before[3] and not self.first_row)
-            self.set_follow(self._is_writing and (is_new or read_along))
-            if is_new or read_along:
+        previous = self._shown_run
+        current = None if run is None else _RunState(run.author, run.started, run.status, bool(run.text))
+        self._shown_run = current
+        if current is not None and current != previous:
+            if previous is None or (previous.author, previous.started) != (current.author, current.started):
+                should_scroll = True
+            else:  # It is the same run, so leave the position alone if the operator has scrolled.
+                is_waiting_at_top = not previous.has_text and not self.first_row
+                should_scroll = self.follow or is_waiting_at_top
+            self.set_follow(self._is_writing and should_scroll)
+            if should_scroll:
                 self.first_row = 0
         self.rebuild()
 
@@ -229,25 +140,30 @@ class DiagnosisView(Pane):
         if self.streaming:
             is_paused = self._is_writing and not self.follow
             return super().build_footer() if is_paused else line(("esc", "key"), (" cancel", "dim"))
-        below = len(self._all_rows) - self.first_row - self.body_height
-        more_line = line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
-        has_evidence = find_shown_run(self.view) is not None and not self.shows_evidence
-        return join_parts(
-            [line(("E", "key"), (" evidence", "dim")) if has_evidence else (), more_line], self.body_width - 2
-        )
+        parts = []
+        if find_shown_run(self.view) is not None and not self.shows_evidence:
+            parts.append(line(("E", "key"), (" evidence", "dim")))
+        rows_below = len(self._all_rows) - self.first_row - self.body_height
+        if rows_below > 0:
+            parts.append(line((f"{rows_below} more below", "dim")))
+        return join_parts(parts, self.body_width - 2)
 
     def build_rows(self, columns: int) -> list[Row]:
         run = find_shown_run(self.view)
-        unseen = [row for text in list_unseen_faults(self.view) for row in _wrap_paragraph(text, columns, "strong")]
+        unseen: list[Line] = []
+        for text in list_unseen_faults(self.view):
+            unseen += _wrap_paragraph(text, columns, "strong")
         if run is None:
-            return [Row(r) for r in unseen or self._build_no_diagnosis(columns)]
+            return [Row(row) for row in unseen or self._build_no_diagnosis(columns)]
+
         diagnosis = find_open_diagnosis(self.view)
         above = [*self._build_notes(run, diagnosis, columns), *unseen]
         others = build_other_incidents(self.view, run, columns)
         below = self._build_follow_up(run, diagnosis, columns)
         rows = [*above, *others]
         if diagnosis is not None:
-            height = sys.maxsize if self.shows_evidence else self.body_height - len([*rows, *filter(None, below)])
+            used_rows = len(rows) + sum(1 for row in below if row)
+            height = sys.maxsize if self.shows_evidence else self.body_height - used_rows
             rows += self._build_diagnosis(run, diagnosis, columns, height)
         rows += below
 
@@ -256,13 +172,15 @@ class DiagnosisView(Pane):
             rows = [dim_line(row) for row in rows]
         filled_rows = [row for row in rows if row]
         fits_without_gaps = not self.streaming and len(filled_rows) <= self.body_height < len(rows)
-        return [Row(r) for r in (filled_rows if fits_without_gaps else rows)]
+        if fits_without_gaps:
+            rows = filled_rows
+        return [Row(row) for row in rows]
 
     def _build_notes(self, run: DiagnosisRun, diagnosis: Diagnosis | None, columns: int) -> list[Line]:
         """Return the model's status, and a note if the incident was a false alarm."""
         rows = [] if run.author == RULES_AUTHOR else [*self._build_status_lines(run, columns), EMPTY_LINE]
         has_stalled = diagnosis is not None and bool(diagnosis.stalled_s)
-        if not has_stalled and any(i.flicker for i in self.view.incidents if i.id == run.incident):
+        if not has_stalled and any(each.flicker for each in self.view.incidents if each.id == run.incident):
             rows.append(line(("withdrawn: false alarm, no action needed", "warn")))
         return rows
 
@@ -275,7 +193,9 @@ class DiagnosisView(Pane):
             rows = [LabeledRow("Cause", ((diagnosis.narrative, "t"),))]
             impact = measured.sections.impact if measured.sections else ()
         else:
-            headline = sections.headline.removesuffix(".") + ("" if run.author == RULES_AUTHOR else " (rule-based)")
+            headline = sections.headline.removesuffix(".")
+            if run.author != RULES_AUTHOR:
+                headline += " (rule-based)"
             rows = [
                 LabeledRow("Cause", _style_sentences(sections.cause)),
                 LabeledRow("Evidence", _style_sentences(sections.evidence), is_optional=True),
@@ -292,8 +212,10 @@ class DiagnosisView(Pane):
         return lines if cause is not None else lines + build_commands(diagnosis, columns)
 
     def _choose_impact_style(self, run: DiagnosisRun) -> str:
-        records = (record for record in self.view.fault_records if record.has_incident(run.incident))
-        return next((choose_impact_tone(record.impact) for record in records), "t")
+        for record in self.view.fault_records:
+            if record.has_incident(run.incident):
+                return choose_impact_tone(record.impact)
+        return "t"
 
     def _build_follow_up(self, run: DiagnosisRun, diagnosis: Diagnosis | None, columns: int) -> list[Line]:
         """Return the rows below the diagnosis. Streaming text comes last because the pane scrolls with it."""
@@ -314,7 +236,8 @@ class DiagnosisView(Pane):
         elif build_cluster_status(self.view).state.impact is Impact.NONE:
             text = "No incidents. A diagnosis appears here when one is detected."
         elif build_cluster_status(self.view).is_unknown:
-            reason = next(iter(list_reasons(self.view.cluster, self.view.incidents)), "state unknown")
+            reasons = list_reasons(self.view.cluster, self.view.incidents)
+            reason = reasons[0] if reasons else "state unknown"
             text = f"{reason[:1].upper()}{reason[1:]}. Diagnosis is paused until the cluster is observable."
         else:
             reasons = list_reasons(self.view.cluster, self.view.incidents)[:MAX_OTHER_INCIDENTS]
@@ -351,10 +274,9 @@ class DiagnosisView(Pane):
             f"{other_run.author}: {other_diagnosis.fault} on {other_diagnosis.component}."
         )
         rows = [EMPTY_LINE, line(("▲ CONTRADICTION ", "chip-warn")), *_wrap_paragraph(message, columns, "warn")]
-        test = find_deciding_test(run, other_run)
-        return rows + (
-            _wrap_paragraph(test, columns, "strong", line(("Next test", "head")), LABEL_WIDTH) if test else []
-        )
+        if test := find_deciding_test(run, other_run):
+            rows += _wrap_paragraph(test, columns, "strong", line(("Next test", "head")), LABEL_WIDTH)
+        return rows
 
     def _build_ambiguity(self, run: DiagnosisRun, columns: int) -> list[Line]:
         """Return the rows that show two competing hypotheses of one diagnosis and the test that distinguishes them."""
@@ -378,9 +300,7 @@ class DiagnosisView(Pane):
         if run is None:
             return EMPTY_LINE
         if diagnosis is not None and diagnosis.is_over and not self.streaming:
-            cause = next(
-                (each for each in build_cluster_status(self.view).causes if each.incident.id == run.incident), None
-            )
+            cause = find_open_cause(self.view, run.incident)
             if cause is not None and not cause.is_in_force:
                 return line(("recovering", "dim"))
             return line(("watching" if self.view.find_cause(run.incident) else "ended", "dim"))
@@ -395,11 +315,12 @@ class DiagnosisView(Pane):
         if build_cluster_status(self.view).is_unknown:
             return [line(("state unknown", "dim"))]
         if run is None:
-            return [line((next(iter(list_unseen_faults(self.view)), "no incident to diagnose"), "dim"))]
+            unseen = list_unseen_faults(self.view)
+            return [line((unseen[0] if unseen else "no incident to diagnose", "dim"))]
         if diagnosis is None:
             return [self.build_status(), line((run.error, "bad"))] if run.error else [self.build_status()]
-        clash = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
-        return [clash, line((diagnosis.headline, "dim" if diagnosis.is_over else "strong")), self.build_status()]
+        warning = line(("▲ CONTRADICTION", "warn")) if find_contradiction(self.view) is not None else EMPTY_LINE
+        return [warning, line((diagnosis.headline, "dim" if diagnosis.is_over else "strong")), self.build_status()]
 
 
 def _build_severity(diagnosis: Diagnosis) -> Span:
@@ -412,13 +333,12 @@ def _style_sentences(sentences: Sequence[str], first_style: str = "t") -> tuple[
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
     """Return the headlines of other ongoing incidents. Only the most severe incident is shown in full."""
-    other_causes = [
-        c
-        for c in build_cluster_status(view).causes
-        if c.incident.sure and not c.is_over and c.incident.id != run.incident
-    ]
-    headlines = (f"{cause.diagnosis.headline}." for cause in other_causes[-MAX_OTHER_INCIDENTS:])
-    return [row for headline in headlines for row in _wrap_paragraph(headline, columns, "strong")]
+    confirmed_causes = [cause for cause in build_cluster_status(view).causes if cause.incident.sure]
+    other_causes = [cause for cause in confirmed_causes if not cause.is_over and cause.incident.id != run.incident]
+    rows: list[Line] = []
+    for cause in other_causes[-MAX_OTHER_INCIDENTS:]:
+        rows += _wrap_paragraph(f"{cause.diagnosis.headline}.", columns, "strong")
+    return rows
 
 
 def describe_action(diagnosis: Diagnosis, cause: Injection | None, view: View) -> tuple[Span, ...]:
@@ -440,41 +360,46 @@ def build_commands(diagnosis: Diagnosis, columns: int) -> list[Line]:
     """Return the repair commands and their risks, unless the cause has ended."""
     if diagnosis.is_over:
         return []
-    rows = list[Line]()
-    for n, command in enumerate(diagnosis.commands):
-        rows += _wrap_paragraph(command, columns, "info", line(("" if n else "Commands", "head")), LABEL_WIDTH)
+    rows = _wrap_list("Commands", diagnosis.commands, columns, "info")
     if diagnosis.commands:
-        hint = ("never run automatically; ", "dim"), ("c", "key"), (" copy", "dim")
-        rows.append(line((" " * LABEL_WIDTH, "t"), *hint))
-    for n, suggested in enumerate(diagnosis.suggested):
-        label = line(("" if n else "Model", "head"))
-        rows += _wrap_paragraph(f"suggested (unverified): {suggested}", columns, "dim", label, LABEL_WIDTH)
-    for n, risk in enumerate(diagnosis.risks):
-        rows += _wrap_paragraph(risk, columns, "warn", line(("" if n else "Risks", "head")), LABEL_WIDTH)
+        rows.append(line(" " * LABEL_WIDTH, ("never run automatically; ", "dim"), ("c", "key"), (" copy", "dim")))
+    suggestions = [f"suggested (unverified): {command}" for command in diagnosis.suggested]
+    rows += _wrap_list("Model", suggestions, columns, "dim")
+    rows += _wrap_list("Risks", diagnosis.risks, columns, "warn")
+    return rows
+
+
+def _wrap_list(label: str, items: Sequence[str], columns: int, style: str) -> list[Line]:
+    """Wrap each item as a paragraph, with the label before the first one."""
+    rows: list[Line] = []
+    for index, text in enumerate(items):
+        head = line((label, "head")) if index == 0 else EMPTY_LINE
+        rows += _wrap_paragraph(text, columns, style, head, LABEL_WIDTH)
     return rows
 
 
 def build_hypotheses(diagnosis: Diagnosis, columns: int) -> list[Line]:
     """Return the rows for the top hypothesis and its plausible alternatives."""
-    shown_hypotheses = (h for n, h in enumerate(diagnosis.hypotheses) if not n or h.confidence >= MIN_SHOWN_CONFIDENCE)
-    shown_hypotheses = (replace(h, test="") if diagnosis.is_over else h for h in shown_hypotheses)
-    return [
-        EMPTY_LINE,
-        *(row for rank, h in enumerate(shown_hypotheses, 1) for row in _build_hypothesis(rank, h, columns)),
-    ]
+    alternatives = [each for each in diagnosis.hypotheses[1:] if each.confidence >= MIN_SHOWN_CONFIDENCE]
+    rows = [EMPTY_LINE]
+    for rank, hypothesis in enumerate([*diagnosis.hypotheses[:1], *alternatives], 1):
+        if diagnosis.is_over:
+            hypothesis = replace(hypothesis, test="")
+        rows += _build_hypothesis(rank, hypothesis, columns)
+    return rows
 
 
-def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:
+def _build_hypothesis(rank: int, hypothesis: Hypothesis, columns: int) -> list[Line]:
     """Return the rows for a hypothesis: a confidence bar, the evidence for and against, and the deciding test."""
     tone = "accent" if rank == 1 else "dim"
-    name = line((f"{rank} ", "dim"), (f"{h.fault} ", "strong"), (h.component, "strong"))
-    right = line(*draw_bar(h.confidence, BAR_WIDTH, tone), (f" {100 * h.confidence:2.0f}%", tone))
+    name = line((f"{rank} ", "dim"), (f"{hypothesis.fault} ", "strong"), (hypothesis.component, "strong"))
+    right = line(*draw_bar(hypothesis.confidence, BAR_WIDTH, tone), (f" {100 * hypothesis.confidence:2.0f}%", tone))
     room = columns - measure_width(right) - 1
     rows = [line(*pad(name, room), " ", *right)]
-    for text in h.supporting:
+    for text in hypothesis.supporting:
         rows += _wrap_paragraph(remove_delay(text), columns - 2, "t", line("  ", ("+ ", "ok")), 4)
-    for text in h.against:
+    for text in hypothesis.against:
         rows += _wrap_paragraph(remove_delay(text), columns - 2, "t", line("  ", ("− ", "bad")), 4)
-    if h.test:
-        rows += _wrap_paragraph(h.test, columns - 2, "info", line("  ", ("To confirm: ", "head")), 14)
+    if hypothesis.test:
+        rows += _wrap_paragraph(hypothesis.test, columns - 2, "info", line("  ", ("To confirm: ", "head")), 14)
     return rows

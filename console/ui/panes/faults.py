@@ -62,10 +62,13 @@ _BRIEF_WORDS = {
     "transactions blocked for": "txns blocked",
 }
 KIND_WIDTH = 18
+NARROW_KIND_WIDTH = 14  # Used below `MIN_WIDE_COLUMNS`.
+MIN_WIDE_COLUMNS = 50
 TIME_LEFT_WIDTH = 12
 MIN_BAR_WIDTH = 6
 MAX_EARLIER = 100
 INDENT = 2
+EXPIRY_WARNING_S = 30
 
 
 def measure_life_left(injection: Injection, view: View) -> float:
@@ -89,20 +92,32 @@ def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
 
 def _collapse_domain(active: list[Injection]) -> list[Injection]:
     """Collapse a host or zone fault to one injection, unless any of its injections is stuck or already undone."""
-    if not active or not active[0].domain or any(each.state.stuck or each.state.undone for each in active):
+    if not active or not active[0].domain:
         return active
-    unsettled = [each for each in active if each.state is not InjectionState.VERIFIED]
-    return (unsettled or active)[:1]
+    if any(injection.state.stuck or injection.state.undone for injection in active):
+        return active
+    for injection in active:
+        if injection.state is not InjectionState.VERIFIED:
+            return [injection]  # Show the one that is still in progress.
+    return [active[0]]
 
 
 def _describe_progress(injection: Injection, view: View) -> str:
     times = injection.params.get("times")
-    if injection.kind != FaultWord.CRASH_LOOP or injection.state is not InjectionState.APPLYING or not times:
-        return _STATE_WORDS.get(injection.state, injection.state.label)
-    records = (record for record in view.fault_records if injection in record.injections)
-    incidents = (each.incident for record in records for each in record.incidents)
-    exits = max((f.times for each in incidents for f in each.findings if f.symptom is Symptom.EXITED), default=0)
-    return f"killed {min(exits, times):.0f} of {times:.0f} times"
+    if injection.kind == FaultWord.CRASH_LOOP and injection.state is InjectionState.APPLYING and times:
+        return f"killed {min(_count_exits(injection, view), times):.0f} of {times:.0f} times"
+    return _STATE_WORDS.get(injection.state, injection.state.label)
+
+
+def _count_exits(injection: Injection, view: View) -> int:
+    """Return the highest exit count among the incidents that the injection caused."""
+    counts: list[int] = []
+    for record in view.fault_records:
+        if injection not in record.injections:
+            continue
+        for linked in record.incidents:
+            counts += [finding.times for finding in linked.incident.findings if finding.symptom is Symptom.EXITED]
+    return max(counts, default=0)
 
 
 class Faults(Pane):
@@ -122,18 +137,30 @@ class Faults(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        rows = [row for each in list_shown_injections(view) for row in self._build_active(*each, columns)]
-        if view.disarmed:
-            is_long = count_cells(view.disarmed) > columns - DISARMED_BAR_WIDTH
-            reason = [line((text, "warn")) for text in wrap(view.disarmed, columns)] if is_long else []
-            rows = [*map(Row, (*build_disarmed_bar("" if is_long else view.disarmed, columns), *reason)), *rows]
+        rows = self._build_disarmed_rows(columns) if view.disarmed else []
+        for injection, progress in list_shown_injections(view):
+            rows += self._build_active(injection, progress, columns)
         if not rows:
             empty_text = "No active faults" if view.cluster.instances else "No faults from this console"
             rows = [Row(line((f"○ {empty_text}", "dim")))]
-        earlier = [record for record in view.fault_records[-MAX_EARLIER:] if not _is_listed_as_active(record)]
+        return rows + self._build_earlier_rows(columns)
+
+    def _build_disarmed_rows(self, columns: int) -> list[Row]:
+        """Return the disarmed bar. A reason that does not fit in the bar is wrapped below it."""
+        reason = self.view.disarmed
+        if count_cells(reason) <= columns - DISARMED_BAR_WIDTH:
+            return [Row(each) for each in build_disarmed_bar(reason, columns)]
+        rows = [Row(each) for each in build_disarmed_bar("", columns)]
+        return rows + [Row(line((text, "warn"))) for text in wrap(reason, columns)]
+
+    def _build_earlier_rows(self, columns: int) -> list[Row]:
+        """Return the outcomes of earlier faults that match the filter, newest first."""
+        earlier = [record for record in self.view.fault_records[-MAX_EARLIER:] if not _is_listed_as_active(record)]
         outcomes = [build_outcome(record) for record in reversed(earlier)]
         outcomes.sort(key=lambda outcome: not outcome.is_injected)  # List injected faults first.
         width = min(columns // 3, max((count_cells(outcome.title) for outcome in outcomes), default=0))
+
+        rows: list[Row] = []
         for outcome in outcomes:
             lines = [*_build_outcome_lines(outcome, width, columns), *_build_side_effect_lines(outcome)]
             if is_match(self.filter_text, " ".join(map(get_plain_text, lines))):
@@ -142,9 +169,11 @@ class Faults(Pane):
 
     def _build_active(self, injection: Injection, progress: str, columns: int) -> list[Row]:
         """Return the rows for an active injection. A fault's side effects are listed under its first injection."""
-        outcomes = (build_outcome(record) for record in self.view.fault_records if record.injection == injection.id)
-        side_effects = (Row(each) for outcome in outcomes for each in _build_side_effect_lines(outcome))
-        return [*self._build_injection(injection, progress, columns), *side_effects]
+        rows = self._build_injection(injection, progress, columns)
+        for record in self.view.fault_records:
+            if record.injection == injection.id:
+                rows += map(Row, _build_side_effect_lines(build_outcome(record)))
+        return rows
 
     def _build_injection(self, injection: Injection, progress: str, columns: int) -> list[Row]:
         label = line(*name_injection(injection), "  ")
@@ -156,12 +185,14 @@ class Faults(Pane):
             return [Row(line(*label, *state), injection.id)]
         time_left = line(" ", *self._build_time_left(injection))
         room = columns - measure_width(label) - measure_width(state) - TIME_LEFT_WIDTH - 2
-        drain = draw_bar(measure_life_left(injection, self.view), room, "act") if room >= MIN_BAR_WIDTH else ()
-        return [Row(line(*label, *state, "  " if drain else "", *drain, *time_left), injection.id)]
+        bar = EMPTY_LINE
+        if room >= MIN_BAR_WIDTH:
+            bar = line("  ", *draw_bar(measure_life_left(injection, self.view), room, "act"))
+        return [Row(line(*label, *state, *bar, *time_left), injection.id)]
 
     def _build_time_left(self, injection: Injection) -> Line:
         left_s = measure_time_left(injection, self.view)
-        return line((f"{format_duration(left_s)} left", "warn" if left_s < 30 else "t"))
+        return line((f"{format_duration(left_s)} left", "warn" if left_s < EXPIRY_WARNING_S else "t"))
 
     # Border
 
@@ -184,17 +215,15 @@ class Faults(Pane):
     def build_summary(self) -> list[Line]:
         view = self.view
         if view.active:
-            parts = [
-                line(
-                    *name_injection(i),
-                    " ",
-                    *(self._build_time_left(i) if _has_time_left(i) else line(progress)),
-                )
-                for i, progress in list_shown_injections(view)
-            ]
+            parts = []
+            for injection, progress in list_shown_injections(view):
+                state = self._build_time_left(injection) if _has_time_left(injection) else line(progress)
+                parts.append(line(*name_injection(injection), " ", *state))
             return [*parts, self.build_footer()]
-        if (last := next((record for record in reversed(view.fault_records) if record.injection), None)) is not None:
-            outcome = build_outcome(last)
+
+        injected_records = [record for record in view.fault_records if record.injection]
+        if injected_records:
+            outcome = build_outcome(injected_records[-1])
             title = line(("last: ", "dim"), outcome.title)
             has_room = measure_width(title) + count_cells(f" · {outcome.clients}") <= self.summary_width
             return [title, line(outcome.clients if has_room else _shorten(outcome.clients)), self.build_status()]
@@ -253,7 +282,8 @@ def build_entry_line(entry: FaultEntry, columns: int) -> Line:
     fault = entry.fault
     availability = entry.availability
     kind = clean_text(fault.kind)
-    kind_width = max(KIND_WIDTH if columns >= 50 else 14, count_cells(kind) + 1)
+    min_kind_width = KIND_WIDTH if columns >= MIN_WIDE_COLUMNS else NARROW_KIND_WIDTH
+    kind_width = max(min_kind_width, count_cells(kind) + 1)
     if availability.ok:
         head = line("  ", *pad(line((kind, "t")), kind_width))
         return line(*head, *fit_words(fault.summary, columns - measure_width(head), "dim"))

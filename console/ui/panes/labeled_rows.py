@@ -27,8 +27,9 @@ def fit_rows(rows: Sequence[LabeledRow], columns: int, height: int) -> list[Line
     The remaining sentences are added round-robin, so that no row takes all the space.
     """
     rows = [row for row in rows if row.sentences]
-    counts = [0 if row.is_optional else 1 for row in rows]
-    for count in range(1, max((len(row.sentences) for row in rows), default=0) + 1):
+    counts = [0 if row.is_optional else 1 for row in rows]  # Sentences shown per row.
+    max_count = max((len(row.sentences) for row in rows), default=0)
+    for count in range(1, max_count + 1):
         for index, row in enumerate(rows):
             if counts[index] != count - 1 or count > len(row.sentences):
                 continue

@@ -26,7 +26,18 @@ from console.ui.formatting import format_age, format_count
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.faults import list_shown_injections, name_injection
-from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, draw_bar, join_parts, line, pad, wrap
+from console.ui.styled_text import (
+    EMPTY_LINE,
+    Line,
+    Span,
+    count_cells,
+    draw_bar,
+    join_parts,
+    line,
+    pad,
+    wrap,
+    wrap_after,
+)
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.vantage_words import choose_glyph, describe_pd_state
 from console.ui.widgets.listing import Listing, Row, is_match
@@ -80,20 +91,24 @@ class RegionTable(Listing):
         cluster = self.view.cluster
         region_list = cluster.region_list
         has_list = _has_list(self.view)
-        total = cluster.regions.total if not has_list else region_list.total
-        parts = [] if total is None else [line((pluralize(total, "region"), "dim"))]
-        if (
-            has_list
-            and region_list.at is not None
-            and (region_list.error or self.view.now - region_list.at > STALE_LIST_S)
-        ):
-            parts.insert(0, line((f"as of {format_age(self.view.now - region_list.at)} ago", "warn")))
+        parts = []
+        if has_list and region_list.at is not None:
+            age_s = self.view.now - region_list.at
+            if region_list.error or age_s > STALE_LIST_S:
+                parts.append(line((f"as of {format_age(age_s)} ago", "warn")))
+
+        total = region_list.total if has_list else cluster.regions.total
+        if total is not None:
+            parts.append(line((pluralize(total, "region"), "dim")))
+
         if has_list and region_list.is_whole:
             counts = Counter(health.state for health in self.evaluated)
-            problems = (state for state in RegionState if counts[state] and state is not RegionState.OK)
-            parts += [line((f"{counts[s]} {s.label}", _STATE_STYLES.get(s, "warn"))) for s in problems]
+            for state in RegionState:
+                if counts[state] and state is not RegionState.OK:
+                    parts.append(line((f"{counts[state]} {state.label}", _STATE_STYLES.get(state, "warn"))))
         else:
-            parts += [line((f"{n:,} {check}", "warn")) for check, n in cluster.regions.counts.items() if n]
+            parts += [line((f"{count:,} {check}", "warn")) for check, count in cluster.regions.counts.items() if count]
+
         faults = [name_injection(injection) for injection, _ in list_shown_injections(self.view)]
         return join_parts([*parts, *faults], self.body_width - 14)
 
@@ -111,22 +126,31 @@ class RegionTable(Listing):
         self._needs_legend = False
         if not _has_list(view):
             return [*_build_store_rows(view, columns), *_build_note(_explain_missing_list(view), columns)]
-        shown_regions = [h for h in self.evaluated if is_match(self.filter_text, _build_search_text(h))]
-        stores = sorted(
-            {*_list_stores(view.cluster), *(n for h in self.evaluated for n in h.peers)}, key=natural_sort_key
-        )
-        width = max((count_cells(name) + 2 for name in stores), default=0)
-        room = (columns - OTHER_COLUMNS_WIDTH) // max(1, len(stores)) - 1
-        if region_list.is_whole and width <= room:
-            self._needs_legend = room < WORD_WIDTH
-            width = width if self._needs_legend else max(width, min(room, WORD_WIDTH + 1))
-            rows = self._build_matrix(shown_regions, stores, width, columns)
+
+        shown_regions = [health for health in self.evaluated if is_match(self.filter_text, _build_search_text(health))]
+        stores = self._list_matrix_stores()
+        store_width = max((count_cells(name) + 2 for name in stores), default=0)
+        max_store_width = (columns - OTHER_COLUMNS_WIDTH) // max(1, len(stores)) - 1
+        if region_list.is_whole and store_width <= max_store_width:
+            self._needs_legend = max_store_width < WORD_WIDTH
+            if not self._needs_legend:  # Make room for the label beside each glyph.
+                store_width = max(store_width, min(max_store_width, WORD_WIDTH + 1))
+            rows = self._build_matrix(shown_regions, stores, store_width, columns)
         else:
             rows = [*_build_store_rows(view, columns), *_build_list(shown_regions, view, columns)]
+
         if not shown_regions and self.filter_text:
-            return [*rows, *_build_note("no row matches the filter", columns)]
-        note = "" if region_list.is_whole or shown_regions else "Unhealthy, hot and moving regions appear here."
-        return [*rows, *_build_note(note, columns)]
+            rows += _build_note("no row matches the filter", columns)
+        elif not shown_regions and not region_list.is_whole:
+            rows += _build_note("Unhealthy, hot and moving regions appear here.", columns)
+        return rows
+
+    def _list_matrix_stores(self) -> list[str]:
+        """Return the current stores, plus any other store that still holds a peer."""
+        names = set(_list_stores(self.view.cluster))
+        for health in self.evaluated:
+            names.update(health.peers)
+        return sorted(names, key=natural_sort_key)
 
     def _build_matrix(self, shown: list[RegionHealth], stores: list[str], width: int, columns: int) -> list[Row]:
         view = self.view
@@ -142,10 +166,13 @@ class RegionTable(Listing):
             grows="change",
         )
         leaders = Counter(health.leader for health in self.evaluated)
-        head: dict[str, Cell] = {c.key: (c.title, "head") for c in table.columns}
-        head |= {f"@{name}": _build_store_name(view, name) for name in stores}
-        sums: dict[str, Cell] = {f"@{n}": (f"  {leaders[n]}", "strong" if leaders[n] else "dim") for n in stores}
-        rows = [Row(table.build_row(head)), Row(table.build_row({"id": ("leaders", "head"), **sums}))]
+        header: dict[str, Cell] = {column.key: (column.title, "head") for column in table.columns}
+        leader_totals: dict[str, Cell] = {"id": ("leaders", "head")}
+        for name in stores:
+            header[f"@{name}"] = _build_store_name(view, name)
+            leader_totals[f"@{name}"] = (f"  {leaders[name]}", "strong" if leaders[name] else "dim")
+
+        rows = [Row(table.build_row(header)), Row(table.build_row(leader_totals))]
         for health in shown:
             peers = {f"@{name}": self._build_peer(health, state) for name, state in health.peers.items()}
             rows.append(Row(table.build_row({**_build_cells(health, view), **peers}), str(health.region.id)))
@@ -154,16 +181,19 @@ class RegionTable(Listing):
     def _build_peer(self, health: RegionHealth, state: PeerState) -> Span:
         glyph, style = _PEER_GLYPHS[state]
         change = health.region.change
-        if state is PeerState.LEADER and change and change.of_leader and self.view.now - change.t < FRESH_CHANGE_S:
-            style = "chip-ok"
-        return glyph if self._needs_legend else f"{glyph} {state.label}", style
+        if state is PeerState.LEADER and change is not None:
+            is_new_leader = change.of_leader and self.view.now - change.t < FRESH_CHANGE_S
+            if is_new_leader:
+                style = "chip-ok"
+        text = glyph if self._needs_legend else f"{glyph} {state.label}"
+        return text, style
 
 
 def _has_list(view: View) -> bool:
     """Return whether there is a region list to show. During a replay, an outdated list is not shown."""
-    if build_cluster_status(view).is_unknown:
+    if build_cluster_status(view).is_unknown or view.cluster.region_list.at is None:
         return False
-    return view.cluster.region_list.at is not None and (view.playback is None or is_list_current(view.cluster))
+    return view.playback is None or is_list_current(view.cluster)
 
 
 def _explain_missing_list(view: View) -> str:
@@ -175,7 +205,7 @@ def _explain_missing_list(view: View) -> str:
 
 
 def _build_note(text: str, columns: int) -> list[Row]:
-    return [Row(), *(Row(line((part, "dim"))) for part in wrap(text, columns))] if text else []
+    return [Row(), *(Row(line((part, "dim"))) for part in wrap(text, columns))]
 
 
 def _build_search_text(health: RegionHealth) -> str:
@@ -201,17 +231,26 @@ def _build_store_rows(view: View, columns: int) -> list[Row]:
     Unhealthy stores are chosen first, followed by the stores with the most leaders.
     """
     cluster = view.cluster
-    pd_stores = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
     lost_components = build_cluster_status(view).lost
-    leaders = {name: 0 if name in lost_components else pd.leaders or 0 for name, pd in pd_stores.items()}
-    ranked_stores = sorted(
-        pd_stores, key=lambda name: (name not in lost_components and pd_stores[name].state == "Up", -leaders[name])
-    )
+    pd_stores = {}
+    leaders = {}
+    for name in _list_stores(cluster):
+        pd = cluster.stores[name].pd
+        if pd is not None:
+            pd_stores[name] = pd
+            leaders[name] = 0 if name in lost_components else pd.leaders or 0
+
+    def rank_store(name: str) -> tuple[bool, int]:
+        is_healthy = name not in lost_components and pd_stores[name].state == "Up"
+        return is_healthy, -leaders[name]
+
+    ranked_stores = sorted(pd_stores, key=rank_store)
     shown_stores = sorted(ranked_stores[:MAX_STORE_ROWS], key=natural_sort_key)
-    max_leaders = max(1, *leaders.values(), 1)
-    table = fit_grid(
-        (fit_column(_STORE_COLUMNS[0], [f"  {n}" for n in shown_stores], 30), *_STORE_COLUMNS[1:]), columns
-    )
+    max_leaders = max([1, *leaders.values()])
+
+    name_column, *other_columns = _STORE_COLUMNS
+    name_column = fit_column(name_column, [f"  {name}" for name in shown_stores], 30)
+    table = fit_grid((name_column, *other_columns), columns)
     rows = [Row(table.build_header())]
     for name in shown_stores:
         cells: dict[str, Cell] = {
@@ -222,10 +261,8 @@ def _build_store_rows(view: View, columns: int) -> list[Row]:
             "bar": draw_bar(leaders[name] / max_leaders, BAR_WIDTH, "accent"),
         }
         rows.append(Row(table.build_row(cells)))
-    if len(pd_stores) > len(shown_stores):
-        rows.append(
-            Row(line((f"and {pluralize(len(pd_stores) - len(shown_stores), 'other store')}: see :stores", "dim")))
-        )
+    if hidden_count := len(pd_stores) - len(shown_stores):
+        rows.append(Row(line((f"and {pluralize(hidden_count, 'other store')}: see :stores", "dim"))))
     return rows
 
 
@@ -235,20 +272,21 @@ def _fit_id_column(shown: list[RegionHealth]) -> Column:
 
 def _fit_minor_columns(shown: list[RegionHealth]) -> tuple[Column, Column]:
     keys = [format_key(health.region.start) for health in shown]
-    return fit_column(Column("start", "START KEY", width=9, keep=50), keys, 28), Column(
-        "size", "SIZE", width=9, keep=40, right=True
-    )
+    start_column = fit_column(Column("start", "START KEY", width=9, keep=50), keys, 28)
+    return start_column, Column("size", "SIZE", width=9, keep=40, right=True)
 
 
 def _build_list(shown: list[RegionHealth], view: View, columns: int) -> list[Row]:
     if not shown:
         return []
+    leaders = [health.leader or "" for health in shown]
+    other_peers = [describe_other_peers(health) for health in shown]
     table = fit_grid(
         (
             _fit_id_column(shown),
             Column("state", "STATE", width=12),
-            fit_column(Column("leader", "LEADER", width=6), [h.leader or "" for h in shown], 24),
-            fit_column(Column("peers", "OTHER PEERS", width=11, keep=95), [describe_other_peers(h) for h in shown], 44),
+            fit_column(Column("leader", "LEADER", width=6), leaders, 24),
+            fit_column(Column("peers", "OTHER PEERS", width=11, keep=95), other_peers, 44),
             Column("change", "LAST CHANGE", width=20, keep=90),
             *_fit_minor_columns(shown),
         ),
@@ -262,11 +300,14 @@ def _build_list(shown: list[RegionHealth], view: View, columns: int) -> list[Row
 def _build_cells(health: RegionHealth, view: View) -> dict[str, Cell]:
     region = health.region
     is_only_hot = region.is_hot and health.state is RegionState.OK
+    # The state column says `hot` unless it has a problem to report. In that case, the ID is marked instead.
+    hot_mark = "!" if region.is_hot and not is_only_hot else ""
+    leader = (health.leader, "accent") if health.leader else ("—", "dim")
     operator = line((region.operator.partition(" ")[0], "act"))
     return {
-        "id": line(str(region.id), ("!" if region.is_hot and not is_only_hot else "", "warn")),
+        "id": line(str(region.id), (hot_mark, "warn")),
         "state": ("hot", "warn") if is_only_hot else _build_state(health),
-        "leader": line((health.leader or "—", "accent" if health.leader else "dim")),
+        "leader": line(leader),
         "peers": line(describe_other_peers(health)),
         "change": operator or _build_change(region, view),
         "start": line((format_key(region.start) or "—", "dim")),
@@ -332,11 +373,9 @@ class RegionText(Listing, can_focus=False):
             ("up to", format_key(region.end) or "the last key"),
             ("operator", region.operator or "none"),
         )
-        rows = [
-            line(*pad(line((label if n == 0 else "", "head")), LABEL_WIDTH), part)
-            for label, text in fields
-            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
-        ]
+        rows: list[Line] = []
+        for label, text in fields:
+            rows += wrap_after(pad(line((label, "head")), LABEL_WIDTH), text, columns - LABEL_WIDTH)
         if change := _build_change(region, self._view):
             rows.append(line(*pad(line(("changed", "head")), LABEL_WIDTH), *change, (" ago", "dim")))
         return [Row(row) for row in rows]

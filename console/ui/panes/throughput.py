@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from collections import Counter, deque
 
-from console.impact.lag import (
-    is_serving,
-)
+from console.impact.lag import is_serving
 from console.impact.measurement import ClientImpact
 from console.impact.periods import ImpactType, Source
-from console.impact.thresholds import (
-    CATCH_UP_S,
-)
+from console.impact.thresholds import CATCH_UP_S
 from console.impact.words import round_rate
 from console.model.cluster import Cluster, Interval
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
@@ -73,15 +69,20 @@ class StoreLatencies:
 
     def add_sample(self, cluster: Cluster) -> None:
         """Record the p99 latency if there has been a new scrape."""
-        at = max((s.metrics.at for s in cluster.stores.values() if s.metrics is not None), default=None)
-        if at is None or (self._points and at <= self._points[-1][0]):
+        scrape_times = [store.metrics.at for store in cluster.stores.values() if store.metrics is not None]
+        if not scrape_times:
             return
-        if (ms := measure_stores_p99_ms(cluster)) is not None:
-            self._points.append((at, ms))
+        scraped_at = max(scrape_times)
+        if self._points:
+            last_sampled_at, _ = self._points[-1]
+            if scraped_at <= last_sampled_at:
+                return
+        if (p99_ms := measure_stores_p99_ms(cluster)) is not None:
+            self._points.append((scraped_at, p99_ms))
 
     def list_until(self, cluster: Cluster) -> list[tuple[float, float]]:
         """Return the samples up to `cluster.t`. Later samples can exist after a replay is rewound."""
-        return [p for p in self._points if p[0] <= cluster.t]
+        return [(t, p99_ms) for t, p99_ms in self._points if t <= cluster.t]
 
 
 class Throughput(Pane):
@@ -118,12 +119,14 @@ class Throughput(Pane):
         shown = impact.shown
         if shown is None or columns < MIN_CHART_COLUMNS:
             return [Row(), Row(line(("No throughput data yet.", "dim"))), Row(self._build_load_hint())]
+
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
         latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
         history_s = view.now - shown.samples[0].t
         window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
         axis = scroll_time_axis(shown.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)
+
         lines = draw_chart(shown, impact.periods, view.marks, axis, rows - latency_rows)
         if check is not None:
             lines.append(draw_check_line(check, axis))
@@ -136,10 +139,10 @@ class Throughput(Pane):
 
     # Metrics
 
-    def _list_figures(self) -> list[Line]:
+    def _list_metrics(self) -> list[Line]:
         """Return the current metrics from the best available source, most important first."""
         if (latest := self._find_shown_round()) is not None:
-            return self._list_read_figures(latest)
+            return self._list_probe_metrics(latest)
         last = self._read_last_interval()
         state = find_load_state(self.view)
         if self.view.cluster.application is not None and self.view.cluster.application.is_paused:
@@ -149,7 +152,7 @@ class Throughput(Pane):
             return [line((f"no output for {silence}", "warn")), line(("workload silent", "dim"))]
         if last is None or state not in (*UNIT_BY_STATE, LoadState.ZERO):
             return [self._build_load_hint()]
-        if state in (LoadState.SERVED, LoadState.SQL) or state is LoadState.ZERO:
+        if state in (LoadState.SERVED, LoadState.SQL, LoadState.ZERO):
             source_label = state.value
         else:
             source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, find_tool_name(self.view))
@@ -194,9 +197,9 @@ class Throughput(Pane):
         steady_ms = self._steady(("p99",), stores_ms, cluster.t, LATENCY_NOISE)
         return line(("store p99 ", "dim"), format_milliseconds(steady_ms))
 
-    def _list_read_figures(self, latest: ReadRound) -> list[Line]:
-        share = f"{latest.serving_percent:.0f}% of {pluralize(latest.regions, 'region')} available"
-        parts = [line((share, "bad" if latest.is_stall else "strong")), line((WHOSE_READS, "dim"))]
+    def _list_probe_metrics(self, latest: ReadRound) -> list[Line]:
+        availability = f"{latest.serving_percent:.0f}% of {pluralize(latest.regions, 'region')} available"
+        parts = [line((availability, "bad" if latest.is_stall else "strong")), line((WHOSE_READS, "dim"))]
         if latest.slowest_ms is not None and not latest.is_stall:
             steady_ms = self._steady(("read",), latest.slowest_ms, latest.t, LATENCY_NOISE)
             parts.append(line(("latency ", "dim"), format_milliseconds(steady_ms)))
@@ -210,8 +213,9 @@ class Throughput(Pane):
         ops = round_rate(last.ops, self._find_baseline_ops())
         mean_ms = read_mean_ms(last)
         mean_us = None if mean_ms is None else 1000 * self._steady(("mean",), mean_ms, last.t, LATENCY_NOISE)
-        if (slow := self._impact.find_ongoing(ImpactType.HIGH_LATENCY)) is not None and slow.latency_ms is not None:
-            mean_us = 1000 * round_rate(slow.latency_ms)  # Matches the value in the diagnosis.
+        slow_period = self._impact.find_ongoing(ImpactType.HIGH_LATENCY)
+        if slow_period is not None and slow_period.latency_ms is not None:
+            mean_us = 1000 * round_rate(slow_period.latency_ms)  # Matches the value in the diagnosis.
         return replace(last, ops=ops, mean_us=mean_us)
 
     def _build_load_hint(self) -> Line:
@@ -221,8 +225,8 @@ class Throughput(Pane):
         """
         view = self.view
         state = find_load_state(view)
-        has_own = view.load_on is None and not view.read_only and bool(view.cluster.instances)
-        can_start = view.load_on is False or has_own
+        can_start_built_in = view.load_on is None and not view.read_only and bool(view.cluster.instances)
+        can_start = view.load_on is False or can_start_built_in
         hint = line((" · ", "dim"), ("y", "key"), (" start", "dim")) if can_start else EMPTY_LINE
         is_problem = state in (LoadState.UNREADABLE, LoadState.TOOL_DOWN, LoadState.TOOL_FAILED)
         return line((state.value, "warn" if is_problem else "dim"), *hint)
@@ -233,8 +237,9 @@ class Throughput(Pane):
         stale_source = find_stalest_source(self.view, ("ycsb", "workload", "load"))
         stale = EMPTY_LINE
         if stale_source is not None:
-            stale = line((f"{stale_source[0].name} stale {format_age(stale_source[1])}", "warn"))
-        return join_parts([stale, *self._list_figures()], self.body_width - TITLE_WIDTH)
+            source, age_s = stale_source
+            stale = line((f"{source.name} stale {format_age(age_s)}", "warn"))
+        return join_parts([stale, *self._list_metrics()], self.body_width - TITLE_WIDTH)
 
     def build_footer(self) -> Line:
         """Return the consistency check verdict, or workload notes if there is no check."""
@@ -251,14 +256,10 @@ class Throughput(Pane):
         if cluster.load_tool is not None and cluster.load_tool.failure is not None:
             return [line((clean_text(cluster.load_tool.failure.describe()), "warn"))]
         if self._find_shown_round() is not None:
-            last = self._read_last_interval()
-            state = find_load_state(self.view)
-            if last is None or not (state is LoadState.SERVED or (state is LoadState.SQL and last.count)):
-                return [self._build_load_hint()]
-            counter = "TiDB reports" if load.by_sql else "stores report"
-            return [line((f"{counter} ", "dim"), format_count(last.ops), (f" {UNIT_BY_STATE[state]}", "dim"))]
+            return [self._build_server_rate()]
         if load.by_stores and cluster.reads.pause_reason:
             return [line((f"read probes off: {cluster.reads.pause_reason}", "dim"))]
+
         counts = Counter[str]()
         for burst in load.complaints.values():
             if cluster.t - burst.at <= PRESENT_ERRORS_S:
@@ -266,14 +267,29 @@ class Throughput(Pane):
         words = ", ".join(f"{count} {_ERROR_WORDS[name]}" for name, count in counts.most_common())
         return [line(("client errors: ", "dim"), (words, "warn"))] if counts else []
 
+    def _build_server_rate(self) -> Line:
+        """Return the request rate that the servers report, or the workload hint if they report none."""
+        last = self._read_last_interval()
+        state = find_load_state(self.view)
+        if last is None:
+            return self._build_load_hint()
+        has_sql_traffic = state is LoadState.SQL and last.count
+        if state is not LoadState.SERVED and not has_sql_traffic:
+            return self._build_load_hint()
+        label = "TiDB reports" if self.view.cluster.workload.by_sql else "stores report"
+        return line((f"{label} ", "dim"), format_count(last.ops), (f" {UNIT_BY_STATE[state]}", "dim"))
+
     def build_summary(self) -> list[Line]:
         impact = self._impact
-        first, *rest = self._list_figures()
-        spark = EMPTY_LINE
+        first, *rest = self._list_metrics()
+        sparkline = EMPTY_LINE
         if impact.shown is not None:
-            spark = line(*draw_throughput_line(impact.shown, impact.periods, self.view.now, SPARKLINE_WIDTH), " ")
-        check = self.view.cluster.consistency
-        return [line(*spark, *first), *(describe_check(check)[:1] if check is not None else ()), *rest]
+            sparkline = line(*draw_throughput_line(impact.shown, impact.periods, self.view.now, SPARKLINE_WIDTH), " ")
+        parts = [line(*sparkline, *first)]
+        if (check := self.view.cluster.consistency) is not None:
+            verdict, *_ = describe_check(check)
+            parts.append(verdict)
+        return parts + rest
 
 
 class ThroughputChart(Throughput, can_focus=False):

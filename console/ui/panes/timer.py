@@ -120,9 +120,9 @@ def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
         if name != PD_DATA:
             lanes.append(_build_lane(record, name, lane_times.get(vantage)))
     lanes.append(_build_lane(record, DIAGNOSED, record.diagnosed))
-    pd_data = lane_times.get(Vantage.PD)
-    if pd_data is not None and _is_before_pd_noticed(record, pd_data):
-        lanes.append(_build_lane(record, PD_DATA, pd_data))
+    pd_data_at = lane_times.get(Vantage.PD)
+    if pd_data_at is not None and _is_before_pd_noticed(record, pd_data_at):
+        lanes.append(_build_lane(record, PD_DATA, pd_data_at))
     lanes.append(_build_lane(record, PD_NOTICED, record.pd_noticed))
     return lanes
 
@@ -239,17 +239,24 @@ class DetectionTimer(Pane):
 
         comparison = line(compare_with_pd(record))
         if not has_lanes:
-            reached = _sort_lanes([lane for lane in list_lanes(record, self.view) if lane.seconds is not None])
-            milestones = [lane for lane in reached[1:] if lane.name in (DIAGNOSED, PD_NOTICED)]
-            other_sources = [lane for lane in reached[1:] if lane.name not in (DIAGNOSED, PD_NOTICED)]
-            by_priority = reached[:1] + milestones + other_sources
-            return [*lines, comparison, _join_lanes(by_priority, columns)]
+            return [*lines, comparison, _join_lanes(self._rank_reached_lanes(record), columns)]
+
         lines += [EMPTY_LINE, comparison]
         lanes = list_lanes(record, self.view)
         if self._has_room_for_later_lanes(record):
             lanes += _sort_lanes(list_later_lanes(record))
         tracks = [self._draw_lane(lane, record, columns - 2 * width) for lane in lanes]
-        return [(*pad(a, 2 * width), *b) for a, b in zip_longest(lines, tracks, fillvalue=EMPTY_LINE)]
+        return [(*pad(left, 2 * width), *right) for left, right in zip_longest(lines, tracks, fillvalue=EMPTY_LINE)]
+
+    def _rank_reached_lanes(self, record: FaultRecord) -> list[Lane]:
+        """Return the known timings by importance: the earliest, then the milestones, then the other sources."""
+        reached = _sort_lanes([lane for lane in list_lanes(record, self.view) if lane.seconds is not None])
+        if not reached:
+            return []
+        earliest, *later = reached
+        milestones = [lane for lane in later if lane.name in (DIAGNOSED, PD_NOTICED)]
+        other_sources = [lane for lane in later if lane.name not in (DIAGNOSED, PD_NOTICED)]
+        return [earliest, *milestones, *other_sources]
 
     def _has_room_for_later_lanes(self, record: FaultRecord) -> bool:
         lane_count = len(list_lanes(record, self.view)) + len(list_later_lanes(record))
@@ -272,16 +279,20 @@ class DetectionTimer(Pane):
         is_blind_spot = lane.seconds is None and lane.name in (PD_DATA, PD_NOTICED) and not record.pd_sees
         if lane.seconds is not None:
             is_first = record.detected is not None and lane.seconds == max(0.0, record.detected - record.began)
-            value = (format_seconds(lane.seconds), "accent" if is_first else "strong")
+            value = format_seconds(lane.seconds)
+            style = "accent" if is_first else "strong"
         elif is_blind_spot or record.ended is not None:
-            value = ("—", "faint")
+            value = "—"
+            style = "faint"
         else:
-            value = ("not yet" if record.running else "never", "dim")
+            value = "not yet" if record.running else "never"
+            style = "dim"
+
         width = room - NAME_WIDTH - VALUE_WIDTH
         track = EMPTY_LINE
         if width >= MIN_TRACK_WIDTH and not is_blind_spot:
             track = self._draw_track(lane, record, width)
-        return (*name, *pad(track, max(0, width)), (value[0].rjust(VALUE_WIDTH), value[1]))
+        return (*name, *pad(track, max(0, width)), (value.rjust(VALUE_WIDTH), style))
 
     def _draw_track(self, lane: Lane, record: FaultRecord, width: int) -> Line:
         """Draw a bar proportional to the timing.
@@ -292,9 +303,11 @@ class DetectionTimer(Pane):
         waited_s = max(0.0, self.view.now - record.began) if is_waiting else 0.0
         longest_s = max(waited_s, *(each.seconds or 0.0 for each in list_lanes(record, self.view)))
         scale_s = _choose_track_scale(longest_s)
+        full_length = width - 1  # Leave a cell for the end marker.
         if lane.seconds is None:
-            return line(("╌" * round(waited_s / scale_s * (width - 1)), "faint"))
-        return line(("━" * round(min(1.0, lane.seconds / scale_s) * (width - 1)) + "●", "info"))
+            return line(("╌" * round(waited_s / scale_s * full_length), "faint"))
+        length = round(min(1.0, lane.seconds / scale_s) * full_length)
+        return line(("━" * length + "●", "info"))
 
     def _list_parts(self, record: FaultRecord) -> list[Line]:
         """Return the parts of a fault's one-line text summary."""

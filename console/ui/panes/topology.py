@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from textual import events
 
 from console.model.component import PLAIN_ROLES, Role
 from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import list_components
-from console.model.health.component_status import Links
+from console.model.health.component_status import Links, LinkState
 from console.model.health.health_problems import find_health_problems
-from console.ui.cluster_map.boxes import draw_boxes, plan_boxes
+from console.ui.cluster_map.box_plan import plan_boxes
+from console.ui.cluster_map.boxes import draw_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
+from console.ui.cluster_map.map_reader import MapReader
 from console.ui.cluster_map.nodes import (
     FOLLOWER_CELL,
     HOT_CELL,
     LEADER_CELL,
     LOST_LEADER_CELL,
     MapContent,
-    MapReader,
 )
 from console.ui.cluster_map.stack import LABEL_ROWS, draw_stack
-from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, measure_width
+from console.ui.styled_text import EMPTY_LINE, Line, Span, join_parts, line, measure_width
 from console.ui.vantage_words import choose_status_glyph
 from console.ui.widgets.listing import Row
 from console.util.formatting import pluralize
@@ -34,6 +37,14 @@ MIN_LOAD_COLUMNS = 72  # Fits three boxes with their request rate and latency.
 BODY_OFFSET = (2, 1)  # Offset of the body from the top left corner of the border.
 
 
+class _MapInput(NamedTuple):
+    """Everything that determines the drawn map."""
+
+    content: MapContent
+    columns: int
+    rows: int
+
+
 class Topology(TopologyTable):
     """Shows the cluster map, or the table if the operator toggles it or sets a filter."""
 
@@ -43,7 +54,8 @@ class Topology(TopologyTable):
         self._has_user_selected = False
         self._content: MapContent | None = None  # None while the table is shown.
         self._canvas = Canvas(0, 0)
-        self._drawn_map: tuple[MapContent, int, int, list[Row]] | None = None  # Cache: content, width, height, result.
+        self._drawn_input: _MapInput | None = None  # The map is redrawn only when this changes.
+        self._drawn_rows: list[Row] = []
 
     @property
     def shows_table(self) -> bool:
@@ -59,12 +71,15 @@ class Topology(TopologyTable):
     def list_keys(self) -> list[str]:
         if self._content is None:
             return super().list_keys()
-        cluster = self.view.cluster
-        return [name for role in _TARGET_ROLES for name in list_components(cluster, role, voters=False)]
+        names: list[str] = []
+        for role in _TARGET_ROLES:
+            names += list_components(self.view.cluster, role, voters=False)
+        return names
 
     def build_rows(self, columns: int) -> list[Row]:
         cluster = self.view.cluster
-        if self.shows_table or not (cluster.stores or cluster.members):
+        has_servers = bool(cluster.stores or cluster.members)
+        if self.shows_table or not has_servers:
             self._content = None
             return super().build_rows(columns)
         rows = self.body_height
@@ -72,9 +87,12 @@ class Topology(TopologyTable):
         is_hidden = self.view.is_presented and self.view.drill is None and not self._has_user_selected
         reader = MapReader(self.view, "" if is_hidden else self.cursor, shows_load=columns >= MIN_LOAD_COLUMNS)
         self._content = reader.read_content(max(1, rows - LABEL_ROWS))
-        if self._drawn_map is None or self._drawn_map[:3] != (self._content, columns, rows):
-            self._drawn_map = (self._content, columns, rows, self._draw_map(self._content, columns, rows))
-        return self._drawn_map[3]
+
+        map_input = _MapInput(self._content, columns, rows)
+        if map_input != self._drawn_input:
+            self._drawn_rows = self._draw_map(self._content, columns, rows)
+            self._drawn_input = map_input
+        return self._drawn_rows
 
     def _draw_map(self, content: MapContent, columns: int, rows: int) -> list[Row]:
         self._canvas = Canvas(columns, rows)
@@ -86,12 +104,14 @@ class Topology(TopologyTable):
         return [Row(row) for row in self._canvas.to_lines()]
 
     def move_cursor(self, rows: int) -> None:
-        self._has_user_selected |= rows != 0
+        if rows != 0:
+            self._has_user_selected = True
         names = self.list_keys()
         if self._content is None or self.cursor not in names:
             super().move_cursor(rows)
         else:
-            self.select_row(names[max(0, min(len(names) - 1, names.index(self.cursor) + rows))])
+            index = names.index(self.cursor) + rows
+            self.select_row(names[max(0, min(len(names) - 1, index))])
 
     def action_top(self) -> None:
         self.move_cursor(-len(self.list_keys()))
@@ -112,8 +132,12 @@ class Topology(TopologyTable):
     def on_click(self, event: events.Click) -> None:
         """Select the clicked component. A double click opens its details."""
         name = self._canvas.find_name(event.x - BODY_OFFSET[0], event.y - BODY_OFFSET[1])
-        self._has_user_selected |= bool(name)
-        if self._content is not None and self.select_row(name) and event.chain > 1:
+        if name:
+            self._has_user_selected = True
+        if self._content is None:
+            return
+        was_selected = self.select_row(name)
+        if was_selected and event.chain > 1:
             self.action_choose()
 
     # Border
@@ -136,19 +160,11 @@ class Topology(TopologyTable):
         if content.leaderless:
             total = pluralize(self.view.cluster.region_list.total, "region")
             parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} have no leader", "bad")))
-        elif not build_cluster_status(self.view).is_unknown and (problems := find_health_problems(self.view.cluster)):
-            parts.append(line(("▲ ", "warn"), (problems[0].text, "t")))
-        states = {node.get_link_state(link) for node in content.nodes for link in Links}
-        legend = [*(LINK_MARKS[state] for state in LINK_MARKS if state in states)]
-        if any(HOT_CELL in node.cells for node in content.nodes):
-            legend.append((HOT_CELL, "hot region"))
-        if any(node.is_injected for node in content.nodes):
-            legend.append((INJECTED_MARK, "injected"))
-        if any(node.title in node.stores and node.cells for node in content.nodes):
-            legend += [(LEADER_CELL, "leader"), (FOLLOWER_CELL, "follower")]
-        elif any(node.listed_stores for node in content.nodes):
-            legend.append((LEADER_CELL, "leader"))
-        parts += [line(glyph, (f" {word}", "dim")) for glyph, word in legend]
+        elif not build_cluster_status(self.view).is_unknown:
+            problems = find_health_problems(self.view.cluster)
+            if problems:
+                parts.append(line(("▲ ", "warn"), (problems[0].text, "t")))
+        parts += [line(glyph, (f" {word}", "dim")) for glyph, word in _list_legend(content)]
         return join_parts(parts, self.body_width - 2, ("  ", "t"))
 
     def build_summary(self) -> list[Line]:
@@ -157,3 +173,22 @@ class Topology(TopologyTable):
             line(choose_status_glyph(each), f" {name} {each.word}") for name, each in unhealthy_components.items()
         ]
         return [self.build_staleness(), *unhealthy] if unhealthy else super().build_summary()
+
+
+def _list_legend(content: MapContent) -> list[tuple[Span, str]]:
+    """Return (marker, label) for each marker that is visible on the map."""
+    link_states = set[LinkState]()
+    for node in content.nodes:
+        link_states.update(node.get_link_state(link) for link in Links)
+    legend = [entry for state, entry in LINK_MARKS.items() if state in link_states]
+
+    if any(HOT_CELL in node.cells for node in content.nodes):
+        legend.append((HOT_CELL, "hot region"))
+    if any(node.is_injected for node in content.nodes):
+        legend.append((INJECTED_MARK, "injected"))
+    shows_region_cells = any(node.title in node.stores and node.cells for node in content.nodes)
+    if shows_region_cells:
+        legend += [(LEADER_CELL, "leader"), (FOLLOWER_CELL, "follower")]
+    elif any(node.listed_stores for node in content.nodes):
+        legend.append((LEADER_CELL, "leader"))
+    return legend

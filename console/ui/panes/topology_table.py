@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 
-from console.model.cluster import Cluster, Instance, Member, Probe, Store, name_vantage
+from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, name_vantage
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.failure_words import describe_failure
 from console.model.health.cluster_status import build_cluster_status
@@ -75,6 +75,8 @@ _MEMBER_COLUMNS = (
     Column("mem", "MEM", width=5, keep=25, right=True),
 )
 NEAR_LIMIT_SHARE = 0.9  # Warn above this fraction of the memory limit.
+THROTTLED_PERCENT = 10  # Warn above this CPU throttling.
+BAD_SLOW_SCORE = 80
 COLUMN_NAMES = tuple(c.key for c in _STORE_COLUMNS)
 REGION_KINDS = ("miss-peer", "down-peer", "pending-peer", "extra-peer", "offline-peer")
 _REGION_WORDS = ("miss", "down", "pending", "extra", "offline")
@@ -89,7 +91,7 @@ def _sort_names(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _list_names(cluster: Cluster, role: Role, seen: Mapping[str, object]) -> tuple[str, ...]:
-    instances = (s for s, c in cluster.instances.items() if c.role is role)
+    instances = (name for name, instance in cluster.instances.items() if instance.role is role)
     return _sort_names(tuple(dict.fromkeys((*seen, *instances))))
 
 
@@ -108,7 +110,7 @@ def _build_count(value: int | None, *, zero: str = "t") -> Span:
 def _build_slow_score(score: int | None) -> Span:
     if score is None:
         return (format_optional(score), "dim")
-    if score >= 80:
+    if score >= BAD_SLOW_SCORE:
         return (format_optional(score), "bad")
     return (format_optional(score), "warn" if score > 1 else "t")
 
@@ -128,6 +130,21 @@ def _build_host(instance: Instance | None) -> dict[str, Cell]:
     return {"host": (instance.host, "t")} if instance is not None and instance.host else {}
 
 
+def _build_pd_cells(pd: PdStore | None, most_leaders: int) -> dict[str, Cell]:
+    """Return the cells for the values that PD reports about a store."""
+    if pd is None:
+        unknown = ("—", "dim")
+        return {"balance": ("", "area"), **dict.fromkeys(("id", "lead", "regions", "slow", "address"), unknown)}
+    return {
+        "id": (format_optional(pd.id), "dim"),
+        "lead": _build_count(pd.leaders, zero="dim" if pd.engine else "warn"),
+        "balance": (draw_share_bar(pd.leaders or 0, most_leaders), "area"),
+        "regions": _build_count(pd.regions),
+        "slow": _build_slow_score(pd.slow_score),
+        "address": (pd.address, "dim"),
+    }
+
+
 class TopologyTable(Pane):
     """Lists the cluster's components. The selected row is the target of `inject` and `details`."""
 
@@ -142,7 +159,8 @@ class TopologyTable(Pane):
         super().__init__(id=id)
         self._steady = SteadyFigures()
         self._most_leaders = 0  # The highest leader count of any store.
-        self._store_rows: tuple[object, list[Row]] = None, []  # Cached rows, keyed by (table, store names).
+        self._store_rows: list[Row] = []
+        self._store_rows_key: tuple[Grid, list[str]] | None = None  # The rows are rebuilt only when this changes.
 
     def rebuild(self) -> None:
         """Redraw the table, and select the first store once stores are known.
@@ -162,50 +180,69 @@ class TopologyTable(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         cluster = self.view.cluster
-        self._most_leaders = max((s.pd.leaders or 0 for s in cluster.stores.values() if s.pd is not None), default=0)
+        leader_counts = [store.pd.leaders or 0 for store in cluster.stores.values() if store.pd is not None]
+        self._most_leaders = max(leader_counts, default=0)
+
         # Show a component if any source reports it, such as an instance unknown to PD or a store without an instance.
-        all_members = _list_names(cluster, Role.PD, cluster.members)
-        all_stores = _list_names(cluster, Role.STORE, cluster.stores)
-        members = list(filter(self._is_shown, all_members))
-        stores = list(filter(self._is_shown, all_stores))
-        all_plain = [
-            n for r in (*PLAIN_ROLES, Role.LOAD) for n in list_components(cluster, r) if n not in cluster.stores
-        ]
-        plain = list(filter(self._is_shown, all_plain))
-        if not all_stores and not all_members:
+        members = _list_names(cluster, Role.PD, cluster.members)
+        stores = _list_names(cluster, Role.STORE, cluster.stores)
+        if not stores and not members:
             return build_empty_state(columns, "Waiting for PD members and stores.", _describe_wait(self.view))
-        first = _build_name_column((*all_stores, *all_members, *all_plain))
-        hosts = sorted({c.host for c in cluster.instances.values() if c.host}, key=natural_sort_key)
-        place = (fit_column(_HOST_COLUMN, [clean_text(h) for h in hosts], MAX_HOST_WIDTH),) if hosts else ()
-        rows: list[Row] = []
-        if members:
-            table = fit_grid((replace(first, title="PD"), *place, *self._name_columns(_MEMBER_COLUMNS)), columns)
-            rows.append(Row(table.build_header()))
-            rows += [
-                Row(key=n, draw=partial(self._build_member_row, table, cluster.members.get(n) or Member(n)))
-                for n in members
-            ]
-        if stores or plain:
-            table = fit_grid((first, *place, *self._name_columns(self._choose_columns())), columns)
-            if rows:
-                rows.append(Row(EMPTY_LINE))
-            rows.append(Row(table.build_header()))
-            if self._store_rows[0] != (table, stores):
-                self._store_rows = (
-                    (table, stores),
-                    [Row(key=n, draw=partial(self._build_store_row, table, n)) for n in stores],
-                )
-            rows += self._store_rows[1]
-            rows += [Row(key=n, draw=partial(self._build_plain_row, table, n)) for n in plain]
+        others: list[str] = []
+        for role in (*PLAIN_ROLES, Role.LOAD):
+            others += [name for name in list_components(cluster, role) if name not in cluster.stores]
+
+        hosts = sorted({each.host for each in cluster.instances.values() if each.host}, key=natural_sort_key)
+        leading_columns = [_build_name_column((*stores, *members, *others))]
+        if hosts:
+            leading_columns.append(fit_column(_HOST_COLUMN, [clean_text(host) for host in hosts], MAX_HOST_WIDTH))
+
+        rows = self._build_member_table(members, leading_columns, columns)
+        store_rows = self._build_store_table(stores, others, leading_columns, columns)
+        if rows and store_rows:
+            rows.append(Row(EMPTY_LINE))
+        rows += store_rows
         if not rows:
             rows.append(Row(line(("no row matches the filter", "dim"))))
-        rows += [Row(EMPTY_LINE), Row(self._build_region_line(columns))]
+        return [*rows, Row(EMPTY_LINE), *self._build_health_rows(hosts, columns)]
+
+    def _build_member_table(self, members: Iterable[str], leading_columns: list[Column], columns: int) -> list[Row]:
+        shown_members = list(filter(self._is_shown, members))
+        if not shown_members:
+            return []
+        name_column, *host_columns = leading_columns
+        name_column = replace(name_column, title="PD")
+        table = fit_grid((name_column, *host_columns, *self._name_columns(_MEMBER_COLUMNS)), columns)
+        rows = [Row(table.build_header())]
+        for name in shown_members:
+            member = self.view.cluster.members.get(name) or Member(name)
+            rows.append(Row(key=name, draw=partial(self._build_member_row, table, member)))
+        return rows
+
+    def _build_store_table(
+        self, stores: Iterable[str], others: Iterable[str], leading_columns: list[Column], columns: int
+    ) -> list[Row]:
+        shown_stores = list(filter(self._is_shown, stores))
+        shown_others = list(filter(self._is_shown, others))
+        if not shown_stores and not shown_others:
+            return []
+        table = fit_grid((*leading_columns, *self._name_columns(self._choose_columns())), columns)
+        if self._store_rows_key != (table, shown_stores):
+            self._store_rows_key = (table, shown_stores)
+            self._store_rows = [Row(key=n, draw=partial(self._build_store_row, table, n)) for n in shown_stores]
+        other_rows = [Row(key=name, draw=partial(self._build_plain_row, table, name)) for name in shown_others]
+        return [Row(table.build_header()), *self._store_rows, *other_rows]
+
+    def _build_health_rows(self, hosts: list[str], columns: int) -> list[Row]:
+        """Return the rows below the tables: regions, hosts, zones and problems."""
+        cluster = self.view.cluster
+        rows = [Row(self._build_region_line(columns))]
         if hosts:
             rows.append(Row(self._build_host_line(hosts, columns)))
-        if any(c.zone for c in cluster.instances.values()):
+        if any(instance.zone for instance in cluster.instances.values()):
             rows.append(Row(self._build_zone_line(columns)))
         problems = find_health_problems(cluster)
-        rows += [Row(line(("▲ ", "warn"), (clean_text(t.text), "t"))) for t in problems[:MAX_PROBLEMS]]
+        rows += [Row(line(("▲ ", "warn"), (clean_text(problem.text), "t"))) for problem in problems[:MAX_PROBLEMS]]
         if len(problems) > MAX_PROBLEMS:
             rows.append(Row(line((f"  and {len(problems) - MAX_PROBLEMS} more", "dim"))))
         return rows
@@ -216,8 +253,9 @@ class TopologyTable(Pane):
         return self.view.cluster.traits.source
 
     def _name_columns(self, columns: Iterable[Column]) -> Iterator[Column]:
+        """Title the `docker` column after the platform in use."""
         title = name_vantage("docker", self.view.cluster).upper()
-        return (replace(c, title=title) if c.key == "docker" else c for c in columns)
+        return (replace(column, title=title) if column.key == "docker" else column for column in columns)
 
     def _choose_columns(self) -> tuple[Column, ...]:
         """Return the store columns configured in the settings, in that order, or all columns by default."""
@@ -237,7 +275,8 @@ class TopologyTable(Pane):
             words += [describe_pd_state(store.pd)[0], cluster.get_port_probe(name).reach.label]
         if member is not None:
             probe = find_member_probe(cluster, name)
-            words += ["leader" if name == cluster.leader else "follower", probe.reach.label if probe else ""]
+            words.append("leader" if name == cluster.leader else "follower")
+            words.append(probe.reach.label if probe else "")
         return is_match(self.filter_text, " ".join(words))
 
     def _build_member_row(self, table: Grid, member: Member) -> Line:
@@ -246,6 +285,7 @@ class TopologyTable(Pane):
         vote_counts = count_healthy_votes(member.name, view.cluster)
         leader = view.cluster.leader
         follows_other = member.leader is not None and leader is not None and member.leader != leader
+        term_style = "dim" if member.term is None else "t"
         values: dict[str, Cell] = {
             "name": _build_name(choose_glyph(self.view, member.name), member.name, list_injected_kinds(view)),
             "role": self._build_role(member),
@@ -254,7 +294,7 @@ class TopologyTable(Pane):
             "probe": self._build_probe(member.name, find_member_probe(view.cluster, member.name)),
             "others": vote_counts,
             "names": (member.leader or "—", "warn" if follows_other else "dim"),
-            "term": (format_optional(member.term), "dim" if member.term is None else "t"),
+            "term": (format_optional(member.term), term_style),
             **self._build_usage(instance),
         }
         return table.build_row(values)
@@ -263,30 +303,23 @@ class TopologyTable(Pane):
         """Return the PD member's role, or a dash if it has never responded and no leader is known."""
         if member.name == self.view.cluster.leader:
             return ("leader", "accent")
-        heard = any(
-            p.reach.answered or p.last_ok is not None for p in self.view.cluster.get_probes(member.name).values()
-        )
-        return ("follower" if heard or self.view.cluster.leader else "—", "dim")
+        probes = self.view.cluster.get_probes(member.name).values()
+        has_responded = any(probe.reach.answered or probe.last_ok is not None for probe in probes)
+        return ("follower" if has_responded or self.view.cluster.leader else "—", "dim")
 
     def _build_store_row(self, table: Grid, name: str) -> Line:
         view = self.view
         store = view.cluster.stores.get(name) or Store(name)
         instance = view.cluster.instances.get(store.name)
         pd = store.pd
-        slow = pd.slow_score if pd is not None else None
         values: dict[str, Cell] = {
             "name": _build_name(choose_glyph(self.view, name), store.name, list_injected_kinds(view)),
-            "id": (format_optional(pd.id if pd else None), "dim"),
             "pd": self._fade_if_stale(describe_pd_state(pd), "pd"),
             "beat": self._fade_if_stale(describe_heartbeat(pd, view.now), "pd"),
             **_build_host(instance),
             "docker": self._build_docker_state(instance),
             "probe": self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes"),
-            "lead": _build_count(pd.leaders if pd else None, zero="dim" if pd is not None and pd.engine else "warn"),
-            "balance": (draw_share_bar(pd.leaders or 0, self._most_leaders) if pd else "", "area"),
-            "regions": _build_count(pd.regions if pd else None),
-            "slow": _build_slow_score(slow),
-            "address": (pd.address if pd else "—", "dim"),
+            **_build_pd_cells(pd, self._most_leaders),
             **self._build_usage(instance),
         }
         return table.build_row(values)
@@ -318,22 +351,24 @@ class TopologyTable(Pane):
         stats = instance.stats if instance is not None else None
         if instance is None or stats is None:
             return {"cpu": ("—", "dim"), "mem": ("—", "dim")}
-        flows = [
-            None if rate is None else self._steady((instance.service, way), rate, stats.at, FLOW_NOISE)
-            for way, rate in (("in", stats.rx_rate), ("out", stats.tx_rate))
-        ]
-        flow = "  ".join(("—" if rate is None else format_bytes(rate)).rjust(4) for rate in flows)
+
+        flows = []
+        for direction, rate in (("in", stats.rx_rate), ("out", stats.tx_rate)):
+            text = "—"
+            if rate is not None:
+                text = format_bytes(self._steady((instance.service, direction), rate, stats.at, FLOW_NOISE))
+            flows.append(text.rjust(4))
         cpu = "—"
         memory = self._steady((instance.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
         if stats.cpu_pct is not None:
             cpu = f"{self._steady((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
-        is_throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
+        is_throttled = bool(stats.throttled_pct and stats.throttled_pct > THROTTLED_PERCENT)
         # The process is at risk of an OOM kill.
         is_near_limit = bool(stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit)
         return {
             "cpu": (cpu, "warn" if is_throttled else "t"),
             "mem": (format_bytes(memory), "warn" if is_near_limit else "t"),
-            "flow": (flow, "dim"),
+            "flow": ("  ".join(flows), "dim"),
         }
 
     def _build_docker_state(self, instance: Instance | None) -> Span:
@@ -350,15 +385,15 @@ class TopologyTable(Pane):
         instances = self.view.cluster.instances.values()
         parts = list[Line]()
         for host in hosts:
-            host_instances = [c for c in instances if c.host == host]
+            host_instances = [instance for instance in instances if instance.host == host]
             source = self.view.cluster.sources.get(f"docker@{host}")
             if source is not None and not source.ok:
                 state: Span = (f"no engine {format_age(self.view.now - source.since)}", "warn")
             else:
-                running = sum(c.state == "running" for c in host_instances)
+                running = sum(instance.state == "running" for instance in host_instances)
                 state = (f"{running}/{len(host_instances)}", "t" if running == len(host_instances) else "bad")
             parts.append(line((f"{host} ", "dim"), state))
-        return join_parts([line(("hosts ", "head"), parts[0][0], *parts[0][1:]), *parts[1:]], columns, (" · ", "faint"))
+        return join_parts([line(("hosts ", "head"), *parts[0]), *parts[1:]], columns, (" · ", "faint"))
 
     def _build_zone_line(self, columns: int) -> Line:
         """Return each zone's count of running components."""
@@ -366,17 +401,18 @@ class TopologyTable(Pane):
         for instance in self.view.cluster.instances.values():
             if instance.zone:
                 running_by_zone.setdefault(instance.zone, []).append(instance.state == "running")
-        parts = [
-            line((f"{zone} ", "dim"), (f"{sum(states)}/{len(states)}", "t" if all(states) else "bad"))
-            for zone, states in sorted(running_by_zone.items(), key=lambda item: natural_sort_key(item[0]))
-        ]
+        parts = []
+        for zone in sorted(running_by_zone, key=natural_sort_key):
+            states = running_by_zone[zone]
+            parts.append(line((f"{zone} ", "dim"), (f"{sum(states)}/{len(states)}", "t" if all(states) else "bad")))
         return join_parts([line(("zones ", "head"), *parts[0]), *parts[1:]], columns, (" · ", "faint"))
 
     def _build_region_line(self, columns: int) -> Line:
         regions = self.view.cluster.regions
         if regions.total is None and not regions.counts:
             return line(("regions ", "head"), ("no data yet", "dim"))
-        full, brief = (self._build_region_counts(words) for words in (_REGION_WORDS, _REGION_BRIEF))
+        full = self._build_region_counts(_REGION_WORDS)
+        brief = self._build_region_counts(_REGION_BRIEF)
         for parts, gap in ((full, " · "), (full, "  "), (brief, "  ")):
             row = join_parts(parts, 1000, (gap, "faint"))
             if measure_width(row) <= columns:
@@ -389,14 +425,14 @@ class TopologyTable(Pane):
         total = "—" if regions.total is None else format_count(regions.total)
         parts: list[Line] = [line(("regions ", "head"), (total, "strong"))]
         for word, kind in zip(words, REGION_KINDS, strict=True):
-            n = regions.counts.get(kind)
-            if not n:
+            count = regions.counts.get(kind)
+            if not count:
                 tone = "dim"
             elif kind in ("down-peer", "miss-peer"):
                 tone = "bad"
             else:
                 tone = "warn"
-            parts.append(line((f"{word} ", "dim"), ("—" if n is None else format_count(n), tone)))
+            parts.append(line((f"{word} ", "dim"), ("—" if count is None else format_count(count), tone)))
         return parts
 
     # Border
@@ -413,7 +449,9 @@ class TopologyTable(Pane):
         cluster = self.view.cluster
         if source.name in cluster.members and cluster.leader in build_cluster_status(self.view).lost:
             return line((f"PD data stale {format_age(seconds)}", "warn"))  # No member can respond without a leader.
-        reason = f" {describe_failure(source.error).removeprefix(f'{source.name}: ')}" if source.error else ""
+        reason = ""
+        if source.error:
+            reason = " " + describe_failure(source.error).removeprefix(f"{source.name}: ")
         return line((f"{source.name} stale {format_age(seconds)}", "warn"), (reason, "dim"))
 
     def build_summary(self) -> list[Line]:
@@ -423,14 +461,11 @@ class TopologyTable(Pane):
             return [line((_describe_wait(view) or "no store data yet", "dim"))]
         up_count = sum(choose_glyph(view, name)[0] == "●" for name in cluster.stores)
         total = len(cluster.stores)
-        hurt = sum(cluster.regions.counts.get(kind, 0) for kind in REGION_KINDS)
-        stale = self.build_staleness()
-        return [
-            stale,
-            line((f"{up_count}/{total} stores up", "ok" if up_count == total else "bad")),
-            line((f"PD leader {cluster.leader}", "t")) if cluster.leader else line(("no PD leader", "bad")),
-            line((f"{format_count(hurt)} regions unhealthy", "warn")) if hurt else line(("regions ok", "t")),
-        ]
+        unhealthy = sum(cluster.regions.counts.get(kind, 0) for kind in REGION_KINDS)
+        stores = (f"{up_count}/{total} stores up", "ok" if up_count == total else "bad")
+        leader = (f"PD leader {cluster.leader}", "t") if cluster.leader else ("no PD leader", "bad")
+        regions = (f"{format_count(unhealthy)} regions unhealthy", "warn") if unhealthy else ("regions ok", "t")
+        return [self.build_staleness(), line(stores), line(leader), line(regions)]
 
 
 def _describe_wait(view: View) -> str:

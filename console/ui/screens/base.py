@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from abc import abstractmethod
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import ClassVar, cast
 
@@ -149,7 +149,8 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     def close(self) -> None:
         """Close this screen if it is on top. Textual's `dismiss` alone would close whichever screen is on top."""
-        if self.app.screen_stack[1:][-1:] == [self]:
+        stack = self.app.screen_stack
+        if len(stack) > 1 and stack[-1] is self:  # The bottom screen is never closed.
             self.dismiss()
 
     # Composition
@@ -205,14 +206,21 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """Return unique (key, enabled) pairs for the footer. While a dialog is open, only global keys are listed."""
         shown_keys: dict[str, tuple[Key, bool]] = {}
         places = self.list_places() if self.overlay is None else (Where.APP,)
-        for where in places:
-            for plain in list_keys(where):
-                key = apply_keymap(plain, self.console.keymap)
-                off = key.fault and self.view.playback is not None  # Hidden in a replay, not just disabled.
-                works = self.check_action(key.action.partition("(")[0], ()) is not False
-                if key.show and key.keys and works and not off and key.first_key not in shown_keys:
-                    shown_keys[key.first_key] = (key, self.console.is_key_enabled(key))
+        for key in self._iterate_keys(places):
+            is_hidden = key.fault and self.view.playback is not None  # Hidden in a replay, not just disabled.
+            action_name, _, _ = key.action.partition("(")
+            is_available = self.check_action(action_name, ()) is not False
+            if is_hidden or not is_available:
+                continue
+            if key.show and key.keys and key.first_key not in shown_keys:
+                shown_keys[key.first_key] = (key, self.console.is_key_enabled(key))
         return list(shown_keys.values())
+
+    def _iterate_keys(self, places: tuple[Where, ...]) -> Iterator[Key]:
+        """Yield the keys of the given scopes, with the operator's keymap applied."""
+        for where in places:
+            for key in list_keys(where):
+                yield apply_keymap(key, self.console.keymap)
 
     def show_view(self, view: View, quiet: int = 0) -> None:
         """Display a view.
@@ -233,11 +241,9 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         """Pass the view to the open dialog, and update the footer if the available keys have changed."""
         if self.overlay is not None:
             self.overlay.view = new
-        if (old.read_only, old.playback is None, old.chapter is None) != (
-            new.read_only,
-            new.playback is None,
-            new.chapter is None,
-        ):
+        replay_changed = (old.playback is None) != (new.playback is None)
+        demo_changed = (old.chapter is None) != (new.chapter is None)
+        if old.read_only != new.read_only or replay_changed or demo_changed:
             self.refresh_chrome()
 
     def on_descendant_focus(self) -> None:
@@ -289,10 +295,15 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     # Actions
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
-        if self.overlay is not None and action in _INPUT_ACTIONS and not (action == "arm" and self.overlay.can_arm):
-            return False
+        """Return True to enable an action, None to show it as disabled, or False to hide it."""
+        if self.overlay is not None and action in _INPUT_ACTIONS:
+            can_arm = action == "arm" and self.overlay.can_arm
+            if not can_arm:
+                return False
         key = find_key(action)
-        return None if key is not None and not self.console.is_key_enabled(key) else True
+        if key is not None and not self.console.is_key_enabled(key):
+            return None
+        return True
 
     def on_key(self, event: events.Key) -> None:
         """Clear the text selection on `esc` instead of going back, and show a notice for a disabled fault key."""
@@ -300,7 +311,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             self.clear_selection()
             event.stop().prevent_default()
             return
-        for key in (apply_keymap(k, self.console.keymap) for where in self.list_places() for k in list_keys(where)):
+        for key in self._iterate_keys(self.list_places()):
             if key.fault and event.key in key.keys.split(",") and not self.console.is_key_enabled(key):
                 event.stop()
                 self.console.show_notice(self.console.read_only_message, "warn")

@@ -108,16 +108,18 @@ def draw_evidence(evidence: tuple[Operation, ...], columns: int) -> list[Line]:
     return rows
 
 
+def _format_value(value: object) -> str:
+    return "nothing" if value is None else str(value)
+
+
 def _describe_operation(op: Operation) -> str:
     value = op.found[0] if op.found else op.value
     if op.function == "cas" and not op.found and isinstance(value, list | tuple):
-        value = " → ".join("nothing" if part is None else str(part) for part in value)
-    if isinstance(value, list | tuple):
+        value_text = " → ".join(map(_format_value, value))
+    elif isinstance(value, list | tuple):
         value_text = f"{len(value)} elements"
-    elif value is None:
-        value_text = "nothing"
     else:
-        value_text = value
+        value_text = _format_value(value)
     outcome = {
         OperationOutcome.DONE: "",
         OperationOutcome.NOT_DONE: ", failed",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from textual import on
 from textual.app import ComposeResult
 from textual.layout import Layout
@@ -29,14 +31,22 @@ from .kinds import PlayableScreen
 
 ONCE_MORE = "esc again ends the demo"
 ONCE_MORE_S = 3.0
+_SCOPE_BY_PANE_INDEX = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}
 
 
-def _list_what_keys_need(view: View) -> tuple[bool, ...]:
-    """Return whether there is a fault to revert, evidence to show, and content for a session summary."""
-    return (
-        bool(view.active) and view.playback is None,
-        view.diagnosis is not None,
-        bool(view.fault_records or view.cluster.consistency),
+class _UsableKeys(NamedTuple):
+    """Whether each conditional footer key has anything to act on. The field names are key IDs."""
+
+    undo: bool
+    evidence: bool
+    card: bool
+
+
+def _find_usable_keys(view: View) -> _UsableKeys:
+    return _UsableKeys(
+        undo=bool(view.active) and view.playback is None,
+        evidence=view.diagnosis is not None,
+        card=bool(view.fault_records or view.cluster.consistency),
     )
 
 
@@ -98,12 +108,12 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        if _list_what_keys_need(old) != _list_what_keys_need(new):
+        if _find_usable_keys(old) != _find_usable_keys(new):
             self.refresh_chrome()
         if new.focus is not old.focus:
-            self.call_after_refresh(self._open_sight)
+            self.call_after_refresh(self._show_chapter_focus)
 
-    def _open_sight(self) -> None:
+    def _show_chapter_focus(self) -> None:
         """Open the summary or focus the pane that the current demo chapter refers to.
 
         If a dialog is open, the pane gets focus when the dialog closes.
@@ -111,8 +121,11 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         focus = self.view.focus
         if focus is ChapterFocus.CARD and self.is_current:
             self.console.show_screen(focus)
-        elif (pane := next((p for p in self.panes if p.id == focus), None)) is not None:
-            self.focus_behind_overlay(pane)
+            return
+        for pane in self.panes:
+            if pane.id == focus:
+                self.focus_behind_overlay(pane)
+                return
 
     def action_next(self) -> None:
         """Advance the demo. Always end on the summary, even if the key arrives before the summary has opened."""
@@ -144,9 +157,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return self.topology.cursor
 
     def list_places(self) -> tuple[Where, ...]:
-        pane_scope = (
-            {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}.get(self.open_pane) if not self.folded else None
-        )
+        pane_scope = None if self.folded else _SCOPE_BY_PANE_INDEX.get(self.open_pane)
         places = list(self.list_playing_places())
         if pane_scope is not None:
             places.append(pane_scope)
@@ -159,14 +170,19 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
         In a drill, the next-chapter key requests a hint and is labeled accordingly.
         """
-        needs_by_action = dict(zip(("undo", "evidence", "card"), _list_what_keys_need(self.view), strict=True))
+        is_usable = _find_usable_keys(self.view)._asdict()
         if self.view.playback is not None:
-            needs_by_action |= {"check": self.view.cluster.consistency is not None, "experiments": False}
-        keys = [(key, works) for key, works in super().footer_keys() if needs_by_action.get(key.id, True)]
+            is_usable["check"] = self.view.cluster.consistency is not None
+            is_usable["experiments"] = False
+        keys = [(key, enabled) for key, enabled in super().footer_keys() if is_usable.get(key.id, True)]
         if self.view.drill is None or self.overlay is not None:
             return keys
-        hint = next(key.label for key in list_keys(Where.DRILL) if key.action == "next")
-        return [(replace(key, label=hint) if key.action == "next" else key, works) for key, works in keys]
+
+        drill_labels = [key.label for key in list_keys(Where.DRILL) if key.action == "next"]
+        for index, (key, enabled) in enumerate(keys):
+            if key.action == "next":
+                keys[index] = (replace(key, label=drill_labels[0]), enabled)
+        return keys
 
     def on_descendant_focus(self) -> None:
         focused = self.focused
@@ -215,10 +231,11 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             await self._open_chosen_fault(pane)
 
     async def _open_chosen_fault(self, pane: Faults) -> None:
-        injection = next((i for i in self.view.active if i.id == pane.injection), None)
-        if injection is not None:
-            self.console.show_details(injection.targets[0].service if injection.targets else injection.component)
-        elif self.console.read_only:
+        for injection in self.view.active:
+            if injection.id == pane.injection:
+                self.console.show_details(injection.targets[0].service if injection.targets else injection.component)
+                return
+        if self.console.read_only:
             self.console.show_notice(self.console.read_only_message, "warn")
         else:
             await self.action_inject()
@@ -254,11 +271,13 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
         If there are several, show the Faults pane first, then revert the selected one.
         """
-        active = self.view.active
-        if not active:
+        if not self.view.active:
             self.console.show_notice("no active faults", "info")
-        elif len(shown_injections := list_shown_injections(self.view)) == 1:
-            self.post_message(RevertRequested(shown_injections[0][0].id))
+            return
+        shown_injections = list_shown_injections(self.view)
+        if len(shown_injections) == 1:
+            injection, _ = shown_injections[0]
+            self.post_message(RevertRequested(injection.id))
         elif self.pane is self.faults and not self.folded:
             self.post_message(RevertRequested(self.faults.injection))
         else:

@@ -9,7 +9,7 @@ from textual import on
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.cluster import Instance, Probe, name_vantage
+from console.model.cluster import Instance, PdStore, Probe, name_vantage
 from console.model.health.component_health import list_plain_servers
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
@@ -36,7 +36,10 @@ from .base import ConsoleScreen
 
 RELOAD_PERIOD_S = 2.0
 USAGE_WIDTH = 46
-_LEAD_PATTERN = re.compile(r"(\[\d{4}/[^]]{1,40}\] )(\[[A-Z]{4,5}\])( \[[^] ]{1,60}:\d+\])?")
+SPARKLINE_WIDTH = 24
+MIN_DETAILS_WIDTH = 12
+MAX_LABEL_WIDTH = 24
+_LOG_PREFIX_PATTERN = re.compile(r"(\[\d{4}/[^]]{1,40}\] )(\[[A-Z]{4,5}\])( \[[^] ]{1,60}:\d+\])?")
 VANTAGE_COLUMNS = (
     Column("who", "SOURCE", width=16, keep=100),
     Column("says", "STATE", width=16, keep=95),
@@ -57,10 +60,10 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
     """Return a report from each source that has data on the component."""
     cluster = view.cluster
     now = view.now
-    out: list[VantageReport] = []
+    reports: list[VantageReport] = []
     instance = cluster.instances.get(component)
     if instance is not None:
-        out.append(
+        reports.append(
             VantageReport(
                 name_vantage("docker", cluster),
                 describe_instance(instance),
@@ -68,28 +71,25 @@ def list_vantage_reports(view: View, component: str) -> list[VantageReport]:
                 _describe_instance(instance),
             )
         )
+
     store = cluster.stores.get(component)
     if store is not None or component in list_plain_servers(cluster):
-        out.append(_report_probe("status port", cluster.get_port_probe(component), now))
-        out.append(_report_probe("idle connection", cluster.get_probe(component, "tcp"), now))
-        if store is not None and (pd := store.pd) is not None:
-            details = (
-                f"heartbeat {describe_heartbeat(pd, now)[0]} ago · {format_optional(pd.leaders)} "
-                f"leaders · {format_optional(pd.regions)} regions · "
-                f"slow score {format_optional(pd.slow_score)} · {pd.address} · id {pd.id}"
-            )
-            out.append(VantageReport("pd", describe_pd_state(pd), now - pd.state_since, details))
+        reports.append(_report_probe("status port", cluster.get_port_probe(component), now))
+        reports.append(_report_probe("idle connection", cluster.get_probe(component, "tcp"), now))
+    if store is not None and store.pd is not None:
+        reports.append(_report_pd_state(store.pd, now))
+
     member = cluster.members.get(component)
     if member is not None:
-        out += [
-            _report_probe(f"pd {name}", probe, now) for name, probe in sorted(cluster.get_probes(component).items())
-        ]
+        for name, probe in sorted(cluster.get_probes(component).items()):
+            reports.append(_report_probe(f"pd {name}", probe, now))
         details = f"leader {member.leader or '—'} · term {format_optional(member.term)}"
-        out.append(VantageReport("other members", count_healthy_votes(component, cluster), None, details))
+        reports.append(VantageReport("other members", count_healthy_votes(component, cluster), None, details))
+
     kind = list_injected_kinds(view).get(component)
     if kind:
-        out.append(VantageReport("this console", (f"◆ {kind}", "act")))
-    return out
+        reports.append(VantageReport("this console", (f"◆ {kind}", "act")))
+    return reports
 
 
 def build_vantage_rows(view: View, component: str, columns: int) -> list[Line]:
@@ -103,35 +103,53 @@ def build_vantage_rows(view: View, component: str, columns: int) -> list[Line]:
     for report in reports:
         since = "" if report.since_s is None else format_age(report.since_s)
         head = table.build_row({"who": (report.vantage, "dim"), "says": report.state, "since": (since, "dim")})
-        for n, part in enumerate(wrap(report.details, room) if room >= 12 else [""]):
-            rows.append(line(*(head if n == 0 else pad(EMPTY_LINE, table.width)), "  ", (part, "dim")))
+        parts = wrap(report.details, room) if room >= MIN_DETAILS_WIDTH else [""]
+        for part in parts:
+            rows.append(line(*head, "  ", (part, "dim")))
+            head = pad(EMPTY_LINE, table.width)  # Continuation lines are only indented.
     return rows
 
 
 def build_usage_rows(usage: tuple[UsageSeries, ...], columns: int) -> list[Line]:
     """Return each usage metric's current value and sparkline, in two columns if there is space."""
-    cells = [
-        line(
-            *pad(line((u.name, "head")), 10),
-            *pad(line((_format_latest(u), "t")), 10),
-            (draw_sparkline(u.values[-24:]), "accent"),
-        )
-        for u in usage
-    ]
+    cells = []
+    for series in usage:
+        name = pad(line((series.name, "head")), 10)
+        latest = pad(line(_format_latest(series)), 10)
+        cells.append(line(*name, *latest, (draw_sparkline(series.values[-SPARKLINE_WIDTH:]), "accent")))
     if columns < 2 * USAGE_WIDTH:
         return cells
-    beside = [(*pad(a, USAGE_WIDTH), *b) for a, b in zip(cells[::2], cells[1::2], strict=False)]
-    return [*beside, *cells[len(beside) * 2 :]]
+
+    rows = [(*pad(left, USAGE_WIDTH), *right) for left, right in zip(cells[::2], cells[1::2], strict=False)]
+    if len(cells) % 2:
+        rows.append(cells[-1])
+    return rows
 
 
 def _format_latest(usage: UsageSeries) -> str:
-    value = next((v for v in reversed(usage.values) if v is not None), 0.0)
-    return f"{value:.0f}%" if usage.unit == "%" else format_bytes(int(value)) + usage.unit.removeprefix("bytes")
+    known_values = [value for value in usage.values if value is not None]
+    latest = known_values[-1] if known_values else 0.0
+    if usage.unit == "%":
+        return f"{latest:.0f}%"
+    return format_bytes(int(latest)) + usage.unit.removeprefix("bytes")
 
 
 def _report_probe(vantage: str, probe: Probe, now: float) -> VantageReport:
     baseline = f"baseline {format_milliseconds(probe.baseline_rtt_ms)}" if probe.baseline_rtt_ms is not None else ""
     return VantageReport(vantage, describe_probe(probe, now), now - probe.since, probe.detail or baseline)
+
+
+def _report_pd_state(pd: PdStore, now: float) -> VantageReport:
+    heartbeat_age, _ = describe_heartbeat(pd, now)
+    details = [
+        f"heartbeat {heartbeat_age} ago",
+        f"{format_optional(pd.leaders)} leaders",
+        f"{format_optional(pd.regions)} regions",
+        f"slow score {format_optional(pd.slow_score)}",
+        pd.address,
+        f"id {pd.id}",
+    ]
+    return VantageReport("pd", describe_pd_state(pd), now - pd.state_since, " · ".join(details))
 
 
 def _describe_instance(instance: Instance) -> str:
@@ -166,11 +184,10 @@ class Facts(Board):
             rows += [EMPTY_LINE, *build_usage_rows(self.details.usage, columns)]
         if self.details is not None and self.details.inspected:
             rows.append(EMPTY_LINE)
-            lead = max(len(label) for label, _ in self.details.inspected) + 2
-            rows += [
-                line(*pad(line((label, "head")), min(lead, 24)), *fit_words(value, columns - min(lead, 24)))
-                for label, value in self.details.inspected
-            ]
+            longest_label = max(len(label) for label, _ in self.details.inspected)
+            label_width = min(longest_label + 2, MAX_LABEL_WIDTH)
+            for label, value in self.details.inspected:
+                rows.append(line(*pad(line((label, "head")), label_width), *fit_words(value, columns - label_width)))
         return rows
 
     def rebuild(self) -> None:
@@ -214,7 +231,7 @@ class LogTail(LogListing):
         if self.details is None or self.details.error:
             return []
         texts = (text for text in self.details.log if not self.filter_text or is_match(self.filter_text, text))
-        return [LogEntry(text, _choose_log_style(text), lead=_colour_lead(text)) for text in texts]
+        return [LogEntry(text, _choose_log_style(text), lead=_style_log_prefix(text)) for text in texts]
 
     def describe_empty(self, columns: int) -> list[Line]:
         if self.details is None:
@@ -227,13 +244,14 @@ class LogTail(LogListing):
         self.post_message(self.ReloadRequested(""))
 
 
-def _colour_lead(text: str) -> Line:
+def _style_log_prefix(text: str) -> Line:
     """Return the styled prefix of a TiKV, PD or TiDB log line: timestamp, level and source location."""
-    match = _LEAD_PATTERN.match(text)
+    match = _LOG_PREFIX_PATTERN.match(text)
     if match is None:
         return EMPTY_LINE
     style = _choose_log_style(text)
-    return line((match[1], "dim"), (match[2], "info" if style == "t" else style), (match[3] or "", "dim"))
+    timestamp, level, location = match.groups(default="")
+    return line((timestamp, "dim"), (level, "info" if style == "t" else style), (location, "dim"))
 
 
 def _choose_log_style(text: str) -> str:
@@ -267,7 +285,8 @@ class DetailsScreen(ConsoleScreen):
 
     def _reload_if_followed(self) -> None:
         playback = self.view.playback
-        if self.is_current and self.query_one(LogTail).follow and (playback is None or playback.playing):
+        is_paused = playback is not None and not playback.playing
+        if self.is_current and self.query_one(LogTail).follow and not is_paused:
             self.load_details()
 
     def load_details(self) -> None:

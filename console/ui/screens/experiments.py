@@ -84,8 +84,7 @@ def _awaits_confirmation(view: View) -> bool:
 
 
 def _build_cells(entry: ExperimentEntry, run: ExperimentRun | None) -> dict[str, Cell]:
-    is_own_run = run is not None and run.name == entry.name
-    if not is_own_run or run is None:
+    if run is None or run.name != entry.name:
         tone = "strong"
     elif run.running:
         tone = "act"
@@ -126,14 +125,12 @@ class ExperimentList(Listing):
         if not self.entries:
             return [Row(EMPTY_LINE), Row(line(("No experiments available.", "dim")))]
         table = fit_grid(EXPERIMENT_COLUMNS, columns, grows="title")
-        rows = (Row(table.build_row(_build_cells(e, self.view.experiment)), e.name) for e in self.entries)
-        passing_rows = filter_rows(rows, self.filter_text)
-        self.shown_count = len(passing_rows)
-        return (
-            [Row(table.build_header()), *passing_rows]
-            if passing_rows
-            else [Row(line(("no row matches the filter", "dim")))]
-        )
+        rows = (Row(table.build_row(_build_cells(entry, self.view.experiment)), entry.name) for entry in self.entries)
+        matching_rows = filter_rows(rows, self.filter_text)
+        self.shown_count = len(matching_rows)
+        if not matching_rows:
+            return [Row(line(("no row matches the filter", "dim")))]
+        return [Row(table.build_header()), *matching_rows]
 
 
 class ExperimentsScreen(ConsoleScreen):
@@ -146,7 +143,7 @@ class ExperimentsScreen(ConsoleScreen):
 
     def __init__(self) -> None:
         super().__init__()
-        self._confirming = ""
+        self._confirming = ""  # The experiment that a second `enter` would start.
 
     def compose_body(self) -> ComposeResult:
         yield ExperimentList().data_bind(ConsoleScreen.view)
@@ -158,13 +155,17 @@ class ExperimentsScreen(ConsoleScreen):
         self.query_one(ExperimentList).rebuild()
         super().set_up()
         self._show_selected()
-        self.call_after_refresh(self._open_present_run)
+        self.call_after_refresh(self._open_current_run)
 
-    def _open_present_run(self) -> None:
+    def _open_current_run(self) -> None:
         """Open the current run if it is in progress or its rollback is awaiting confirmation."""
         run = self.console.view.experiment
         listing = self.query_one(ExperimentList)
-        if run is not None and listing.select_row(run.name) and (run.running or run.awaits_confirmation):
+        if run is None:
+            return
+        was_selected = listing.select_row(run.name)
+        needs_attention = run.running or run.awaits_confirmation
+        if was_selected and needs_attention:
             self._open_run()
 
     def _open_run(self) -> None:
@@ -180,8 +181,11 @@ class ExperimentsScreen(ConsoleScreen):
         self._show_selected()
 
     def _find_selected(self) -> ExperimentEntry | None:
-        entries = self.query_one(ExperimentList)
-        return next((e for e in entries.entries if e.name == entries.cursor), None)
+        listing = self.query_one(ExperimentList)
+        for entry in listing.entries:
+            if entry.name == listing.cursor:
+                return entry
+        return None
 
     def _show_selected(self) -> None:
         if self.is_mounted and self.query(ExperimentList):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import groupby
+from itertools import chain, groupby, zip_longest
 from typing import NamedTuple
 
 from textual.app import ComposeResult
@@ -16,6 +16,8 @@ from .base import ConsoleScreen
 
 KEY_WIDTH = 14
 MIN_TWO_COLUMN_WIDTH = 100
+COLUMN_GAP = 4
+NARROW_SECTION_WIDTH = 60  # Up to this width, the key column is fixed and commands omit their arguments.
 MIN_TASK_COLUMN_WIDTH = 60  # Narrower pages omit the task names.
 # The actions listed under each task heading, in display order. Keys that belong to a single screen are listed before
 # these, under the screen's name.
@@ -26,7 +28,7 @@ _ACTIONS_BY_TASK = {
     "Reports": ("card", "reports"),
     "General": ("command", "quit-soft"),
 }
-_TASK_BY_ACTION = {action: task for task, actions in _ACTIONS_BY_TASK.items() for action in actions}
+_ACTION_ORDER = list(chain.from_iterable(_ACTIONS_BY_TASK.values()))
 _SHARED_PLACES = (
     Where.APP, Where.SCREEN, Where.OVER, Where.PAIR, Where.LIST, Where.DASHBOARD, Where.TOPOLOGY, Where.FAULTS,
     Where.DIAGNOSIS,
@@ -59,27 +61,39 @@ class _Entry(NamedTuple):
 
 def build_section(title: str, entries: list[tuple[str, str, str]], columns: int) -> list[Line]:
     """Return a section heading and its lines. Each entry is (keys, help text, key style)."""
-    out = [line((title, "accent"))]
-    lead = max([KEY_WIDTH, *(len(k) + 2 for k, _, _ in entries)]) if columns > 60 else KEY_WIDTH
+    key_width = KEY_WIDTH
+    if columns > NARROW_SECTION_WIDTH:
+        key_width = max([KEY_WIDTH, *(len(keys) + 2 for keys, _, _ in entries)])
+
+    lines = [line((title, "accent"))]
     for keys, text, style in entries:
-        for n, row in enumerate(wrap(text, columns - lead - 2)):
-            out.append(line(*pad(line(("  ", "t"), (keys if n == 0 else "", style)), lead + 2), row))
-    return [*out, EMPTY_LINE]
+        head = line("  ", (keys, style))
+        for row in wrap(text, columns - key_width - 2):
+            lines.append(line(*pad(head, key_width + 2), row))
+            head = line("  ")  # Only the first line shows the keys.
+    return [*lines, EMPTY_LINE]
 
 
 def _list_key_help(where: Where, keys: HelpKeys) -> list[tuple[str, str, str]]:
-    bound_keys = keys.list_bound(where)
-    panes = [k.keys for k in bound_keys if k.id.startswith("pane(")]
-    lines = [(k.key_text, k.help, "key") for k in bound_keys if not k.id.startswith("pane(")]
-    return ([(f"{panes[0]} to {panes[-1]}", "go to pane by number", "key")] if panes else []) + lines
+    """Return the entries for a scope's keys. The pane number keys share the first entry."""
+    entries = []
+    pane_keys = []
+    for key in keys.list_bound(where):
+        if key.id.startswith("pane("):
+            pane_keys.append(key.keys)
+        else:
+            entries.append((key.key_text, key.help, "key"))
+    if pane_keys:
+        entries.insert(0, (f"{pane_keys[0]} to {pane_keys[-1]}", "go to pane by number", "key"))
+    return entries
 
 
 def _list_command_help(keys: HelpKeys, columns: int) -> list[tuple[str, str, str]]:
-    def format_usage(key: Key) -> str:
-        return f"{key.verb} {key.usage}".strip()
-
-    commands = filter(keys.is_working, list_command_keys())
-    return [(format_usage(k) if columns > 60 else k.verb, k.help, "info") for k in commands]
+    entries = []
+    for key in filter(keys.is_working, list_command_keys()):
+        usage = f"{key.verb} {key.usage}".strip() if columns > NARROW_SECTION_WIDTH else key.verb
+        entries.append((usage, key.help, "info"))
+    return entries
 
 
 def build_main_page(places: tuple[Where, ...], keys: HelpKeys, columns: int, rows: int) -> list[Line]:
@@ -88,8 +102,10 @@ def build_main_page(places: tuple[Where, ...], keys: HelpKeys, columns: int, row
     spaced_lines = _draw_tasks(entries, columns, gap=[EMPTY_LINE])
     if len(spaced_lines) <= rows:
         return spaced_lines
-    while len(lines := _draw_tasks(entries, columns, gap=[])) > rows and len(entries) > 1:
+    lines = _draw_tasks(entries, columns, gap=[])
+    while len(lines) > rows and len(entries) > 1:
         entries.pop()
+        lines = _draw_tasks(entries, columns, gap=[])
     return lines
 
 
@@ -103,6 +119,7 @@ def _list_common_entries(places: tuple[Where, ...], keys: HelpKeys) -> list[_Ent
                 keys_by_text.setdefault(key.first_key, key)
     ranked_keys = sorted(keys_by_text.values(), key=lambda key: -key.show)
     entries = [_Entry(_find_task(key), key, key.first_key, key.help) for key in (*kill_keys, *ranked_keys)]
+
     list_keys_by_id = {key.id: key for key in keys.list_bound(Where.LIST)}
     down = list_keys_by_id["down"]
     key_text = "/".join(key.key_text.split("/")[-1] for key in (down, list_keys_by_id["up"]))
@@ -111,23 +128,33 @@ def _list_common_entries(places: tuple[Where, ...], keys: HelpKeys) -> list[_Ent
 
 
 def _find_task(key: Key) -> str:
-    return _TASK_BY_ACTION.get(key.id, "General") if key.where in _SHARED_PLACES else key.where.value
+    if key.where not in _SHARED_PLACES:
+        return key.where.value
+    for task, actions in _ACTIONS_BY_TASK.items():
+        if key.id in actions:
+            return task
+    return "General"
+
+
+def _rank_entry(entry: _Entry) -> tuple[int, str]:
+    """Sort the keys of a single screen first, then the listed actions in order, then any other key."""
+    if entry.task not in _ACTIONS_BY_TASK:
+        return -1, entry.task
+    if entry.key.id in _ACTION_ORDER:
+        return _ACTION_ORDER.index(entry.key.id), entry.task
+    return len(_ACTION_ORDER), entry.task
 
 
 def _draw_tasks(entries: Sequence[_Entry], columns: int, gap: Sequence[Line]) -> list[Line]:
     """Return a row per entry, with the task name beside the first entry of each task."""
-    actions = list(_TASK_BY_ACTION)
-
-    def rank(entry: _Entry) -> tuple[int, str]:
-        if entry.task not in _ACTIONS_BY_TASK:
-            return -1, entry.task
-        return actions.index(entry.key.id) if entry.key.id in actions else len(actions), entry.task
-
-    task_width = max(len(entry.task) for entry in entries) + 2 if columns >= MIN_TASK_COLUMN_WIDTH else 0
+    task_width = 0
+    if columns >= MIN_TASK_COLUMN_WIDTH:
+        task_width = max(len(entry.task) for entry in entries) + 2
     key_width = max(len(entry.key_text) for entry in entries) + 2
     lines = list[Line]()
-    for task, group in groupby(sorted(entries, key=rank), lambda entry: entry.task):
-        lines += gap if lines else ()
+    for task, group in groupby(sorted(entries, key=_rank_entry), lambda entry: entry.task):
+        if lines:
+            lines += gap
         heading = task if task_width else ""
         for entry in group:
             key_text = entry.key_text
@@ -157,29 +184,39 @@ class HelpList(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if not self.shows_all:
             return [Row(row) for row in build_main_page(self.key_places, self.keys, columns, self.body_height)]
-        order = [Where.APP, *(w for w in self.key_places if w is not Where.OVER)]
-        playing_places = (Where.REPLAY,) if self.keys.is_replay else (Where.REPLAY, Where.DEMO)
-        other_scopes = [w for w in (Where.LIST, Where.DIALOG, *playing_places) if w not in order]
-        half = columns if columns < MIN_TWO_COLUMN_WIDTH else (columns - 4) // 2
-        blocks = [build_section(w.value, _list_key_help(w, self.keys), half) for w in order]
-        blocks.append(build_section("Command line", _list_command_help(self.keys, half), half))
-        blocks += [build_section(w.value, _list_key_help(w, self.keys), half) for w in other_scopes]
         if columns < MIN_TWO_COLUMN_WIDTH:
-            return [Row(r) for block in blocks for r in block]
-        return [Row(r) for r in arrange_in_columns(blocks, half)]
+            return [Row(row) for row in chain.from_iterable(self._build_sections(columns))]
+        half = (columns - COLUMN_GAP) // 2
+        return [Row(row) for row in arrange_in_columns(self._build_sections(half), half)]
+
+    def _build_sections(self, width: int) -> list[list[Line]]:
+        """Return the sections of the all keys page: the current scopes, the commands, then the other scopes."""
+        current_scopes = [Where.APP, *(where for where in self.key_places if where is not Where.OVER)]
+        playing_scopes = (Where.REPLAY,) if self.keys.is_replay else (Where.REPLAY, Where.DEMO)
+        other_scopes = [where for where in (Where.LIST, Where.DIALOG, *playing_scopes) if where not in current_scopes]
+
+        sections = [build_section(where.value, _list_key_help(where, self.keys), width) for where in current_scopes]
+        sections.append(build_section("Command line", _list_command_help(self.keys, width), width))
+        sections += [build_section(where.value, _list_key_help(where, self.keys), width) for where in other_scopes]
+        return sections
 
 
 def arrange_in_columns(blocks: list[list[Line]], half: int) -> list[Line]:
     """Arrange blocks in two columns of about the same height, in order."""
-    total = sum(len(b) for b in blocks)
+    target_height = (sum(map(len, blocks)) + 1) // 2
     left_column: list[Line] = []
-    while blocks and len(left_column) + len(blocks[0]) // 2 < (total + 1) // 2:
+    # A block goes on the left if its middle is above the target height.
+    while blocks and len(left_column) + len(blocks[0]) // 2 < target_height:
         left_column += blocks.pop(0)
-    right = [row for block in blocks for row in block]
-    rows = max(len(left_column), len(right))
-    left_column += [EMPTY_LINE] * (rows - len(left_column))
-    right += [EMPTY_LINE] * (rows - len(right))
-    return [line(*pad(a, half), "    ", *b) if measure_width(b) else a for a, b in zip(left_column, right, strict=True)]
+    right_column = chain.from_iterable(blocks)
+
+    lines = []
+    for left, right in zip_longest(left_column, right_column, fillvalue=EMPTY_LINE):
+        if measure_width(right):
+            lines.append(line(*pad(left, half), " " * COLUMN_GAP, *right))
+        else:
+            lines.append(left)
+    return lines
 
 
 class HelpScreen(ConsoleScreen):

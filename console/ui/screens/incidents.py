@@ -23,7 +23,7 @@ from console.ui.formatting import format_clock, format_clock_tenths, format_seco
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice, TicketActRequested, TicketsChanged
-from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
+from console.ui.styled_text import EMPTY_LINE, Line, Span, line, measure_width, wrap, wrap_after
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
@@ -38,13 +38,13 @@ TICKET_COLUMNS = (
     Column("id", "TICKET", width=10, keep=95),
     Column("component", "COMPONENT", width=16, keep=95),
     Column("symptom", "SYMPTOM", width=13, keep=80),
-    Column("said", "DIAGNOSIS", width=16, keep=70),
+    Column("diagnosis", "DIAGNOSIS", width=16, keep=70),
     Column("count", "COUNT", width=5, keep=85, right=True),
     Column("severity", "SEVERITY", width=8, keep=50),
     Column("last", "LAST (UTC)", width=16, keep=75),
     Column("first", "FIRST (UTC)", width=16, keep=30),
 )
-_STATE_CELLS: dict[TicketState, Cell] = {
+_STATE_CELLS: dict[TicketState, Span] = {
     TicketState.OPEN: ("● open", "bad"),
     TicketState.DIAGNOSED: ("● diagnosed", "warn"),
     TicketState.ACKNOWLEDGED: ("◐ ack'd", "accent"),
@@ -63,7 +63,7 @@ def build_ticket_cells(ticket: Ticket) -> dict[str, Cell]:
         "id": (ticket.id, "t"),
         "component": (ticket.place, "strong"),
         "symptom": (ticket.symptom, "t"),
-        "said": (ticket.diagnosis_summary or "—", "t" if ticket.diagnosis_summary else "dim"),
+        "diagnosis": (ticket.diagnosis_summary or "—", "t" if ticket.diagnosis_summary else "dim"),
         "count": (str(ticket.count), "t"),
         "severity": (ticket.severity, _SEVERITY_STYLES.get(ticket.severity, "dim")),
         "last": (format_utc_minute(ticket.last_wall), "dim"),
@@ -76,9 +76,9 @@ def build_summary_cell(ticket: Ticket | None) -> Cell:
     if ticket is None:
         return ("—", "dim")
     repetitions = f" {ticket.count}×" if ticket.count > 1 else ""
-    word = str(_STATE_CELLS[ticket.state][0])
-    tone = str(_STATE_CELLS[ticket.state][1])
-    return (f"{ticket.id} {word.partition(' ')[2]}{repetitions}", tone)
+    state_text, tone = _STATE_CELLS[ticket.state]
+    _glyph, _, label = state_text.partition(" ")
+    return (f"{ticket.id} {label}{repetitions}", tone)
 
 
 def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: int, *, evidence: bool) -> list[Line]:
@@ -107,17 +107,7 @@ def _build_labelled_lines(label: str, text: str, columns: int) -> list[Line]:
 
 def _build_hanging_lines(head: Line, text: str, columns: int) -> list[Line]:
     """Wrap text beside a label, with a hanging indent."""
-    return _indent_beside(head, wrap(text, max(10, columns - measure_width(head))))
-
-
-def _indent_beside(head: Line, parts: Sequence[str]) -> list[Line]:
-    """Put the first part beside `head`, and align the others below it."""
-    indent = pad(EMPTY_LINE, measure_width(head))
-    rows = []
-    for index, part in enumerate(parts):
-        prefix = head if index == 0 else indent
-        rows.append(line(*prefix, (part, "t")))
-    return rows
+    return wrap_after(head, text, max(10, columns - measure_width(head)))
 
 
 class Findings(Listing):
@@ -176,7 +166,7 @@ def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
         (f"{vantage:<9}", "info"),
         (f"{finding.symptom.value:<18} ", "strong"),
     )
-    return _indent_beside(head, wrap(f"{finding.text} ({end})", columns - measure_width(head)))
+    return wrap_after(head, f"{finding.text} ({end})", columns - measure_width(head))
 
 
 class NotePrompt(Prompt):
@@ -206,18 +196,19 @@ class NotePrompt(Prompt):
 
 
 def _list_columns(cluster: Cluster) -> tuple[Column, ...]:
+    source_columns = [
+        Column(vantage.value, name_vantage(vantage.value, cluster).upper(), width=8, keep=70 - index, right=True)
+        for index, vantage in enumerate(Vantage)
+    ]
     return (
         Column("state", "", width=9, keep=100),
         Column("id", "INCIDENT", width=10, keep=90),
         Column("component", "COMPONENT", width=16, keep=95),
         Column("ticket", "TICKET", width=13, keep=88),
-        Column("said", "DIAGNOSIS", width=20, keep=85),
+        Column("diagnosis", "DIAGNOSIS", width=20, keep=85),
         Column("began", "BEGAN", width=7, keep=80, right=True),
-        Column("over", "ENDED", width=7, keep=60, right=True),
-        *(
-            Column(v.value, name_vantage(v.value, cluster).upper(), width=8, keep=70 - n, right=True)
-            for n, v in enumerate(Vantage)
-        ),
+        Column("ended", "ENDED", width=7, keep=60, right=True),
+        *source_columns,
         Column("findings", "FINDINGS", width=8, keep=20, right=True),
     )
 
@@ -238,14 +229,19 @@ def build_incident_cells(
     if record is not None and record.injection and record.incident == incident.id:
         began = record.began
         detection_times = dict(record.lanes)
+
+    state = ("● open", "bad") if is_open else ("○ ended", "dim")
+    component = incident.component if incident.domain is None else incident.domain.selector
+    summary = ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f}%", "t")
+    ended = "—" if incident.ended is None else format_clock(incident.ended)
     values: dict[str, Cell] = {
-        "state": ("● open", "bad") if is_open else ("○ ended", "dim"),
+        "state": state,
         "id": (incident.id, "t"),
-        "component": (incident.component if incident.domain is None else incident.domain.selector, "strong"),
+        "component": (component, "strong"),
         "ticket": build_summary_cell(ticket),
-        "said": ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f}%", "t"),
+        "diagnosis": summary,
         "began": (format_clock(began), "t"),
-        "over": ("—" if incident.ended is None else format_clock(incident.ended), "dim"),
+        "ended": (ended, "dim"),
         "findings": (str(len(incident.findings)), "dim"),
     }
     for vantage in Vantage:
@@ -261,9 +257,9 @@ def build_flicker_cells(flickers: Sequence[Incident]) -> dict[str, Cell]:
         "state": ("· ended", "faint"),
         "id": (f"{len(flickers)} alarms", "dim"),
         "component": (components, "dim"),
-        "said": ("withdrawn", "dim"),
+        "diagnosis": ("withdrawn", "dim"),
         "began": (format_clock(min(i.began for i in flickers)), "dim"),
-        "over": (format_clock(max(i.ended or i.began for i in flickers)), "dim"),
+        "ended": (format_clock(max(i.ended or i.began for i in flickers)), "dim"),
     }
 
 
@@ -291,8 +287,8 @@ class IncidentList(Listing):
     @property
     def earlier_tickets(self) -> tuple[Ticket, ...]:
         """The tickets that have no incident in this session."""
-        present = {i.id for i in self.view.incidents}
-        return tuple(t for t in self.tickets if present.isdisjoint(t.incidents))
+        session_ids = {i.id for i in self.view.incidents}
+        return tuple(t for t in self.tickets if session_ids.isdisjoint(t.incidents))
 
     def find_ticket(self, key: str) -> Ticket | None:
         """Return the ticket for a row key, which is an incident ID or a ticket ID."""
@@ -308,15 +304,15 @@ class IncidentList(Listing):
         return line(("Incidents", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
-        real = [i for i in self.view.incidents if not i.flicker]
-        open_count = sum(i.ended is None for i in real)
+        confirmed = [i for i in self.view.incidents if not i.flicker]
+        open_count = sum(i.ended is None for i in confirmed)
         ticket_text = f", {pluralize(len(self.tickets), 'ticket')}" if self.tickets else ""
-        return line((f"{pluralize(len(real), 'incident')}, {open_count} open{ticket_text}", "dim"))
+        return line((f"{pluralize(len(confirmed), 'incident')}, {open_count} open{ticket_text}", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         rows = [*self._build_incident_rows(columns), *self._build_ticket_rows(columns)]
-        room = max(5, min(len(rows) + 2, self.app.size.height // 2 - 2))
-        self.styles.height = room
+        max_height = self.app.size.height // 2 - 2
+        self.styles.height = max(5, min(len(rows) + 2, max_height))  # The border takes two rows.
         return rows
 
     def _build_incident_rows(self, columns: int) -> list[Row]:
@@ -399,12 +395,12 @@ class IncidentsScreen(LoadedScreen):
         if session is None:
             return
         self._show_tickets(await session.lookups.tickets.list_tickets())
-        below = self.query_one(Findings)
-        if below.ticket is not None:
-            history = await session.lookups.tickets.read_history(below.ticket.id)
-            if history != below.entries:
-                below.entries = history
-                below.rebuild()
+        findings = self.query_one(Findings)
+        if findings.ticket is not None:
+            history = await session.lookups.tickets.read_history(findings.ticket.id)
+            if history != findings.entries:
+                findings.entries = history
+                findings.rebuild()
 
     def _show_problem(self, problem: str) -> None:
         self._show_tickets((), problem)
@@ -427,7 +423,8 @@ class IncidentsScreen(LoadedScreen):
     def action_diagnose(self) -> None:
         """Diagnose the selected incident."""
         key = self.query_one(IncidentList).cursor or ""
-        self.console.operator.diagnose(key if any(i.id == key for i in self.view.incidents) else "")
+        is_incident = any(incident.id == key for incident in self.view.incidents)
+        self.console.operator.diagnose(key if is_incident else "")
 
     def set_filter(self, wanted: str) -> None:
         super().set_filter(wanted)

@@ -81,7 +81,11 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
 
     @on(Listing.Moved)
     def _show_selected(self) -> None:
-        selected = next((h for h in self._table.evaluated if str(h.region.id) == self._table.cursor), None)
+        selected = None
+        for health in self._table.evaluated:
+            if str(health.region.id) == self._table.cursor:
+                selected = health
+                break
         self._text.show_region(selected, self.view)
 
     @on(Listing.Chosen)

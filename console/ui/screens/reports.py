@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import chain, pairwise, zip_longest
 
 from textual import on
 from textual.app import ComposeResult
@@ -26,6 +26,7 @@ from console.util.formatting import format_utc_minute, pluralize
 from .kinds import LoadedScreen
 
 MAX_NAME_WIDTH = 30
+PLOT_LABEL_WIDTH = 9
 _STYLE_BY_CHANGE = {True: "ok", False: "bad", None: "dim"}
 REPORT_COLUMNS = (
     Column("mark", "", width=1, keep=100),
@@ -49,20 +50,23 @@ def build_comparison(comparison: Comparison, columns: int) -> list[Line]:
 
 def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:
     """Draw one throughput sparkline per run, on a shared scale. A dot marks a missing value."""
-    measured_values = [v for series in comparison.series for v in series if v is not None]
-    top = max(measured_values, default=0.0)
-    room = max(10, columns - 9)
-    rows = [line((f"throughput (full block = {format_count(top)} ops/s)", "dim"))]
+    measured_values = [value for value in chain.from_iterable(comparison.series) if value is not None]
+    peak = max(measured_values, default=0.0)
+    room = max(10, columns - PLOT_LABEL_WIDTH)
+    rows = [line((f"throughput (full block = {format_count(peak)} ops/s)", "dim"))]
     for name, series in (("first", comparison.series[0]), ("second", comparison.series[1])):
-        cells = "".join(_choose_block(v, top) for v in shrink_series(series, room)) or "not stored with this run"
-        rows.append(line(*pad(line((name, "head")), 9), (cells, "area")))
+        plot = "".join(_choose_block(value, peak) for value in shrink_series(series, room))
+        rows.append(line(*pad(line((name, "head")), PLOT_LABEL_WIDTH), (plot or "not stored with this run", "area")))
     return rows
 
 
-def _choose_block(value: float | None, top: float) -> str:
+def _choose_block(value: float | None, peak: float) -> str:
     if value is None:
         return "·"
-    return BLOCK_GLYPHS[max(1, round(8 * value / top))] if top and value > 0 else "_"
+    if peak and value > 0:
+        eighths = max(1, round(8 * value / peak))
+        return BLOCK_GLYPHS[eighths]
+    return "_"
 
 
 def shrink_series(series: Sequence[float | None], room: int) -> list[float | None]:
@@ -70,8 +74,11 @@ def shrink_series(series: Sequence[float | None], room: int) -> list[float | Non
     if len(series) <= room:
         return list(series)
     edges = [n * len(series) // room for n in range(room + 1)]
-    parts = (series[a:b] for a, b in pairwise(edges))
-    return [min((v for v in part if v is not None), default=None) for part in parts]
+    minimums = []
+    for start, end in pairwise(edges):
+        known_values = [value for value in series[start:end] if value is not None]
+        minimums.append(min(known_values, default=None))
+    return minimums
 
 
 def _build_table(rows: Sequence[ComparisonRow], columns: int) -> list[Line]:
@@ -85,22 +92,26 @@ def _build_table(rows: Sequence[ComparisonRow], columns: int) -> list[Line]:
             Column("difference", "SECOND - FIRST", width=min(room, 22), keep=90),
         ),
         columns,
-        2,
+        max_gap=2,
     )
-    return [table.build_header(), *(one for row in rows for one in _build_row(row, table))]
+    lines = [table.build_header()]
+    for row in rows:
+        lines += _build_row(row, table)
+    return lines
 
 
 def _build_row(row: ComparisonRow, table: Grid) -> list[Line]:
-    arrow = {True: " better", False: " worse", None: ""}[row.better]
-    texts = {"name": row.name, "first": row.first, "second": row.second, "difference": row.difference + arrow}
-    tones = {"name": "head", "difference": _STYLE_BY_CHANGE[row.better]}
-    parts = {c.key: wrap(texts[c.key], c.width) or [""] for c in table.columns}
-    height = max(len(p) for p in parts.values())
-    lines = (
-        table.build_row({key: (p[y] if y < len(p) else "", tones.get(key, "t")) for key, p in parts.items()})
-        for y in range(height)
-    )
-    return [one for one in lines if measure_width(one)]
+    """Return the lines for one metric. It takes several if a cell has to wrap."""
+    suffix = {True: " better", False: " worse", None: ""}[row.better]
+    texts = {"name": row.name, "first": row.first, "second": row.second, "difference": row.difference + suffix}
+    styles = {"name": "head", "first": "t", "second": "t", "difference": _STYLE_BY_CHANGE[row.better]}
+    wrapped_cells = [wrap(texts[column.key], column.width) for column in table.columns]
+
+    lines = []
+    for parts in zip_longest(*wrapped_cells, fillvalue=""):
+        cells = {column.key: (part, styles[column.key]) for column, part in zip(table.columns, parts, strict=True)}
+        lines.append(table.build_row(cells))
+    return [each for each in lines if measure_width(each)]
 
 
 def _build_seconds(value: float | None) -> Cell:
@@ -152,14 +163,12 @@ class ReportList(Listing):
             message = self.problem or "No experiment runs on this host yet. Press e to list experiments."
             return [Row(EMPTY_LINE), Row(line((message, "dim")))]
         table = fit_grid(REPORT_COLUMNS, columns, grows="experiment")
-        rows = (Row(table.build_row(_build_cells(e, e.id in self.marked)), e.id) for e in self.entries)
-        passing_rows = filter_rows(rows, self.filter_text)
-        self.shown_count = len(passing_rows)
-        return (
-            [Row(table.build_header()), *passing_rows]
-            if passing_rows
-            else [Row(line(("no row matches the filter", "dim")))]
-        )
+        rows = (Row(table.build_row(_build_cells(entry, entry.id in self.marked)), entry.id) for entry in self.entries)
+        matching_rows = filter_rows(rows, self.filter_text)
+        self.shown_count = len(matching_rows)
+        if not matching_rows:
+            return [Row(line(("no row matches the filter", "dim")))]
+        return [Row(table.build_header()), *matching_rows]
 
     def action_mark(self) -> None:
         self.post_message(self.MarkRequested(self.cursor))
@@ -178,7 +187,8 @@ class ReportText(Listing):
         """Show a report or comparison, scrolling to the top if the subject has changed."""
         if (subject, lines, comparison) == (self.subject, self.lines, self.comparison):
             return
-        self.first_row = 0 if subject != self.subject else self.first_row
+        if subject != self.subject:
+            self.first_row = 0
         self.subject = subject
         self.lines = lines
         self.comparison = comparison
@@ -214,7 +224,7 @@ class ReportsScreen(LoadedScreen):
     async def _load_data(self) -> None:
         session = self.console.session
         listing = self.query_one(ReportList)
-        reading = self.query_one(ReportText)
+        report_text = self.query_one(ReportText)
         if session is None:
             listing.problem = "Not connected yet. Reports load once connected."
             listing.rebuild()
@@ -225,16 +235,16 @@ class ReportsScreen(LoadedScreen):
             self.initial_row = ""
         subject = " and ".join(listing.marked)
         if len(listing.marked) == 2:
-            if reading.comparison is not None and reading.subject == subject:
+            if report_text.comparison is not None and report_text.subject == subject:
                 return  # Finished runs never change.
             try:
-                reading.show_report(subject, (), await reports.compare(*listing.marked))
+                report_text.show_report(subject, (), await reports.compare(*listing.marked))
             except UnavailableError as error:
-                reading.show_report(subject, (str(error),), None)
+                report_text.show_report(subject, (str(error),), None)
         else:
-            reading.show_report(
-                listing.cursor, await reports.read_report(listing.cursor) if listing.cursor else (), None
-            )
+            run_id = listing.cursor
+            lines = await reports.read_report(run_id) if run_id else ()
+            report_text.show_report(run_id, lines, None)
 
     def _show_problem(self, problem: str) -> None:
         self._show_entries((), problem)
@@ -263,11 +273,16 @@ class ReportsScreen(LoadedScreen):
         message.stop()
         listing = self.query_one(ReportList)
         run = message.text
-        if run:
-            other_runs = tuple(m for m in listing.marked if m != run)
-            listing.marked = other_runs if run in listing.marked else (*other_runs[-1:], run)
-            listing.rebuild()
-            self.start_loading()
+        if not run:
+            return
+        if run in listing.marked:
+            listing.marked = tuple(other for other in listing.marked if other != run)
+        elif listing.marked:
+            listing.marked = (listing.marked[-1], run)
+        else:
+            listing.marked = (run,)
+        listing.rebuild()
+        self.start_loading()
 
     def go_back(self) -> None:
         """Undo one step: return focus to the list, clear the marks, clear the filter, or close the screen."""

@@ -14,6 +14,7 @@ from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
 from console.util.formatting import format_utc_minute, pluralize
+from console.util.structs import replace
 
 from .base import ConsoleScreen
 
@@ -27,14 +28,17 @@ RESULT_COLUMNS = (
 _SCREEN_BY_SOURCE = {FoundIn.TICKET: "incidents", FoundIn.HISTORY: "incidents", FoundIn.REPORT: "reports"}
 
 
-def _build_cells(found: SearchResult) -> dict[str, Cell]:
+def _build_cells(result: SearchResult) -> dict[str, Cell]:
+    name = result.name
+    if result.where is FoundIn.REPORT:  # Show only the suffix of a run ID. Its timestamp has a separate column.
+        _, _, name = name.rpartition("-")
+    time_text = format_utc_minute(result.at_wall) if result.at_wall else ""
     return {
-        "where": (found.where.label, "info"),
-        # Show only the suffix of a run ID. Its timestamp prefix has a separate column.
-        "name": (found.name.rpartition("-")[2] if found.where is FoundIn.REPORT else found.name, "strong"),
-        "at": (format_utc_minute(found.at_wall) if found.at_wall else "", "dim"),
-        "title": (found.title, "t"),
-        "text": (found.snippet, "dim"),
+        "where": (result.where.label, "info"),
+        "name": (name, "strong"),
+        "at": (time_text, "dim"),
+        "title": (result.title, "t"),
+        "text": (result.snippet, "dim"),
     }
 
 
@@ -52,7 +56,10 @@ class FoundList(Listing):
     @property
     def selected(self) -> SearchResult | None:
         """The selected result, or None."""
-        return self.found[int(self.cursor)] if self.cursor and int(self.cursor) < len(self.found) else None
+        if not self.cursor:
+            return None
+        index = int(self.cursor)
+        return self.found[index] if index < len(self.found) else None
 
     def build_heading(self) -> Line:
         return line(("Search ", "title-focus"), (self.question, "accent"))
@@ -63,15 +70,12 @@ class FoundList(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if not self.found:
             return [Row(EMPTY_LINE), Row(line((self.message, "dim")))]
-        used_columns = sum(c.width for c in RESULT_COLUMNS[:-1]) + 2 * len(RESULT_COLUMNS)
-        wide = Column("text", "TEXT", width=max(20, columns - used_columns), keep=95)
-        table = fit_grid((*RESULT_COLUMNS[:-1], wide), columns)
-        return [
-            Row(table.build_header()),
-            *filter_rows(
-                (Row(table.build_row(_build_cells(f)), str(n)) for n, f in enumerate(self.found)), self.filter_text
-            ),
-        ]
+        *fixed_columns, text_column = RESULT_COLUMNS
+        used_width = sum(column.width for column in fixed_columns) + 2 * len(RESULT_COLUMNS)
+        text_column = replace(text_column, width=max(text_column.width, columns - used_width))
+        table = fit_grid((*fixed_columns, text_column), columns)
+        rows = (Row(table.build_row(_build_cells(result)), str(index)) for index, result in enumerate(self.found))
+        return [Row(table.build_header()), *filter_rows(rows, self.filter_text)]
 
 
 class FoundText(Listing):
@@ -96,7 +100,10 @@ class FoundText(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if self.result is not None and self.result.where is FoundIn.REPORT:
             return [Row(r) for r in render_markdown("\n".join(self.lines), columns)]
-        return [Row(line((part, "t"))) for text in self.lines for part in wrap(text, columns)]
+        rows = []
+        for text in self.lines:
+            rows += [Row(line(part)) for part in wrap(text, columns)]
+        return rows
 
 
 class SearchScreen(ConsoleScreen):
@@ -139,7 +146,9 @@ class SearchScreen(ConsoleScreen):
     async def _show_selected(self) -> None:
         session = self.console.session
         result = self.query_one(FoundList).selected
-        lines = await session.lookups.search.read_result(result) if session is not None and result is not None else ()
+        lines: tuple[str, ...] = ()
+        if session is not None and result is not None:
+            lines = await session.lookups.search.read_result(result)
         self.query_one(FoundText).show_result(result, lines)
 
     @on(Listing.Moved)

@@ -27,12 +27,14 @@ _STATE_CELLS: dict[ServiceState, Cell] = {
 
 
 def _build_cells(service: ServiceStatus) -> dict[str, Cell]:
-    absent = service.standing is ServiceState.ABSENT
+    name_style = "dim" if service.standing is ServiceState.ABSENT else "strong"
+    detail_style = "bad" if service.standing is ServiceState.DOWN else "dim"
+    duration = "" if service.for_s is None else format_duration(service.for_s)
     return {
         "standing": _STATE_CELLS[service.standing],
-        "name": (service.name, "dim" if absent else "strong"),
-        "since": ("" if service.for_s is None else format_duration(service.for_s), "t"),
-        "detail": (service.detail, "bad" if service.standing is ServiceState.DOWN else "dim"),
+        "name": (service.name, name_style),
+        "since": (duration, "t"),
+        "detail": (service.detail, detail_style),
     }
 
 

@@ -48,7 +48,9 @@ class TerminalLink:
 
 def is_gnu_screen(environ: Mapping[str, str]) -> bool:
     """Return whether the terminal is GNU screen, which passes COLORTERM through but garbles 24-bit colors."""
-    return bool(environ.get("STY")) or (environ.get("TERM", "").startswith("screen") and not environ.get("TMUX"))
+    if environ.get("STY"):
+        return True
+    return environ.get("TERM", "").startswith("screen") and not environ.get("TMUX")  # tmux may use the same TERM.
 
 
 class TerminalApp(App[int], inherit_bindings=False):
@@ -58,7 +60,7 @@ class TerminalApp(App[int], inherit_bindings=False):
         super().__init__(ansi_color=ansi_color)
         self._image = TerminalImage()
         self._link = TerminalLink()
-        self._resized: Timer | None = None
+        self._settle_timer: Timer | None = None
         self._changed_rows: dict[Board, set[Region]] = {}
         self._has_started = False
 
@@ -108,24 +110,27 @@ class TerminalApp(App[int], inherit_bindings=False):
             return
         screen = self.screen
         pieces = list[Piece]()
-        is_frame_due = self._batch_count or screen._layout_required or screen._repaint_required or screen._dirty_widgets
+        is_screen_dirty = screen._layout_required or screen._repaint_required or screen._dirty_widgets
+        is_frame_due = self._batch_count or is_screen_dirty  # Textual will write a frame anyway.
         can_write = not is_frame_due and self._is_link_free()
         for widget, rows in changed_rows.items():
             corner = _find_uncovered_corner(screen, widget) if can_write else None
             if corner is None or not all(map(widget.outer_size.region.contains_region, rows)):
                 widget.refresh(*rows)
-            else:
-                pieces += ((corner.y + y, corner.x + x, text) for y, x, text in map(widget.render_piece, sorted(rows)))
+                continue
+            for row in sorted(rows):
+                y, x, segments = widget.render_piece(row)
+                pieces.append((corner.y + y, corner.x + x, segments))
         if pieces:
             self._write_pieces(screen, pieces)
 
     def _is_link_free(self) -> bool:
         """Return whether the terminal can accept another frame. A backlog of frames would block the event loop."""
-        is_redraw_due = self._link.redraw_due
-        free = self._link.is_free(getattr(self._driver, "waiting", 0))
-        if not free and not is_redraw_due:
+        is_retry_scheduled = self._link.redraw_due
+        is_free = self._link.is_free(getattr(self._driver, "waiting", 0))
+        if not is_free and not is_retry_scheduled:
             self.set_timer(RETRY_DELAY_S, self._draw_skipped)
-        return free
+        return is_free
 
     def _draw_skipped(self) -> None:
         """Redraw after a skipped frame, if the terminal has caught up."""
@@ -210,9 +215,9 @@ class TerminalApp(App[int], inherit_bindings=False):
         Terminals reflow their content in different ways, and output for the old width wraps.
         """
         self._image.forget_cells()
-        if self._resized is not None:
-            self._resized.stop()
-        self._resized = self.set_timer(RESIZE_SETTLE_S, self.action_redraw)
+        if self._settle_timer is not None:
+            self._settle_timer.stop()
+        self._settle_timer = self.set_timer(RESIZE_SETTLE_S, self.action_redraw)
 
 
 def lay_out_now(screen: Screen[Any]) -> None:
@@ -226,5 +231,9 @@ def _find_uncovered_corner(screen: Screen[object], widget: Widget) -> Offset | N
     if widget not in visible:
         return None
     region, clip = visible[widget]
-    foremost = next(other for other, (place, _) in visible.items() if other is widget or place.overlaps(region))
-    return region.offset if foremost is widget and clip.contains_region(region) else None
+    for other, (other_region, _) in visible.items():
+        if other is widget:
+            break
+        if other_region.overlaps(region):
+            return None
+    return region.offset if clip.contains_region(region) else None

@@ -43,6 +43,7 @@ MAX_SILENT_LOOKS = 10  # An unterminated paste is ended after this many idle pol
 MAX_TYPED_BYTES = 16  # A read with more bytes is treated as part of a paste.
 _UNSAFE_IN_PASTE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 _UNFINISHED_SEQUENCE = re.compile(r"\x1b(?:[\[O][0-?]{0,40}+)?\Z")  # An incomplete escape sequence.
+_MAX_SEQUENCE_LENGTH = 50  # Longer than any match of `_UNFINISHED_SEQUENCE`.
 LOG = logging.getLogger(__name__)
 KEY_DEADLINE_S = 5.0  # If handling a key takes longer, the next key is delivered anyway.
 MAX_COMMANDS_AHEAD = 100  # Keys queued beyond this are delivered only to text inputs, never as commands.
@@ -69,7 +70,7 @@ class Keystrokes:
         self._unfinished = ""  # The start of an incomplete escape sequence.
         self._paste: list[str] | None = None
         self._paste_room = 0
-        self._silent_looks = 0
+        self._idle_polls = 0
 
     @property
     def waiting(self) -> bool:
@@ -86,26 +87,31 @@ class Keystrokes:
 
     def read_input(self, sent: bytes) -> str:
         """Filter raw input and return the text to pass to the key parser."""
-        self._silent_looks = self._silent_looks if len(sent) <= MAX_TYPED_BYTES else 0
+        if len(sent) > MAX_TYPED_BYTES:  # Typed keys must not keep an unterminated paste open.
+            self._idle_polls = 0
         text = self._unfinished + self._decode(_KILL_SEQUENCES.sub(self._handle_kill_sequence, sent))
         self._unfinished = ""
-        out = []
+        parts = []
         while text:
-            part, text = self._split_typed(text) if self._paste is None else self._split_pasted(self._paste, text)
-            out.append(part)
-        return "".join(out)
+            if self._paste is None:
+                part, text = self._split_typed(text)
+            else:
+                part, text = self._split_pasted(self._paste, text)
+            parts.append(part)
+        return "".join(parts)
 
     def note_silence(self) -> str:
         """Handle an input timeout. Return the incomplete sequence, or the paste if its terminator is overdue."""
-        self._silent_looks += 1
+        self._idle_polls += 1
         if self._paste is None:
             unfinished_sequence = self._unfinished
             self._unfinished = ""
             return unfinished_sequence
-        return self._finish_paste(self._paste) if self._silent_looks >= MAX_SILENT_LOOKS else ""
+        return self._finish_paste(self._paste) if self._idle_polls >= MAX_SILENT_LOOKS else ""
 
     def _handle_kill_sequence(self, match: re.Match[bytes]) -> bytes:
-        modifiers = int(match[1] or match[2] or 1 + _CTRL_BIT) - 1
+        encoded_modifiers = match[1] or match[2]  # The plain control character has none.
+        modifiers = int(encoded_modifiers) - 1 if encoded_modifiers else _CTRL_BIT
         if not modifiers & _CTRL_BIT or modifiers & _OTHER_MODIFIER_BITS:
             return match[0]
         self._kill()
@@ -117,8 +123,10 @@ class Keystrokes:
         if paste_start:
             self._paste = []
             self._paste_room = MAX_PASTED
-            self._silent_looks = 0
-        elif unfinished_match := _UNFINISHED_SEQUENCE.search(typed_text, max(0, len(typed_text) - 50)):
+            self._idle_polls = 0
+        elif unfinished_match := _UNFINISHED_SEQUENCE.search(
+            typed_text, max(0, len(typed_text) - _MAX_SEQUENCE_LENGTH)
+        ):
             typed_text = typed_text[: unfinished_match.start()]
             self._unfinished = unfinished_match[0]
         return typed_text, rest
@@ -127,8 +135,7 @@ class Keystrokes:
         """Append sanitized text to a paste. Return the paste if it is complete, and the remaining input."""
         body, paste_end, rest = text.partition(PASTE_END)
         if not paste_end:
-            partial_end = next((n for n in range(len(PASTE_END) - 1, 0, -1) if body.endswith(PASTE_END[:n])), 0)
-            whole_length = len(body) - partial_end
+            whole_length = len(body) - _measure_partial_paste_end(body)
             self._unfinished = body[whole_length:]
             body = body[:whole_length]
         accepted_text = _UNSAFE_IN_PASTE.sub("", body)[: self._paste_room]
@@ -139,8 +146,16 @@ class Keystrokes:
     def _finish_paste(self, paste: list[str]) -> str:
         self._paste = None
         self._unfinished = ""
-        self._silent_looks = 0
+        self._idle_polls = 0
         return f"{PASTE_START}{''.join(paste)}{PASTE_END}"
+
+
+def _measure_partial_paste_end(text: str) -> int:
+    """Return how many trailing characters could be the start of a paste terminator that was split between reads."""
+    for length in range(len(PASTE_END) - 1, 0, -1):
+        if text.endswith(PASTE_END[:length]):
+            return length
+    return 0
 
 
 class KeyQueue:
@@ -165,7 +180,8 @@ class KeyQueue:
                 await self._post_key(key)
 
     def _is_taking_text(self) -> bool:
-        return any(isinstance(r, Widget) and r.check_consume_key("a", "a") for r in self._list_receivers())
+        """Return whether a typed letter would go to a text input."""
+        return any(isinstance(each, Widget) and each.check_consume_key("a", "a") for each in self._list_receivers())
 
     async def _post_key(self, key: Message) -> None:
         cast(InputApp, self._app).defer_for_key()
@@ -287,7 +303,7 @@ class TerminalDriver(LinuxDriver):
                 input_queue.put(None, timeout=1.0)
             parser_thread.join(timeout=1.0)
 
-    def _read_terminal(self, keys: Keystrokes, sent: Queue[str | None]) -> None:
+    def _read_terminal(self, keys: Keystrokes, input_queue: Queue[str | None]) -> None:
         with selectors.SelectSelector() as selector:
             selector.register(self.fileno, selectors.EVENT_READ)
             selector.register(self.exit_event.descriptor, selectors.EVENT_READ)
@@ -311,18 +327,18 @@ class TerminalDriver(LinuxDriver):
                     text = keys.note_silence()
                 if text:
                     with suppress(Full):
-                        sent.put_nowait(text)
+                        input_queue.put_nowait(text)
 
-    def _parse_input(self, sent: Queue[str | None]) -> None:
+    def _parse_input(self, input_queue: Queue[str | None]) -> None:
         parser = XTermParser(self._debug)
-        looks = 0
+        polls_left = 0  # Poll for a while after each input, so that the parser can time out a lone escape.
         while True:
             try:
-                text = sent.get(timeout=INPUT_CHECK_PERIOD_S if looks else None)
-                looks = PARSER_IDLE_LOOKS
+                text = input_queue.get(timeout=INPUT_CHECK_PERIOD_S if polls_left else None)
+                polls_left = PARSER_IDLE_LOOKS
             except Empty:
                 text = ""
-                looks = looks - 1
+                polls_left -= 1
             if text is None:
                 return
             parser = self._feed_parser(parser, text)
@@ -330,25 +346,27 @@ class TerminalDriver(LinuxDriver):
     def _feed_parser(self, parser: XTermParser, text: str) -> XTermParser:
         """Feed the parser and return it, or a new parser if it failed, for example on an out-of-range key code."""
         try:
-            for event in (*(parser.feed(text) if text else ()), *parser.tick()):
+            parsed_events = list(parser.feed(text)) if text else []
+            parsed_events += parser.tick()
+            for event in parsed_events:
                 self.process_message(event)
         except Exception:
             LOG.warning("unrecognized terminal input", exc_info=True)
-            fresh = XTermParser(self._debug)
-            fresh.mouse_pixels = parser.mouse_pixels
-            fresh.terminal_size = parser.terminal_size
-            fresh.terminal_pixel_size = parser.terminal_pixel_size
-            return fresh
+            new_parser = XTermParser(self._debug)
+            new_parser.mouse_pixels = parser.mouse_pixels
+            new_parser.terminal_size = parser.terminal_size
+            new_parser.terminal_pixel_size = parser.terminal_pixel_size
+            return new_parser
         return parser
 
     def process_message(self, message: Message) -> None:
         """Drop implausible resize events and terminal window focus events."""
         if isinstance(message, (events.AppFocus, events.AppBlur)):
             return
-        if isinstance(message, events.Resize) and not (
-            0 < message.size.width <= MAX_COLUMNS and 0 < message.size.height <= MAX_ROWS
-        ):
-            return
+        if isinstance(message, events.Resize):
+            is_plausible = 0 < message.size.width <= MAX_COLUMNS and 0 < message.size.height <= MAX_ROWS
+            if not is_plausible:
+                return
         super().process_message(message)
 
     def send_message(self, message: Message) -> None:

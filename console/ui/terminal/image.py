@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
+from itertools import islice
 from typing import NamedTuple
 
 from rich.cells import cell_len
@@ -20,6 +21,9 @@ from textual.strip import Strip
 
 # Gaps of up to this many unchanged cells are rewritten, because that takes fewer bytes than moving the cursor.
 MAX_REWRITTEN_CELLS = 4
+_SGR_RESET = "0"
+_SGR_EXTENDED_FOREGROUND = "38"
+_SGR_EXTENDED_BACKGROUND = "48"
 
 
 class Pen(NamedTuple):
@@ -56,27 +60,29 @@ class TerminalImage:
 
     def build_update(self, pieces: Iterable[Piece], colours: ColorSystem) -> str:
         """Return the escape sequences and text needed to display these pieces, and record them as written."""
-        out: list[str] = []
+        output: list[str] = []
         for y, x, segments in pieces:
-            new: list[Cell] = []
+            new_cells: list[Cell] = []
             for text, style, _ in segments:
-                new += _split_cells(text, style, colours)
+                new_cells += _split_cells(text, style, colours)
+            right = x + len(new_cells)
+
             row = self._rows.setdefault(y, [])
-            if len(row) < x + len(new):
-                row.extend([_UNKNOWN_CELL] * (x + len(new) - len(row)))
-            for start, end in _find_differences(row[x : x + len(new)], new):
-                out.append(f"\x1b[{y + 1};{x + start + 1}H")
-                out.extend(self._encode_cells(new[start:end]))
-            row[x : x + len(new)] = new
-        return "".join(out)
+            if len(row) < right:
+                row.extend([_UNKNOWN_CELL] * (right - len(row)))
+            for start, end in _find_differences(row[x:right], new_cells):
+                output.append(f"\x1b[{y + 1};{x + start + 1}H")  # Move the cursor. Positions start at 1.
+                output.extend(self._encode_cells(new_cells[start:end]))
+            row[x:right] = new_cells
+        return "".join(output)
 
     def _encode_cells(self, cells: list[Cell]) -> Iterator[str]:
         for text, pen in cells:
             if not text:
                 continue
             if not _can_draw(self._pen, pen):
-                present = self._pen or PLAIN_PEN
-                wanted_pen = pen if pen.foreground else pen._replace(foreground=present.foreground)
+                current_pen = self._pen or PLAIN_PEN
+                wanted_pen = pen if pen.foreground else pen._replace(foreground=current_pen.foreground)
                 yield _build_pen_change(self._pen, wanted_pen)
                 self._pen = wanted_pen
             yield text
@@ -113,10 +119,12 @@ def list_pieces(update: LayoutUpdate | ChopsUpdate) -> Iterator[Piece]:
 
 @lru_cache(maxsize=1024)
 def _split_cells(text: str, style: Style | None, colours: ColorSystem) -> tuple[Cell, ...]:
-    pen, blank_pen = (PLAIN_PEN, PLAIN_PEN) if style is None else _build_pens(style, colours)
+    pen = blank_pen = PLAIN_PEN
+    if style is not None:
+        pen, blank_pen = _build_pens(style, colours)
     blank = (" ", blank_pen)
-    pieces = text if text.isascii() else _split_text(text)
-    return tuple([blank if piece == " " else (piece, pen) for piece in pieces])
+    cell_texts = text if text.isascii() else _split_text(text)
+    return tuple([blank if cell_text == " " else (cell_text, pen) for cell_text in cell_texts])
 
 
 def _split_text(text: str) -> tuple[str, ...]:
@@ -128,52 +136,73 @@ def _split_text(text: str) -> tuple[str, ...]:
 
 def _find_differences(old: list[Cell], new: list[Cell]) -> Iterator[tuple[int, int]]:
     """Yield the (start, exclusive end) of each run of cells to write."""
-    start = end = -1
-    for x, (a, b) in enumerate(zip(old, new, strict=True)):
-        if a == b or not b[0]:  # A covered cell is written as part of the text that covers it.
+    start: int | None = None  # None until the first changed cell.
+    end = 0
+    for x, (old_cell, new_cell) in enumerate(zip(old, new, strict=True)):
+        if old_cell == new_cell:
             continue
-        if start >= 0 and x - end > MAX_REWRITTEN_CELLS:
+        text, _ = new_cell
+        if not text:  # A covered cell is written as part of the text that covers it.
+            continue
+        if start is None:
+            start = x
+        elif x - end > MAX_REWRITTEN_CELLS:
             yield start, end
-            start = -1
-        if start < 0:
             start = x
         end = x + 1
-    if start >= 0:
+    if start is not None:
         yield start, end
 
 
-def _can_draw(held: Pen | None, wanted: Pen) -> bool:
+def _can_draw(current: Pen | None, wanted: Pen) -> bool:
     """Return whether a cell in the `wanted` style can be drawn without changing the terminal's current style."""
-    if held is None or wanted.foreground:
-        return held == wanted
-    return held.background == wanted.background and not held.is_visible_on_blanks
+    if current is None or wanted.foreground:
+        return current == wanted
+    return current.background == wanted.background and not current.is_visible_on_blanks
 
 
 def _build_pen_change(old: Pen | None, new: Pen) -> str:
     """Return the SGR sequence that switches from one style to another. Changing attributes requires a full reset."""
+    codes = []
     if old is None or old.attributes != new.attributes:
-        return f"\x1b[{';'.join(('0', *filter(None, (new.attributes,)), new.foreground, new.background))}m"
-    colours = ((old.foreground, new.foreground), (old.background, new.background))
-    return f"\x1b[{';'.join(after for before, after in colours if before != after)}m"
+        codes.append(_SGR_RESET)
+        if new.attributes:
+            codes.append(new.attributes)
+        codes += (new.foreground, new.background)
+    else:
+        if old.foreground != new.foreground:
+            codes.append(new.foreground)
+        if old.background != new.background:
+            codes.append(new.background)
+    return f"\x1b[{';'.join(codes)}m"
 
 
 @lru_cache(maxsize=1024)
 def _build_pens(style: Style, colours: ColorSystem) -> tuple[Pen, Pen]:
     """Convert a Rich style to SGR parameters, once for text and once for blank cells."""
     attributes = []
-    ink = PLAIN_PEN.foreground
-    ground = PLAIN_PEN.background
+    foreground = PLAIN_PEN.foreground
+    background = PLAIN_PEN.background
     codes = iter(Strip.render_ansi(style, colours).split(";"))
     for code in codes:
-        if code in ("38", "48"):  # Followed by `2;red;green;blue` or `5;index`.
-            kind = next(codes)
-            colour = ";".join((code, kind, *(next(codes) for _ in range(3 if kind == "2" else 1))))
-            ink, ground = (colour, ground) if code == "38" else (ink, colour)
-        elif code[:1] in ("3", "9") and len(code) == 2:
-            ink = code
-        elif code[:1] in ("4", "1") and len(code) > 1:
-            ground = code
+        if code == _SGR_EXTENDED_FOREGROUND:
+            foreground = _read_extended_color(code, codes)
+        elif code == _SGR_EXTENDED_BACKGROUND:
+            background = _read_extended_color(code, codes)
+        elif code.startswith(("3", "9")) and len(code) == 2:  # 30 to 39, and 90 to 97.
+            foreground = code
+        elif code.startswith(("4", "1")) and len(code) > 1:  # 40 to 49, and 100 to 107.
+            background = code
         elif code:
             attributes.append(code)
-    pen = Pen(";".join(attributes), ink, ground)
-    return pen, pen if pen.is_visible_on_blanks else Pen("", "", ground)
+
+    pen = Pen(";".join(attributes), foreground, background)
+    blank_pen = pen if pen.is_visible_on_blanks else Pen(attributes="", foreground="", background=background)
+    return pen, blank_pen
+
+
+def _read_extended_color(code: str, codes: Iterator[str]) -> str:
+    """Consume `2;red;green;blue` or `5;index` from `codes`, and return it with the leading `code`."""
+    mode = next(codes)
+    value_count = 3 if mode == "2" else 1
+    return ";".join((code, mode, *islice(codes, value_count)))

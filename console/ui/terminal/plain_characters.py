@@ -30,14 +30,24 @@ _GLYPHS_BY_PLAIN = {
     "^": "↑",
     "v": "↓",
 }
-_TRANSLATION = {ord(glyph): plain for plain, glyphs in _GLYPHS_BY_PLAIN.items() for glyph in glyphs}
 _MULTIPLEXERS = ("tmux", "screen")
-_OTHER_PATTERN = re.compile(r"[^\x00-\x7f]")
+_NON_ASCII_PATTERN = re.compile(r"[^\x00-\x7f]")
+
+
+def _build_translation() -> dict[int, str]:
+    translation = {}
+    for plain, glyphs in _GLYPHS_BY_PLAIN.items():
+        for glyph in glyphs:
+            translation[ord(glyph)] = plain
+    return translation
+
+
+_TRANSLATION = _build_translation()
 
 
 def make_plain(text: str) -> str:
     """Convert text to ASCII, preserving the cell width of each character."""
-    return _OTHER_PATTERN.sub(lambda match: "?" * cell_len(match[0]), text.translate(_TRANSLATION))
+    return _NON_ASCII_PATTERN.sub(lambda match: "?" * cell_len(match[0]), text.translate(_TRANSLATION))
 
 
 def needs_ascii(environ: Mapping[str, str], encoding: str | None) -> bool:
@@ -46,14 +56,20 @@ def needs_ascii(environ: Mapping[str, str], encoding: str | None) -> bool:
     tmux and GNU screen rely on the locale. The encoding alone is not enough, because in the C locale Python enables
     UTF-8 mode and sets LC_CTYPE unless LC_ALL is set.
     """
-    is_multiplexed = bool(environ.get("TMUX") or environ.get("STY")) or environ.get("TERM", "").startswith(
-        _MULTIPLEXERS
-    )
-    is_coerced = sys.flags.utf8_mode and "PYTHONUTF8" not in environ
+    if not can_draw(encoding):
+        return True
+    has_multiplexer_session = bool(environ.get("TMUX") or environ.get("STY"))
+    is_multiplexed = has_multiplexer_session or environ.get("TERM", "").startswith(_MULTIPLEXERS)
+    return is_multiplexed and not _has_utf8_locale(environ)
+
+
+def _has_utf8_locale(environ: Mapping[str, str]) -> bool:
+    is_coerced = sys.flags.utf8_mode and "PYTHONUTF8" not in environ  # Python set LC_CTYPE itself.
     names = ("LC_ALL", "LANG") if is_coerced else ("LC_ALL", "LC_CTYPE", "LANG")
-    locale = next(filter(None, map(environ.get, names)), "")
-    is_utf8 = "utf8" in locale.lower().replace("-", "")
-    return not can_draw(encoding) or (is_multiplexed and not is_utf8)
+    for name in names:
+        if locale := environ.get(name):
+            return "utf8" in locale.lower().replace("-", "")
+    return False
 
 
 def can_draw(encoding: str | None) -> bool:

@@ -31,21 +31,31 @@ from .chart_marks import draw_mark
 
 NOTICE_GLYPHS = {"good": "●", "warn": "▲", "bad": "✖", "info": "▸"}
 MAX_CAPTION_ROWS = 3
+HINT_PADDING = 4  # Space reserved around each key hint.
+MIN_WIDE_COLUMNS = 100  # A narrower check bar uses shorter labels.
+MIN_TRACK_WIDTH = 10
+PLAYBACK_STATUS_WIDTH = 11
 
 
 def compose_footer(keys: Sequence[tuple[Key, bool]], columns: int) -> Line:
     """Return the highest-priority keys that fit, in key table order. Disabled keys are struck through."""
-    cost = {id(k): count_cells(k.first_key) + count_cells(k.label) + 4 for k, _ in keys}
-    kept_keys = sorted(keys, key=lambda k: -k[0].show)
-    while kept_keys and sum(cost[id(k)] for k, _ in kept_keys) > columns:
-        kept_keys.pop()
-    chosen_ids = {id(k) for k, _ in kept_keys}
+    kept_keys = sorted((key for key, _ in keys), key=lambda key: -key.show)
+    width = sum(map(_measure_hint, kept_keys))
+    while kept_keys and width > columns:
+        width -= _measure_hint(kept_keys.pop())
+    kept_ids = {id(key) for key in kept_keys}
+
     row: Line = ()
     for key, enabled in keys:
-        if id(key) in chosen_ids:
-            style = ("key", "dim") if enabled else ("key-off", "faint")
-            row = line(*row, "  " if row else " ", (key.first_key, style[0]), (f" {key.label}", style[1]))
+        if id(key) in kept_ids:
+            key_style, label_style = ("key", "dim") if enabled else ("key-off", "faint")
+            gap = "  " if row else " "
+            row = line(*row, gap, (key.first_key, key_style), (f" {key.label}", label_style))
     return row
+
+
+def _measure_hint(key: Key) -> int:
+    return count_cells(key.first_key) + count_cells(key.label) + HINT_PADDING
 
 
 class Footer(Board):
@@ -114,27 +124,54 @@ def build_unsent_bar(message: str, columns: int) -> list[Line]:
 def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     """Return a bar with the consistency check's counts, its longest write gap and any violation message."""
     analysis = check.analysis
-    tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(analysis.verdict, "warn" if check.history else "info")
-    phase = "" if check.phase is CheckPhase.RECORDING else check.phase.label.upper()
-    word = phase if phase and check.history and columns < 100 else f"CHECK {phase}".strip()
-    head = line((f" {word} ", f"chip-{tone}"), " ")
-    tail = line(("C", "key"), (" details ", "dim"))
-    gap = f"{check.longest_gap_s:.1f}s"
-    parts = [
-        line((format_counts(analysis), "bad" if tone == "bad" else "strong")),
-        line(("longest write gap " if columns >= 100 else "max gap ", "dim"), gap),
-    ]
-    if check.stale_reads and check.is_running:
-        parts.append(line(("stale reads", "warn")))
-    shown_parts = join_parts(parts if check.history else (), columns - measure_width(head))
-    is_roomy = measure_width(head) + measure_width(shown_parts) + measure_width(tail) < columns
-    has_reason = analysis.checked or not check.is_running
-    reason = check.error or (analysis.reason if has_reason else "")
-    if not reason and check.is_running:
-        reason = check.describe_unled()
-    reason_tone = "bad" if tone == "bad" else "warn"
-    lower_lines = [line(" ", *fit_words(reason, columns - 2, reason_tone))] if reason else []
-    return [join_ends(line(*head, *shown_parts), tail if is_roomy else EMPTY_LINE, columns), *lower_lines]
+    is_violated = analysis.verdict is Verdict.VIOLATED
+    is_wide = columns >= MIN_WIDE_COLUMNS
+    head = line(_build_check_chip(check, is_wide=is_wide), " ")
+
+    parts = []
+    if check.history:
+        parts.append(line((format_counts(analysis), "bad" if is_violated else "strong")))
+        gap_label = "longest write gap " if is_wide else "max gap "
+        parts.append(line((gap_label, "dim"), f"{check.longest_gap_s:.1f}s"))
+        if check.stale_reads and check.is_running:
+            parts.append(line(("stale reads", "warn")))
+    shown_parts = join_parts(parts, columns - measure_width(head))
+
+    key_hint = line(("C", "key"), (" details ", "dim"))
+    if measure_width(head) + measure_width(shown_parts) + measure_width(key_hint) >= columns:
+        key_hint = EMPTY_LINE
+    lines = [join_ends(line(*head, *shown_parts), key_hint, columns)]
+    if message := _find_check_message(check):
+        lines.append(line(" ", *fit_words(message, columns - 2, "bad" if is_violated else "warn")))
+    return lines
+
+
+def _build_check_chip(check: CheckState, *, is_wide: bool) -> Span:
+    """Return the check's phase, colored by its verdict."""
+    if check.analysis.verdict is Verdict.VALID:
+        tone = "ok"
+    elif check.analysis.verdict is Verdict.VIOLATED:
+        tone = "bad"
+    else:
+        tone = "warn" if check.history else "info"
+
+    if check.phase is CheckPhase.RECORDING:
+        label = "CHECK"
+    elif check.history and not is_wide:  # Leave room for the counts.
+        label = check.phase.label.upper()
+    else:
+        label = f"CHECK {check.phase.label.upper()}"
+    return f" {label} ", f"chip-{tone}"
+
+
+def _find_check_message(check: CheckState) -> str:
+    """Return the check's error, the reason for its verdict or a caveat, or an empty string."""
+    if check.error:
+        return check.error
+    has_verdict = check.analysis.checked or not check.is_running
+    if has_verdict and check.analysis.reason:
+        return check.analysis.reason
+    return check.describe_unled() if check.is_running else ""
 
 
 def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
@@ -146,14 +183,13 @@ def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
     if len(beside) <= 2:
-        out = [join_ends(line(*head, (beside[0], "strong")), tail, columns)]
-        return out + [line(" " * measure_width(head), (row, "strong")) for row in beside[1:]]
-    lower_lines = wrap(chapter.caption, columns - 2)
-    rows = (
-        lower_lines
-        if len(lower_lines) <= MAX_CAPTION_ROWS
-        else [*lower_lines[: MAX_CAPTION_ROWS - 1], lower_lines[MAX_CAPTION_ROWS - 1] + " …"]
-    )
+        first_line = join_ends(line(*head, (beside[0], "strong")), tail, columns)
+        return [first_line, *(line(" " * measure_width(head), (row, "strong")) for row in beside[1:])]
+
+    rows = wrap(chapter.caption, columns - 2)
+    if len(rows) > MAX_CAPTION_ROWS:
+        rows = rows[:MAX_CAPTION_ROWS]
+        rows[-1] += " …"
     return [join_ends(head, tail, columns), *(line(" ", (row, "strong")) for row in rows)]
 
 
@@ -185,14 +221,17 @@ def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
         f" {format_clock_tenths(playback.duration)}", (f"  {speed} ", "accent"), *_build_playback_status(playback)
     )
     room = columns - measure_width(head) - measure_width(tail)
-    if room < 10:
+    if room < MIN_TRACK_WIDTH:
         return [join_parts([head, line((speed, "accent"))], columns)]
-    at = min(room - 1, max(0, int(playback.position / duration_s * (room - 1))))
-    track: list[Span] = [("━", "accent") if n < at else ("─", "faint") for n in range(room)]
+
+    def find_column(t: float) -> int:
+        return min(room - 1, max(0, int(t / duration_s * (room - 1))))
+
+    position = find_column(playback.position)
+    track: list[Span] = [("━", "accent")] * position + [("─", "faint")] * (room - position)
     for t, label in playback.marks:
-        n = min(room - 1, max(0, int(t / duration_s * (room - 1))))
-        track[n] = draw_mark(label)
-    track[at] = ("█", "strong")
+        track[find_column(t)] = draw_mark(label)
+    track[position] = ("█", "strong")
     return [line(*head, *track, *tail)]
 
 
@@ -201,27 +240,30 @@ def _build_playback_status(playback: Playback) -> Line:
     if playback.evaluated is not None and playback.evaluated < playback.duration:
         return line((f" loaded {int(100 * playback.evaluated / playback.duration):2}%", "info"))
     passed = [label for t, label in playback.marks if t <= playback.position]
-    return (
-        line((f" {ChartMark.find_label(passed[-1]):<10}"[:11], draw_mark(passed[-1])[1])) if passed else line(" " * 11)
-    )
+    if not passed:
+        return line(" " * PLAYBACK_STATUS_WIDTH)
+    _, style = draw_mark(passed[-1])
+    text = f" {ChartMark.find_label(passed[-1])}".ljust(PLAYBACK_STATUS_WIDTH)
+    return line((text[:PLAYBACK_STATUS_WIDTH], style))
 
 
 def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Line]:
     """Return all bars for a view, top first. `has_status` omits the consistency check and disarmed bars."""
-    out: list[Line] = []
+    lines: list[Line] = []
     if view.disarmed and not has_status:
-        out += build_disarmed_bar(view.disarmed, columns)
+        lines += build_disarmed_bar(view.disarmed, columns)
     if view.unsent_alert:
-        out += build_unsent_bar(view.unsent_alert, columns)
+        lines += build_unsent_bar(view.unsent_alert, columns)
     if view.cluster.consistency is not None and not has_status:
-        out += build_check_bar(view.cluster.consistency, columns)
+        lines += build_check_bar(view.cluster.consistency, columns)
     if view.chapter is not None:
         caption = build_chapter_bar(view.chapter, columns)
         rows = 2 if columns >= WIDE_SCREEN[0] else 3  # Reserve rows so that the panes do not shift.
-        out += [*caption, *[EMPTY_LINE] * (rows - len(caption))]
+        lines += caption
+        lines += [EMPTY_LINE] * (rows - len(caption))
     if view.playback is not None:
-        out += build_playback_bar(view.playback, columns)
-    return out
+        lines += build_playback_bar(view.playback, columns)
+    return lines
 
 
 class Bars(Board):

@@ -7,9 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from console.impact.measurement import Measurement
 from console.impact.periods import ImpactPeriod, Source
-from console.impact.thresholds import (
-    DEGRADED_SHARE,
-)
+from console.impact.thresholds import DEGRADED_SHARE
 from console.model.cluster import Interval
 from console.ui.formatting import format_axis_number, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
@@ -43,14 +41,16 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
     if not known_values:
         return ""
     low = min(known_values)
-    span = max(known_values) - min(known_values)
-    level = []
+    spread = max(known_values) - low
+    glyphs = []
     for value in values:
         if value is None:
-            level.append(" ")
+            glyphs.append(" ")
+        elif spread:
+            glyphs.append(BLOCK_GLYPHS[1 + round(7 * (value - low) / spread)])
         else:
-            level.append(BLOCK_GLYPHS[1 + round(7 * (value - low) / span)] if span else BLOCK_GLYPHS[4])
-    return "".join(level)
+            glyphs.append(BLOCK_GLYPHS[4])
+    return "".join(glyphs)
 
 
 def draw_throughput_line(shown: Measurement, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
@@ -87,23 +87,30 @@ def fill_columns(
     step_s = axis.step_s
     sums = [0.0] * axis.columns
     covered_s = [0.0] * axis.columns
-    for n in reversed(range(len(intervals))):
-        interval = intervals[n]
+    for index in reversed(range(len(intervals))):
+        interval = intervals[index]
         ended_at = interval.t
         if ended_at <= axis.began:
             break
         began = ended_at - interval.seconds
-        if n and began - intervals[n - 1].t < interval.seconds:  # Do not leave a gap for a slightly late report.
-            began = intervals[n - 1].t
+        if index > 0:
+            previous_end = intervals[index - 1].t
+            if began - previous_end < interval.seconds:  # Do not leave a gap for a slightly late report.
+                began = previous_end
         value = measure(interval)
         if value is None:
             continue
         for column in range(max(0, axis.find_column(began)), axis.find_column(ended_at) + 1):
             column_start = axis.began + column * step_s
-            cover = max(0.0, min(ended_at, column_start + step_s) - max(began, column_start))
-            sums[column] += value * cover
-            covered_s[column] += cover
-    return [total / seconds if seconds > step_s / 5 else None for total, seconds in zip(sums, covered_s, strict=True)]
+            overlap_s = max(0.0, min(ended_at, column_start + step_s) - max(began, column_start))
+            sums[column] += value * overlap_s
+            covered_s[column] += overlap_s
+
+    min_covered_s = step_s / 5  # A column with less data is drawn as a gap.
+    means: list[float | None] = []
+    for total, seconds in zip(sums, covered_s, strict=True):
+        means.append(total / seconds if seconds > min_covered_s else None)
+    return means
 
 
 def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
@@ -119,6 +126,7 @@ def draw_chart(
     height = rows - (2 if has_mark_row else 1)
     if height < 1:
         return []
+
     values = fill_columns(shown.samples, axis)
     reference = _choose_reference(shown, values)
     baseline_level = max(1, min(height - 1, round(BASELINE_HEIGHT_SHARE * height)))
@@ -129,6 +137,7 @@ def draw_chart(
         canvas.insert(0, draw_marks(marks, axis))
     elif height > baseline_level:
         canvas[0] = _overlay_row(canvas[0], draw_marks(marks, axis))
+
     unit = "%" if shown.source is Source.PROBES else ""
     scale = {baseline_level: format_axis_number(reference) + unit}
     if baseline_level % 2 == 0:
@@ -159,7 +168,10 @@ def _choose_reference(shown: Measurement, values: Sequence[float | None]) -> flo
 def _round_up_scale(value: float) -> float:
     """Round up to 1, 2, 5, 10, 20 and so on, so that the scale rarely changes."""
     base = 10.0 ** math.floor(math.log10(max(1.0, value)))
-    return next(step * base for step in (1, 2, 5, 10) if step * base >= value)
+    for step in (1, 2, 5):
+        if step * base >= value:
+            return step * base
+    return 10 * base
 
 
 def _hold_points(points: Points, axis: TimeAxis, until: float) -> list[float | None]:
@@ -182,18 +194,35 @@ def _draw_curve(levels: Levels, height: int) -> list[list[Span]]:
     A step is drawn in the higher of its two columns, which leaves the full width of a dip for shading.
     """
     canvas = [[BLANK_CELL] * len(levels) for _ in range(height)]
-    for column, (before, level, after) in enumerate(zip((None, *levels), levels, (*levels[1:], None), strict=False)):
+    for column, level in enumerate(levels):
         if level is None:
             continue
         if level == 0:
             canvas[-1][column] = FLOOR_CELL
+        before = levels[column - 1] if column > 0 else None
+        after = levels[column + 1] if column + 1 < len(levels) else None
+        # The levels at which the curve enters and leaves this column.
         left = level if before is None else min(level, before)
         right = level if after is None else min(level, after)
         lowest = min(left, right)
         for y in range(max(1, lowest), level + 1):
-            sides = "l" * (y == left) + "r" * (y == right) + "u" * (y < level) + "d" * (y > lowest)
-            canvas[height - y][column] = (_GLYPH_BY_SIDES[sides], "curve")
+            glyph = _choose_curve_glyph(left=y == left, right=y == right, up=y < level, down=y > lowest)
+            canvas[height - y][column] = (glyph, "curve")
     return canvas
+
+
+def _choose_curve_glyph(*, left: bool, right: bool, up: bool, down: bool) -> str:
+    """Return the glyph that connects the given sides of a cell."""
+    sides = ""
+    if left:
+        sides += "l"
+    if right:
+        sides += "r"
+    if up:
+        sides += "u"
+    if down:
+        sides += "d"
+    return _GLYPH_BY_SIDES[sides]
 
 
 def _draw_curve_with_fills(
@@ -216,7 +245,10 @@ def _draw_curve_with_fills(
 
 def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
     """Overlay the markers on a row, with one blank cell on each side."""
-    covered = {column + offset for column, cell in enumerate(mark_row) if cell != BLANK_CELL for offset in (-1, 0, 1)}
+    covered = set[int]()
+    for column, cell in enumerate(mark_row):
+        if cell != BLANK_CELL:
+            covered.update((column - 1, column, column + 1))
     return [mark_row[column] if column in covered else cell for column, cell in enumerate(row)]
 
 

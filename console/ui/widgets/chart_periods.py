@@ -49,7 +49,11 @@ def map_fills(periods: Iterable[ImpactPeriod], axis: TimeAxis) -> dict[int, Span
     """Return the fill for each column with a throughput drop. A stall takes precedence where periods overlap."""
     losses = [period for period in periods if period.type in AREA_STYLES]
     losses.sort(key=lambda period: period.type is ImpactType.STALLED)
-    return {column: AREA_STYLES[period.type].fill for period in losses for column in find_columns(period, axis)}
+    fills = {}
+    for period in losses:
+        for column in find_columns(period, axis):
+            fills[column] = AREA_STYLES[period.type].fill
+    return fills
 
 
 def label_areas(canvas: Canvas, periods: Sequence[ImpactPeriod], axis: TimeAxis) -> None:
@@ -62,7 +66,9 @@ def label_areas(canvas: Canvas, periods: Sequence[ImpactPeriod], axis: TimeAxis)
 def draw_band(axis_row: Sequence[Span], periods: Sequence[ImpactPeriod], axis: TimeAxis) -> list[Span]:
     """Return the cells of the time axis with a band for errors, blocked transactions and high latency."""
     row = list(axis_row)
-    banded = [period for impact_type in BAND_STYLES for period in periods if period.type is impact_type]
+    banded = []
+    for impact_type in BAND_STYLES:
+        banded += [period for period in periods if period.type is impact_type]
     for period in banded:
         for column in find_columns(period, axis):
             row[column] = BAND_STYLES[period.type].fill
@@ -73,12 +79,17 @@ def draw_band(axis_row: Sequence[Span], periods: Sequence[ImpactPeriod], axis: T
 
 def _remove_cut_ticks(row: list[Span], axis_row: Sequence[Span]) -> list[Span]:
     """Remove the remains of tick labels that the band partially covers."""
-    for start in (column for column, (glyph, _) in enumerate(axis_row) if glyph == "┴"):
-        stop = start
-        while stop < len(axis_row) and axis_row[stop][1] == axis_row[start][1]:
+    for start, (glyph, tick_style) in enumerate(axis_row):
+        if glyph != "┴":
+            continue
+        stop = start  # The label extends for as long as the style stays the same.
+        while stop < len(axis_row) and axis_row[stop][1] == tick_style:
             stop += 1
-        if row[start:stop] != axis_row[start:stop]:
-            row[start:stop] = [("─", "faint") if row[n] == axis_row[n] else row[n] for n in range(start, stop)]
+        if row[start:stop] == axis_row[start:stop]:
+            continue
+        for column in range(start, stop):
+            if row[column] == axis_row[column]:
+                row[column] = ("─", "faint")
     return row
 
 
@@ -86,14 +97,19 @@ def _place_label(canvas: Canvas, period: ImpactPeriod, columns: range, style: Pe
     """Write a label inside its period, or else beside it, without covering another label or period."""
     if not columns or not canvas:
         return
-    depth = max(sum(row[column] == style.fill for row in canvas) for column in columns)
-    middle = max(0, depth - 1) // 2
-    rows = [canvas[y] for y in sorted(range(len(canvas)), key=lambda y: abs(y - middle))]
+    fill_depth = max(_count_cells_in_column(canvas, column, style.fill) for column in columns)
+    middle = max(0, fill_depth - 1) // 2
+    row_order = sorted(range(len(canvas)), key=lambda y: abs(y - middle))  # Nearest to the middle of the fill first.
+    rows = [canvas[y] for y in row_order]
     for text, start in _list_placements(period, columns):
         for row in rows:
             if _has_room(row, range(start, start + len(text)), columns):
                 row[start : start + len(text)] = [(character, style.label_style) for character in text]
                 return
+
+
+def _count_cells_in_column(canvas: Canvas, column: int, cell: Span) -> int:
+    return sum(row[column] == cell for row in canvas)
 
 
 def _list_placements(period: ImpactPeriod, columns: range) -> list[tuple[str, int]]:
@@ -103,13 +119,21 @@ def _list_placements(period: ImpactPeriod, columns: range) -> list[tuple[str, in
     for words, short_words in _SHORT_WORDS.items():
         short_label = short_label.replace(words, short_words)
 
-    def center(text: str) -> list[tuple[str, int]]:
-        return [(text, columns.start + (len(columns) - len(text)) // 2)] if len(text) <= len(columns) else []
+    placements = []
+
+    def add_centered(text: str) -> None:
+        if len(text) <= len(columns):
+            placements.append((text, columns.start + (len(columns) - len(text)) // 2))
 
     padded = f" {short_label} "
-    beside = [(padded, columns.stop), (padded, columns.start - len(padded))]
-    duration = [] if period.type is ImpactType.FAILING else center(label.rpartition(" ")[2])
-    return [*center(f" {label} "), *center(padded), *center(short_label), *beside, *duration]
+    for text in (f" {label} ", padded, short_label):
+        add_centered(text)
+    placements.append((padded, columns.stop))  # To the right of the period.
+    placements.append((padded, columns.start - len(padded)))  # To its left.
+    if period.type is not ImpactType.FAILING:
+        _, _, duration = label.rpartition(" ")
+        add_centered(duration)
+    return placements
 
 
 def _has_room(row: Sequence[Span], wanted: range, own_columns: range) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from functools import reduce
 from itertools import dropwhile
 from typing import NamedTuple
 
@@ -29,6 +28,7 @@ from console.ui.status_words import (
 from console.ui.styled_text import (
     EMPTY_LINE,
     Line,
+    Span,
     clean_text,
     clip,
     count_cells,
@@ -42,8 +42,6 @@ from .board import Board
 
 _MODE_STYLE = {Mode.LIVE: "chip-info", Mode.SIMULATED: "badge", Mode.REPLAY: "chip-info"}
 _MODE_BRIEF = {Mode.SIMULATED: "SIM"}
-# Pairs of (minimum header width, label).
-_KILL_LABELS = ((140, " KILL SWITCH: ctrl+r reverts all "), (60, " ctrl+r revert all "), (10, " ctrl+r "), (0, " ^R "))
 MIN_WIDE_COLUMNS = 100  # Narrower headers use smaller gaps.
 MIN_STEADY_COLUMNS = 80  # Narrower headers cannot reserve space for hidden fields.
 STATE_ROOM = len(" CLIENTS STALLED FOR 10s ")
@@ -51,6 +49,10 @@ WORD_ROOM = len(" FAULT ACTIVE ")
 LOAD_ROOM = len("8.8k ops/s")
 MAX_PROJECT_WIDTH = 18
 MAX_REASON_WIDTH = 30  # The timeline shows the full reason.
+_TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # Stays lowercase in an uppercase label.
+_ONE_DIGIT_DURATION = re.compile(r"(?<= )\ds\b")
+_ABBREVIATIONS = (("TRANSACTIONS", "TXNS"), ("STATE UNKNOWN", "UNKNOWN"), (" FOR ", " "))
+_UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QPS"}  # Must fit in `LOAD_ROOM`.
 
 
 class PartForm(NamedTuple):
@@ -77,21 +79,31 @@ def build_header_parts(
         clock: If set, shown instead of the view's time.
     """
     word, style = choose_console_word(view, failed)
-    injected_line = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
+    console_state = line((f" {word} ", style)) if word else EMPTY_LINE
     wordings = _list_state_wordings(view, quiet) if connected else ()
-    out: list[Part] = [
-        (PartForm(20, line(("Chaos Console", "title"))),),
-        (PartForm(92, line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))),),
-        _build_mode(view) if connected else (PartForm(99, line((" OFFLINE ", "badge-quiet"))),),
-        _build_chips(("READ-ONLY", 79), ("RO", 97), style="badge") if read_only or view.read_only else (),
-        _build_detection(view) if connected else (),
-        (PartForm(98, wordings[-1] if wordings else (), STATE_ROOM, wordings=wordings),),
-        (PartForm(100, line((f" {word} " if word else "", style)), WORD_ROOM, is_right=True),),
-        (PartForm(60, _build_load(view), LOAD_ROOM, is_right=True),),
-        (PartForm(10, injected_line, is_right=True),) if connected else (),
-        (PartForm(91, line((clock or format_clock(view.now), "dim")), is_right=True),) if connected else (),
-    ]
-    return [part for part in out if part and (part[0].text or part[0].room)]
+    shortest_wording = wordings[-1] if wordings else EMPTY_LINE
+    project = line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))
+
+    parts: list[Part] = [(PartForm(20, line(("Chaos Console", "title"))),)]
+    if project:
+        parts.append((PartForm(92, project),))
+    if connected:
+        parts.append(_build_mode(view))
+    else:
+        parts.append(_build_chips(("OFFLINE", 99), style="badge-quiet"))
+    if read_only or view.read_only:
+        parts.append(_build_chips(("READ-ONLY", 79), ("RO", 97), style="badge"))
+    if connected and view.blind:  # Blind mode ignores most platform reports, so detection takes longer.
+        parts.append((PartForm(15, line(("blind diagnosis", "dim"))), PartForm(79, line(("blind", "dim")))))
+    parts.append((PartForm(98, shortest_wording, STATE_ROOM, wordings=wordings),))
+
+    parts.append((PartForm(100, console_state, WORD_ROOM, is_right=True),))
+    parts.append((PartForm(60, _build_load(view), LOAD_ROOM, is_right=True),))
+    if connected:
+        injected = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
+        parts.append((PartForm(10, injected, is_right=True),))
+        parts.append((PartForm(91, line((clock or format_clock(view.now), "dim")), is_right=True),))
+    return parts
 
 
 def _build_chips(*words: tuple[str, int], style: str) -> Part:
@@ -113,31 +125,28 @@ def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
     While diagnoses are hidden from participants, only client and data impact is shown.
     """
     state = build_cluster_status(view).state
-    is_hidden = bool(view.starting) or (view.is_opinion_hidden and state.impact < Impact.SLOWED)
-    alerts = [line((f"no data {format_age(quiet)}", "warn"))] if quiet else []
-    alerts += [line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad"))] if view.journal else []
-    if is_hidden:
+    alerts = []
+    if quiet:
+        alerts.append(line((f"no data {format_age(quiet)}", "warn")))
+    if view.journal:
+        alerts.append(line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad")))
+    is_withheld = view.is_opinion_hidden and state.impact < Impact.SLOWED
+    if view.starting or is_withheld:
         return (*alerts, EMPTY_LINE)
+
     style = "chip-quiet" if state.impact is Impact.NONE else f"chip-{IMPACT_TONES[state.impact]}"
-    words = _TIME_UNIT.sub(lambda unit: unit[0].lower(), (state.brief or state.summary).upper())
-    short_words = reduce(lambda text, pair: text.replace(*pair), _ABBREVIATIONS, words)
-    chip = line((f" {words} ", style))
-    short_chip = line((f" {short_words} ", style))
+    label = _TIME_UNIT.sub(lambda unit: unit[0].lower(), (state.brief or state.summary).upper())
+    short_label = label
+    for words, abbreviation in _ABBREVIATIONS:
+        short_label = short_label.replace(words, abbreviation)
+    chips = (line((f" {label} ", style)), line((f" {short_label} ", style)))
+
     notes = alerts or [line((clean_text(detail), "t")) for detail in state.details]
-    with_notes = [line(*each, " ", *note) for each in (chip, short_chip) for note in notes]
+    with_notes = []
+    for chip in chips:
+        with_notes += [line(*chip, " ", *note) for note in notes]
     # Without new data, the state may be outdated, so the warning takes priority.
-    return (*with_notes, alerts[0]) if quiet else (*with_notes, chip, short_chip)
-
-
-def _build_detection(view: View) -> Part:
-    """Return the blind mode indicator. Blind mode ignores most platform reports, so detection takes longer."""
-    return (PartForm(15, line(("blind diagnosis", "dim"))), PartForm(79, line(("blind", "dim")))) if view.blind else ()
-
-
-_TIME_UNIT = re.compile(r"(?<=\d) ?(?:MS|S|MIN|M|H)(?![A-Z])")  # Stays lowercase in an uppercase label.
-_ONE_DIGIT_DURATION = re.compile(r"(?<= )\ds\b")
-_ABBREVIATIONS = (("TRANSACTIONS", "TXNS"), ("STATE UNKNOWN", "UNKNOWN"), (" FOR ", " "))
-_UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QPS"}  # Must fit in `LOAD_ROOM`.
+    return (*with_notes, alerts[0]) if quiet else (*with_notes, *chips)
 
 
 def _build_load(view: View) -> Line:
@@ -166,9 +175,8 @@ def _build_load(view: View) -> Line:
     if status.client_state is not None and not is_traffic_shown:
         return line((f"— {unit}", "dim"))
     style = {LoadState.ZERO: "bad", LoadState.IDLE: "dim"}.get(state, "t")
-    ops = round_rate(last.ops, impact.traffic.baseline_ops if impact.traffic and is_traffic_shown else None)
-    if find_tool_name(view):
-        ops = last.ops
+    baseline_ops = impact.traffic.baseline_ops if impact.traffic and is_traffic_shown else None
+    ops = last.ops if find_tool_name(view) else round_rate(last.ops, baseline_ops)
     return line((f"{shorten_number(ops)} {unit}", style))
 
 
@@ -178,22 +186,39 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
     At `MIN_STEADY_COLUMNS` or wider, the fields and their positions depend only on the width. The cluster state uses
     the longest text that fits the remaining space.
     """
-    chip = next(words for least, words in _KILL_LABELS if columns >= least)
+    kill_label = _choose_kill_label(columns)
+    kill_start = columns - count_cells(kill_label)
     gap = 2 if columns >= MIN_WIDE_COLUMNS else 1
-    chip_start = columns - count_cells(chip)
-    room = chip_start - (gap - 1)  # The chip's padding provides one cell of the gap.
+    room = kill_start - (gap - 1)  # The label's padding provides one cell of the gap.
     is_steady = columns >= MIN_STEADY_COLUMNS
     measure = _measure_kept_room if is_steady else _measure_text
     forms = [part[0] for part in _drop_lightest(all_parts, room, lambda form: measure(form, gap))]
-    right = _join_forms([_align_right(form) if is_steady else form for form in forms if form.is_right], gap)
+
+    right_forms = [form for form in forms if form.is_right]
+    if is_steady:
+        right_forms = [_align_right(form) for form in right_forms]
+    right = _join_forms(right_forms, gap)
     right = tuple(dropwhile(lambda span: span[0].isspace(), right))  # The state may extend into an empty field.
+
     left = _join_forms([form for form in forms if not form.is_right and not form.wordings], gap)
     margin = (" ", "t")  # Replaces the first gap.
     left = (margin, *left[1:], (" " * gap, "t")) if left else (margin,)
-    free = room - measure_width(left) - measure_width(right) - 1
-    state = next((_choose_wording(form, free) for form in forms if form.wordings), ())
+
+    free_width = room - measure_width(left) - measure_width(right) - 1
+    state_forms = [form for form in forms if form.wordings]
+    state = _choose_wording(state_forms[0], free_width) if state_forms else EMPTY_LINE
     row = (*pad((*left, *state), room - measure_width(right)), *right)
-    return (*pad(row, chip_start), (chip, kill))
+    return (*pad(row, kill_start), (kill_label, kill))
+
+
+def _choose_kill_label(columns: int) -> str:
+    if columns >= 140:
+        return " KILL SWITCH: ctrl+r reverts all "
+    if columns >= 60:
+        return " ctrl+r revert all "
+    if columns >= 10:
+        return " ctrl+r "
+    return " ^R "
 
 
 def _choose_wording(form: PartForm, cells: int) -> Line:
@@ -220,10 +245,13 @@ def _drop_lightest(parts: list[Part], room: int, measure: Callable[[PartForm], i
     """Drop the lowest-weight variants until the fields fit. Each returned field starts with the variant to show."""
     kept_parts = list(parts)
     while len(kept_parts) > 1 and sum(measure(forms[0]) for forms in kept_parts) > room:
-        lightest = min(
-            (n for n, forms in enumerate(kept_parts) if measure(forms[0])), key=lambda n: kept_parts[n][0].weight
-        )
-        kept_parts[lightest : lightest + 1] = [kept_parts[lightest][1:]] if kept_parts[lightest][1:] else []
+        weight_by_index = {index: forms[0].weight for index, forms in enumerate(kept_parts) if measure(forms[0])}
+        lightest = min(weight_by_index, key=lambda index: weight_by_index[index])
+        shorter_forms = kept_parts[lightest][1:]
+        if shorter_forms:
+            kept_parts[lightest] = shorter_forms
+        else:
+            del kept_parts[lightest]
     return kept_parts
 
 
@@ -233,7 +261,11 @@ def _align_right(form: PartForm) -> PartForm:
 
 def _join_forms(forms: list[PartForm], gap: int) -> Line:
     """Join the texts of the fields, each preceded by a gap."""
-    return tuple(span for form in forms if form.text for span in ((" " * gap, "t"), *form.text))
+    spans: list[Span] = []
+    for form in forms:
+        if form.text:
+            spans += [(" " * gap, "t"), *form.text]
+    return tuple(spans)
 
 
 class Header(Board):
@@ -274,10 +306,12 @@ class Header(Board):
         all_parts = build_header_parts(
             self.view, self.connected, failed=self.failed, quiet=self.quiet, read_only=self.read_only, clock=self._clock
         )
-        self.paint(
-            [compose_header(all_parts, "kill" if has_active_faults(self.view) else "kill-idle", self.size.width)]
-        )
+        kill_style = "kill" if has_active_faults(self.view) else "kill-idle"
+        self.paint([compose_header(all_parts, kill_style, self.size.width)])
 
     def on_click(self, event: events.Click) -> None:
-        if self.rows_shown and event.x >= self.size.width - count_cells(self.rows_shown[0][-1][0]):
+        if not self.rows_shown:
+            return
+        kill_label, _ = self.rows_shown[0][-1]
+        if event.x >= self.size.width - count_cells(kill_label):
             self.post_message(self.KillPressed())

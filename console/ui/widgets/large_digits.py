@@ -28,6 +28,9 @@ _DIGIT_SHAPES = {
 def draw_large_digits(text: str, style: str) -> tuple[Line, Line, Line]:
     """Return three lines that show the text in large digits. Unsupported characters are skipped."""
     shapes = [_DIGIT_SHAPES[ch] for ch in text if ch in _DIGIT_SHAPES]
-    rows = (" ".join(shape[n] for shape in shapes) for n in range(3))
-    top, middle, bottom = (((row, style),) for row in rows)
-    return (top, middle, bottom)
+
+    def draw_row(index: int) -> Line:
+        row_text = " ".join(shape[index] for shape in shapes)
+        return ((row_text, style),)
+
+    return draw_row(0), draw_row(1), draw_row(2)

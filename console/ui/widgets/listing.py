@@ -17,6 +17,7 @@ from console.ui.themes import BORDERS_BY_THEME, Border
 
 from .board import Board
 
+WHEEL_ROWS = 3  # Rows scrolled per mouse wheel step.
 _STYLES_KEPT_WHEN_STALE = ("faint", "selected")
 
 
@@ -33,12 +34,14 @@ def draw_frame(
     """Draw a border of `size` (columns, rows) around the body. `thumb` is the row range of the scrollbar thumb."""
     columns, height = size
     wall: Span = (frame.vertical, style)
-    out = [_draw_edge(title, right, columns, (frame.top_left, frame.horizontal, frame.top_right), style)]
+    lines = [_draw_edge(title, right, columns, (frame.top_left, frame.horizontal, frame.top_right), style)]
     for y in range(height - 2):
         row = body[y] if y < len(body) else EMPTY_LINE
-        out.append((wall, *pad(row, columns - 2), ("┃" if y in thumb else frame.vertical, style)))
-    out.append(_draw_edge(EMPTY_LINE, foot, columns, (frame.bottom_left, frame.horizontal, frame.bottom_right), style))
-    return out
+        lines.append((wall, *pad(row, columns - 2), ("┃" if y in thumb else frame.vertical, style)))
+    lines.append(
+        _draw_edge(EMPTY_LINE, foot, columns, (frame.bottom_left, frame.horizontal, frame.bottom_right), style)
+    )
+    return lines
 
 
 def find_thumb_rows(first: int, shown: int, total: int) -> range:
@@ -55,7 +58,8 @@ def _draw_edge(left: Line, right: Line, columns: int, glyphs: tuple[str, str, st
     """Draw a horizontal border with a title on the left and as many whole spans as fit on the right."""
     start, fill, end = glyphs
     room = columns - 4
-    left = pad(left, room - 3) if measure_width(left) > room - 3 else left
+    if measure_width(left) > room - 3:
+        left = pad(left, room - 3)
     right = _fit_spans(right, room - measure_width(left) - (4 if left else 2))
     head: Line = ((start + fill, style),)
     if left:
@@ -69,12 +73,12 @@ def _draw_edge(left: Line, right: Line, columns: int, glyphs: tuple[str, str, st
 
 def _fit_spans(spans: Line, room: int) -> Line:
     """Return the leading spans that fit without truncation."""
-    out: list[Span] = []
+    kept: list[Span] = []
     for item in spans:
-        if measure_width((*out, item)) > room:
+        if measure_width((*kept, item)) > room:
             break
-        out.append(item)
-    return tuple(out)
+        kept.append(item)
+    return tuple(kept)
 
 
 def dim_line(spans: Line) -> Line:
@@ -107,25 +111,28 @@ def is_match(filter_text: str, text: str) -> bool:
 
 def filter_rows(rows: Iterable[Row], filter_text: str) -> list[Row]:
     """Return the rows that match a filter. Non-selectable rows are always kept."""
-    return [r for r in rows if not filter_text or not r.key or is_match(filter_text, get_plain_text(r.drawn))]
+    if not filter_text:
+        return list(rows)
+    return [row for row in rows if not row.key or is_match(filter_text, get_plain_text(row.drawn))]
 
 
 class _DrawnState(NamedTuple):
     """Everything that affects a list's appearance. Used to skip redundant redraws."""
 
     shown: list[Line]
-    size: tuple[int, int]
+    width: int
+    height: int
     border: tuple[Line, Line, Line]
     first: int
     cursor_index: int | None  # Index of the selected row.
-    rows: int
-    lit: bool
+    row_count: int
+    shows_focus: bool
     theme: str
 
     @property
     def cursor_row(self) -> int | None:
         """The selected row's offset from the top border, or None if it is not visible."""
-        if self.cursor_index is None or not self.first <= self.cursor_index < self.first + self.size[1] - 2:
+        if self.cursor_index is None or not self.first <= self.cursor_index < self.first + self.height - 2:
             return None
         return self.cursor_index - self.first + 1
 
@@ -162,9 +169,8 @@ class Listing(Board, can_focus=True):
         self.new_rows = 0  # Rows appended while following is paused.
         self.filter_text = ""
         self._all_rows: list[Row] = []
-        self._drawn_state: tuple[list[Line], _DrawnState] | None = (
-            None  # The last painted lines and the state they represent.
-        )
+        self._drawn_state: _DrawnState | None = None
+        self._drawn_lines: list[Line] | None = None  # The lines that were painted for `_drawn_state`.
 
     # Subclass hooks
 
@@ -217,10 +223,10 @@ class Listing(Board, can_focus=True):
         """Rebuild and redraw the rows, keeping the selection and scroll position."""
         if not self.drawable:
             return
-        before = len(self._all_rows)
+        previous_count = len(self._all_rows)
         self._all_rows = self.build_rows(self.body_width)
         if self.follows_end and not self.follow:
-            self.new_rows += max(0, len(self._all_rows) - before)
+            self.new_rows += max(0, len(self._all_rows) - previous_count)
         keys = self.list_keys()
         if self.cursor not in keys:
             self.cursor = keys[0] if keys else ""
@@ -231,49 +237,67 @@ class Listing(Board, can_focus=True):
         if not self.drawable:
             return
         height = self.body_height
-        columns = self.body_width
-        last = max(0, len(self._all_rows) - height)
-        self.first_row = last if self.follow else max(0, min(self.first_row, last))
-        at = self.cursor_index
-        size = (self.size.width, self.size.height)
-        before = None if self._drawn_state is None else self._drawn_state[1]
-        other_room = before is not None and (before.rows, before.size[1]) != (len(self._all_rows), size[1])
-        if at is not None and before is not None and before.cursor_row is not None and other_room and not self.follow:
-            self._scroll_to_row(at, [n for n, r in enumerate(self._all_rows) if r.key])  # Keep the selection visible.
-        shown_lines = [r.drawn for r in self._all_rows[self.first_row : self.first_row + height]]
+        size = self.size
+        cursor_index = self.cursor_index
+        last_first_row = max(0, len(self._all_rows) - height)
+        self.first_row = last_first_row if self.follow else max(0, min(self.first_row, last_first_row))
+        if cursor_index is not None and self._may_hide_cursor(size.height):
+            self._scroll_to_row(cursor_index, self._list_selectable_indexes())
+
+        shown_lines = [row.drawn for row in self._all_rows[self.first_row : self.first_row + height]]
         stale_note = self.build_stale_note()
         if stale_note:
             shown_lines = [dim_line(each) for each in shown_lines]
-        border = (self.build_heading(), stale_note or self.build_status(), self.build_footer())
         state = _DrawnState(
             shown=shown_lines,
-            size=size,
-            border=border,
+            width=size.width,
+            height=size.height,
+            border=(self.build_heading(), stale_note or self.build_status(), self.build_footer()),
             first=self.first_row,
-            cursor_index=at,
-            rows=len(self._all_rows),
-            lit=self.shows_focus,
+            cursor_index=cursor_index,
+            row_count=len(self._all_rows),
+            shows_focus=self.shows_focus,
             theme=self.app.theme,
         )
-        if self._drawn_state is not None and self._drawn_state[0] is self._rows and before == state:
+        if self._drawn_lines is self._rows and self._drawn_state == state:
             return  # Nothing has changed.
-        body = [
-            (("▸", "accent") if self.first_row + y == at and self.shows_focus else (" ", "t"), *pad(row, columns))
-            for y, row in enumerate(shown_lines)
-        ]
-        pair = BORDERS_BY_THEME.get(self.app.theme, BORDERS_BY_THEME["chaos"])
-        frame, style = (pair[1], "frame-focus") if self.shows_focus else (pair[0], "frame")
-        bar = find_thumb_rows(self.first_row, height, len(self._all_rows))
-        rows = draw_frame(body, size, frame, style, *border, bar)
-        self.paint(rows, state.cursor_row)
-        self._drawn_state = self._rows, state
+
+        self._paint_state(state)
+        self._drawn_lines = self._rows
+        self._drawn_state = state
+
+    def _may_hide_cursor(self, widget_height: int) -> bool:
+        """Return whether a change in height or row count may have pushed a visible selection out of view."""
+        drawn = self._drawn_state
+        if drawn is None or drawn.cursor_row is None or self.follow:
+            return False
+        return drawn.row_count != len(self._all_rows) or drawn.height != widget_height
+
+    def _paint_state(self, state: _DrawnState) -> None:
+        columns = self.body_width
+        body = []
+        for index, row in enumerate(state.shown, state.first):
+            marker = ("▸", "accent") if index == state.cursor_index and state.shows_focus else (" ", "t")
+            body.append((marker, *pad(row, columns)))
+
+        plain_frame, focus_frame = BORDERS_BY_THEME.get(state.theme, BORDERS_BY_THEME["chaos"])
+        frame, style = (focus_frame, "frame-focus") if state.shows_focus else (plain_frame, "frame")
+        thumb = find_thumb_rows(state.first, self.body_height, state.row_count)
+        lines = draw_frame(body, (state.width, state.height), frame, style, *state.border, thumb)
+        self.paint(lines, state.cursor_row)
+
+    def _list_selectable_indexes(self) -> list[int]:
+        return [index for index, row in enumerate(self._all_rows) if row.key]
 
     @property
     def cursor_index(self) -> int | None:
         """The index of the selected row, or None."""
         if not self.cursor:
             return None
-        return next((n for n, r in enumerate(self._all_rows) if r.key == self.cursor), None)
+        for index, row in enumerate(self._all_rows):
+            if row.key == self.cursor:
+                return index
+        return None
 
     def set_filter(self, filter_text: str) -> None:
         """Show only the rows that match the filter. An empty string shows all rows."""
@@ -284,17 +308,17 @@ class Listing(Board, can_focus=True):
 
     def move_cursor(self, rows: int) -> None:
         """Move the selection by `rows`, or scroll if no row is selectable."""
-        stops = [n for n, r in enumerate(self._all_rows) if r.key]
-        at = self.cursor_index
-        if at is None or not stops:
+        selectable = self._list_selectable_indexes()
+        current = self.cursor_index
+        if current is None or not selectable:
             self.scroll_rows(rows)
             return
-        position = stops.index(at)
-        target = stops[max(0, min(len(stops) - 1, position + rows))]
+        position = selectable.index(current)
+        target = selectable[max(0, min(len(selectable) - 1, position + rows))]
         self.cursor = self._all_rows[target].key
-        self._scroll_to_row(target, stops)
+        self._scroll_to_row(target, selectable)
         self.redraw_for_cursor()
-        if target != at:
+        if target != current:
             self.post_message(self.Moved(self, self.cursor))
 
     def select_row(self, key: str) -> bool:
@@ -305,14 +329,14 @@ class Listing(Board, can_focus=True):
         self.move_cursor(0)
         return True
 
-    def _scroll_to_row(self, index: int, stops: list[int]) -> None:
+    def _scroll_to_row(self, index: int, selectable: list[int]) -> None:
         """Scroll to the selected row.
 
         For the first or last selectable row, also reveal the rows beyond it if they fit.
         """
-        if index == stops[0]:
+        if index == selectable[0]:
             edge = 0
-        elif index == stops[-1]:
+        elif index == selectable[-1]:
             edge = len(self._all_rows) - 1
         else:
             edge = index
@@ -335,7 +359,9 @@ class Listing(Board, can_focus=True):
         last = max(0, len(self._all_rows) - self.body_height)
         self.first_row = max(0, min(last, self.first_row + rows))
         if self.follows_end:
-            self.set_follow(self.first_row >= last and (self.follow or rows > 0))
+            is_at_end = self.first_row >= last
+            wants_end = self.follow or rows > 0
+            self.set_follow(is_at_end and wants_end)
         self.redraw()
 
     def set_follow(self, follow: bool) -> None:
@@ -381,20 +407,26 @@ class Listing(Board, can_focus=True):
 
     def on_mouse_scroll_up(self, event: events.MouseScrollUp) -> None:
         event.stop()
-        self.scroll_rows(-3)
+        self.scroll_rows(-WHEEL_ROWS)
 
     def on_mouse_scroll_down(self, event: events.MouseScrollDown) -> None:
         event.stop()
-        self.scroll_rows(3)
+        self.scroll_rows(WHEEL_ROWS)
 
     def on_click(self, event: events.Click) -> None:
-        if not self.drawable:
+        if not self.drawable or not 0 < event.y <= self.body_height:
             return
-        at = self.first_row + event.y - 1
-        if 0 <= at < len(self._all_rows) and self._all_rows[at].key and 0 < event.y <= self.body_height:
-            is_same_row = self._all_rows[at].key == self.cursor
-            self.cursor = self._all_rows[at].key
-            self.redraw_for_cursor()
-            self.post_message(
-                self.Chosen(self, self.cursor) if is_same_row and event.chain > 1 else self.Moved(self, self.cursor)
-            )
+        index = self.first_row + event.y - 1
+        if not 0 <= index < len(self._all_rows):
+            return
+        key = self._all_rows[index].key
+        if not key:
+            return
+
+        is_same_row = key == self.cursor
+        self.cursor = key
+        self.redraw_for_cursor()
+        if is_same_row and event.chain > 1:
+            self.post_message(self.Chosen(self, self.cursor))
+        else:
+            self.post_message(self.Moved(self, self.cursor))

@@ -57,6 +57,14 @@ class _RowOrigin(NamedTuple):
     indent: int
 
 
+def _build_first_line(entry: LogEntry, text: str) -> Line:
+    """Style an entry's first row. The lead keeps its own styles only if it fits on this row."""
+    lead_text = get_plain_text(entry.lead)
+    if text.startswith(lead_text):
+        return line(*entry.head, *entry.lead, (text.removeprefix(lead_text), entry.style))
+    return line(*entry.head, (text, entry.style))
+
+
 class LogListing(Listing):
     """An auto-scrolling log view. Subclasses implement `build_entries`, and `describe_empty` for the empty state."""
 
@@ -69,7 +77,7 @@ class LogListing(Listing):
         self._origins: list[_RowOrigin] = []
         self._anchor: int | None = None  # The entry where the keyboard selection started.
         self._moving_end = 0  # The entry at the movable end of the keyboard selection.
-        self._resumes = False  # Whether to resume following when the selection is cleared.
+        self._should_resume = False  # Whether to resume following when the selection is cleared.
 
     def build_entries(self) -> list[LogEntry]:
         """Return all entries, oldest first."""
@@ -89,14 +97,16 @@ class LogListing(Listing):
         for number, entry in enumerate(entries):
             indent = measure_width(entry.head)
             plain = entry.plain_text
-            at = len(get_plain_text(entry.head))
-            for n, part in enumerate(wrap(entry.text, columns - indent)):
-                at = max(at, plain.find(part, at))
-                self._origins.append(_RowOrigin(number, at if n else 0, indent if n else 0))
-                lead = entry.lead if n == 0 and part.startswith(get_plain_text(entry.lead)) else EMPTY_LINE
-                remainder = (part.removeprefix(get_plain_text(lead)), entry.style)
-                rows.append(Row(line(*(entry.head if n == 0 else pad(EMPTY_LINE, indent)), *lead, remainder)))
-                at += len(part)
+            position = len(get_plain_text(entry.head))  # Where the next row starts in `plain`.
+            for index, part in enumerate(wrap(entry.text, columns - indent)):
+                position = max(position, plain.find(part, position))  # Skip the spaces that wrapping removed.
+                if index == 0:
+                    self._origins.append(_RowOrigin(number, begin=0, indent=0))
+                    rows.append(Row(_build_first_line(entry, part)))
+                else:
+                    self._origins.append(_RowOrigin(number, begin=position, indent=indent))
+                    rows.append(Row(line(*pad(EMPTY_LINE, indent), (part, entry.style))))
+                position += len(part)
         return rows or [Row(EMPTY_LINE), *(Row(text) for text in self.describe_empty(columns))]
 
     # Text selection
@@ -116,9 +126,8 @@ class LogListing(Listing):
             return
         first, last = sorted((self._anchor, self._moving_end))
         rows = [n for n, origin in enumerate(self._origins) if first <= origin.entry <= last]
-        self.screen.selections = {
-            self: Selection(Offset(0, rows[0]), Offset(len(get_plain_text(self._all_rows[rows[-1]].line)), rows[-1]))
-        }
+        last_row_length = len(get_plain_text(self._all_rows[rows[-1]].line))
+        self.screen.selections = {self: Selection(Offset(0, rows[0]), Offset(last_row_length, rows[-1]))}
 
     def unmark(self) -> None:
         """Clear the text selection."""
@@ -166,11 +175,11 @@ class LogListing(Listing):
         """Pause following while text is selected."""
         if selection is None:
             self._anchor = None
-            if self._resumes:
-                self._resumes = False
+            if self._should_resume:
+                self._should_resume = False
                 self.set_follow(follow=True)
         elif self.follow:
-            self._resumes = True
+            self._should_resume = True
             self.set_follow(follow=False)
         self.redraw()
         self.refresh()
@@ -190,11 +199,17 @@ class LogListing(Listing):
         selection = self.text_selection
         marked_span = selection.get_span(row) if selection is not None and row < len(self._origins) else None
         if marked_span is not None:
-            text = get_plain_text(self._all_rows[row].line)
-            end = len(text) if marked_span[1] == -1 else marked_span[1]
-            cells = [TEXT_COLUMN + count_cells(text[: max(0, at)]) for at in (marked_span[0], end)]
-            if cells[0] < cells[1]:
-                before, inside, after = strip.divide([*cells, strip.cell_length])
-                style = self._filter_style(self._get_text_style("cursor"))
-                strip = Strip.join([before, Strip(Segment.apply_style(inside, post_style=style)), after])
+            strip = self._highlight_selection(strip, get_plain_text(self._all_rows[row].line), *marked_span)
         return strip.apply_offsets(-TEXT_COLUMN, row)
+
+    def _highlight_selection(self, strip: Strip, text: str, start: int, end: int) -> Strip:
+        """Highlight the characters of a row's text from `start` to `end`. An `end` of -1 is the end of the row."""
+        if end == -1:
+            end = len(text)
+        start_cell = TEXT_COLUMN + count_cells(text[: max(0, start)])
+        end_cell = TEXT_COLUMN + count_cells(text[: max(0, end)])
+        if start_cell >= end_cell:
+            return strip
+        before, inside, after = strip.divide([start_cell, end_cell, strip.cell_length])
+        style = self._filter_style(self._get_text_style("cursor"))
+        return Strip.join([before, Strip(Segment.apply_style(inside, post_style=style)), after])

@@ -62,7 +62,8 @@ def draw_ticks(axis: TimeAxis, values: Sequence[float | None]) -> list[Span]:
     """Draw the time axis with session clock labels at round times. The line is dashed where data is missing."""
     row: list[Span] = [("╌" if value is None else "─", "faint") for value in values]
     period_s = _round_up_duration(MIN_TICK_COLUMNS * axis.step_s)
-    for number in range(math.ceil(max(0.0, axis.began) / period_s), math.ceil(axis.ended / period_s)):
+    first_tick = math.ceil(max(0.0, axis.began) / period_s)
+    for number in range(first_tick, math.ceil(axis.ended / period_s)):
         column = axis.find_column(number * period_s)
         tick = f"┴{format_clock(number * period_s)}"
         if column + len(tick) <= axis.columns:
@@ -71,5 +72,7 @@ def draw_ticks(axis: TimeAxis, values: Sequence[float | None]) -> list[Span]:
 
 
 def _round_up_duration(seconds: float) -> int:
-    whole_hours_s = _HOUR_S * math.ceil(seconds / _HOUR_S)
-    return next((duration for duration in _ROUND_DURATIONS_S if duration >= seconds), whole_hours_s)
+    for duration_s in _ROUND_DURATIONS_S:
+        if duration_s >= seconds:
+            return duration_s
+    return _HOUR_S * math.ceil(seconds / _HOUR_S)

@@ -1,0 +1,158 @@
+"""Chooses the diagnosis to display, and finds contradictions between the rules and a model."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.model.diagnosis import (
+    RULES_AUTHOR,
+    Diagnosis,
+    DiagnosisRun,
+    DiagnosisStatus,
+    Hypothesis,
+)
+from console.model.health.cluster_status import OpenCause, build_cluster_status
+from console.model.view import View
+from console.util.structs import replace
+
+
+def find_rules_answer(view: View) -> DiagnosisRun | None:
+    """Return the current rule-based diagnosis of the incident that a model is diagnosing, or None."""
+    run = view.diagnosis
+    if run is None or run.author == RULES_AUTHOR or run.incident not in view.verdicts:
+        return None
+    diagnosis = view.verdicts[run.incident]
+    return DiagnosisRun(run.incident, RULES_AUTHOR, DiagnosisStatus.DONE, run.started, diagnosis=diagnosis)
+
+
+def find_shown_run(view: View) -> DiagnosisRun | None:
+    """Return the diagnosis run to display, or None.
+
+    A diagnosis of a cause that has ended is hidden once a new fault or incident starts.
+    """
+    status = build_cluster_status(view)
+    run = view.diagnosis
+    if status.is_unknown or run is None:
+        return None
+    if run.status is DiagnosisStatus.STREAMING:
+        return run
+    if any(cause.incident.id == run.incident and not cause.is_over for cause in status.causes):
+        return run
+
+    is_fault_running = any(record.has_incident(run.incident) for record in view.fault_records if record.running)
+    is_latest_fault = view.latest_record is not None and view.latest_record.incident == run.incident
+    if is_fault_running and is_latest_fault:
+        return run
+    return None if _is_superseded(run, view, status.causes) else run
+
+
+def _is_superseded(run: DiagnosisRun, view: View, causes: Sequence[OpenCause]) -> bool:
+    """Return whether an ongoing incident, an undetected fault or another active fault began after the run started."""
+    start_times = [cause.incident.opened for cause in causes if not cause.is_over]
+    other_active_ids = {cause.incident.id for cause in causes if cause.is_in_force} - {run.incident}
+    for record in view.fault_records:
+        if not record.incident or record.incident in other_active_ids:
+            start_times.append(record.began)
+    return any(t > run.started for t in start_times)
+
+
+def find_open_cause(view: View, incident_id: str) -> OpenCause | None:
+    """Return the cluster status entry for an incident, or None."""
+    for cause in build_cluster_status(view).causes:
+        if cause.incident.id == incident_id:
+            return cause
+    return None
+
+
+def list_unseen_faults(view: View) -> list[str]:
+    """Return a message for each undetected active fault. If no fault is active, consider the most recent one."""
+    if build_cluster_status(view).is_unknown:
+        return []
+    running = [record for record in view.fault_records if record.running]
+    messages = []
+    for record in running or view.fault_records[-1:]:
+        if record.detected is None and record.injections:
+            prefix = "Not detected yet" if record.running else "Not detected"
+            messages.append(f"{prefix}: {record.title}.")
+    return messages
+
+
+def find_open_diagnosis(view: View) -> Diagnosis | None:
+    """Return the diagnosis to display and take commands from, or None.
+
+    If the symptoms have ended but the fault is still active, the diagnosis says so. If the cause is ongoing, the
+    severity is raised to match the cluster status.
+    """
+    run = find_shown_run(view)
+    if run is None:
+        return None
+    cause = find_open_cause(view, run.incident)
+    if cause is not None and cause.is_in_force and cause.diagnosis.is_over:
+        return _mark_still_active(cause.diagnosis)
+    diagnosis = _choose_diagnosis(view)
+    if diagnosis is None or cause is None or cause.diagnosis.is_over:
+        return diagnosis
+    return replace(diagnosis, severity=build_cluster_status(view).raise_severity(diagnosis.severity))
+
+
+def _mark_still_active(diagnosis: Diagnosis) -> Diagnosis:
+    note = "No symptoms now; fault still active."
+    sections = None if diagnosis.sections is None else replace(diagnosis.sections, evidence=(note,))
+    return replace(diagnosis, narrative=f"{diagnosis.headline}. {note}", sections=sections)
+
+
+def _choose_diagnosis(view: View) -> Diagnosis | None:
+    """Return the model's diagnosis if there is one, otherwise the rule-based diagnosis.
+
+    The rule-based diagnosis is also preferred if the model contradicts it on an incident with a reported cause (a
+    fact), or if the cause has ended, because only the rule-based text says so.
+    """
+    rules_run = find_rules_answer(view)
+    rules_diagnosis = None
+    if rules_run is not None and rules_run.diagnosis is not None:
+        rules_diagnosis = rules_run.diagnosis
+        if rules_diagnosis.is_over:
+            return rules_diagnosis
+        has_facts = any(incident.facts for incident in view.incidents if incident.id == rules_run.incident)
+        if has_facts and find_contradiction(view):
+            return rules_diagnosis
+    if view.diagnosis is not None and view.diagnosis.diagnosis is not None:
+        return view.diagnosis.diagnosis
+    return rules_diagnosis
+
+
+def find_contradiction(view: View) -> DiagnosisRun | None:
+    """Return the rule-based run, or else the latest run by another author, if it contradicts the diagnosis.
+
+    Two diagnoses of an incident disagree if they name a different fault or component.
+    """
+    run = view.diagnosis
+    if run is None or run.diagnosis is None:
+        return None
+    answer = (run.diagnosis.fault, run.diagnosis.component)
+    for other in (find_rules_answer(view), *reversed(view.earlier)):
+        if other is None or other.diagnosis is None:
+            continue
+        if other.incident == run.incident and other.author != run.author:
+            other_answer = (other.diagnosis.fault, other.diagnosis.component)
+            return other if other_answer != answer else None
+    return None
+
+
+def find_deciding_test(run: DiagnosisRun, other: DiagnosisRun) -> str:
+    """Return a test that distinguishes two diagnoses, or an empty string.
+
+    If one diagnosis lists the other as a hypothesis, that hypothesis's test is used. Otherwise the first test is used.
+    """
+    if run.diagnosis is not None and other.diagnosis is not None:
+        for diagnosis, rival in ((run.diagnosis, other.diagnosis), (other.diagnosis, run.diagnosis)):
+            for hypothesis in diagnosis.hypotheses:
+                if hypothesis.test and (hypothesis.fault, hypothesis.component) == (rival.fault, rival.component):
+                    return hypothesis.test
+
+    hypotheses: list[Hypothesis] = []
+    for each in (run, other):
+        if each.diagnosis is not None:
+            hypotheses += each.diagnosis.hypotheses
+    tests = [hypothesis.test for hypothesis in hypotheses if hypothesis.test]
+    return tests[0] if tests else ""
