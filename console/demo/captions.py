@@ -37,7 +37,8 @@ class AudienceGuess:
         ):
             if word not in known_words:
                 suggestion = find_nearest(word, known_words)
-                return f"unknown {category} {clean_line(word, 40)}{f'; {suggestion}?' if suggestion else ''}"
+                reply = f"unknown {category} {clean_line(word, 40)}"
+                return f"{reply}; {suggestion}?" if suggestion else reply
         self.text = f"{kind} {component}"
         return f"{self.text}: recorded"
 
@@ -56,16 +57,14 @@ OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the
 def describe_detection(record: FaultRecord) -> str:
     """Describe the console's detection time, and whether PD has noticed the fault."""
     detected_s = (record.detected or record.began) - record.began
-    detection_text = (
-        f"The console detected the fault {f'in {detected_s:.1f}s' if round(detected_s, 1) else 'immediately'}"
-    )
+    delay = f"in {detected_s:.1f}s" if round(detected_s, 1) else "immediately"
+    detection_text = f"The console detected the fault {delay}"
     control_plane = "PD, the control plane,"
     if record.pd_noticed is None and not record.pd_sees:
         return f"{detection_text}; {control_plane} cannot see it."
     if record.pd_noticed is None:
-        return (
-            f"{detection_text}; {control_plane} {'has not noticed yet' if record.ended is None else 'did not notice'}."
-        )
+        pd_state = "has not noticed yet" if record.ended is None else "did not notice"
+        return f"{detection_text}; {control_plane} {pd_state}."
     if record.pd_noticed == record.detected:
         return f"{control_plane} noticed the fault first, after {record.pd_noticed - record.began:.1f}s."
     return f"{detection_text}; {control_plane} took {record.pd_noticed - record.began:.1f}s."
@@ -97,8 +96,13 @@ def _describe_data(check: CheckState | None) -> str:
 
 def list_milestones(record: FaultRecord) -> list[tuple[str, float | None]]:
     """Return (name, time) for each timer milestone in typical order. The time is None if it was not reached."""
-    marks: list[tuple[str, float | None]] = [*record.lanes]
+    milestones: list[tuple[str, float | None]] = [*record.lanes]
     if record.first_token is not None:
-        marks.append(("first token", record.first_token))
-    marks += [("PD noticed", record.pd_noticed), ("diagnosed", record.diagnosed)]
-    return [*marks, ("recovered", record.clients_recovered), ("reverted", record.reverted), ("healthy", record.healthy)]
+        milestones.append(("first token", record.first_token))
+    milestones += [("PD noticed", record.pd_noticed), ("diagnosed", record.diagnosed)]
+    return [
+        *milestones,
+        ("recovered", record.clients_recovered),
+        ("reverted", record.reverted),
+        ("healthy", record.healthy),
+    ]

@@ -65,7 +65,9 @@ class ConsistencyChapters:
             self.summary = analysis.reason
         elif analysis.verdict is Verdict.VALID:
             stall = f"The check's writes stalled for up to {self._state.longest_gap_s:.0f}s"
-            self.summary = f"{stall}{'' if self._are_all_writing(began) else ' so far'}, but no data was lost."
+            if not self._are_all_writing(began):
+                stall += " so far"
+            self.summary = f"{stall}, but no data was lost."
             self._stage.print_line(f"{self.summary} {format_counts(analysis)}")
         else:
             self.summary = f"The check is inconclusive: {analysis.reason}."

@@ -9,7 +9,7 @@ import sys
 import textwrap
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -48,6 +48,9 @@ if TYPE_CHECKING:
     from console.settings import ApplicationSettings
 
     from .tape.virtual_session import PlayedDemo
+
+    # Builds the options from the function that outputs each line of the demo.
+    PlayOptionsBuilder = Callable[[Callable[[Chapter, str], None]], PlayOptions]
 
 
 @click.command()
@@ -188,53 +191,67 @@ def demo(
     from console.demo.script import load_scripts
 
     if listing:
-        for s in load_scripts().values():
-            click.echo(f"{s.name:<18} {s.title}")
+        for script in load_scripts().values():
+            click.echo(f"{script.name:<18} {script.title}")
         return ExitCode.OK
     if notes:
         return _follow_notes()
+
     script = _load_script(name or scenario or "store-kill")
     if script.needs_simulator and not cluster_args.sim:
         if cluster_args.names_cluster:
             raise CommandError(script.describe_live_refusal(), ExitCode.USAGE)
         cluster_args = replace(cluster_args, sim=True)
     options = add_load_command(_build_demo_options(script, cluster_args, application_args), load_command)
-    is_real = options.application is not None and (
-        not options.application.is_simulated or bool(options.application.verify)
-    )
-    is_real_named = (is_real and not options.is_application_default) or bool(options.load_command)
-    application = None if is_real else options.application
+
+    # Virtual time cannot drive real processes. A real app that is only a default is left out instead of refused.
+    has_real_app = _has_real_application(options)
+    is_real_app_requested = has_real_app and not options.is_application_default
+    needs_real_time = is_real_app_requested or bool(options.load_command)
+    application = None if has_real_app else options.application
     if tape is not None:
-        if is_real_named:
+        if needs_real_time:
             raise CommandError(
                 "asciicasts are recorded in virtual time, which does not support a real app or --load", ExitCode.USAGE
             )
         form = build_tape_format(tape, size, version, theme)
         return _record_tape(tape, script, cluster_args, application, target=target, timeout=timeout, form=form)
+
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
         raise CommandError("without a terminal, the demo requires --auto or --record FILE.cast", ExitCode.USAGE)
-    if not on_screen and options.sim and not is_real_named:
+    if not on_screen and options.sim and not needs_real_time:
         return _play_simulated(script, cluster_args, application, target=target, timeout=timeout)
+
     options = replace(options, own=not on_screen)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
-
-    from console.diagnose.llm.model_client import build_model_settings
-
-    model = build_model_settings(options.settings.diagnose)
-    if model.has_key and not model.is_local and options.settings.diagnose.auto == "rules":
-        options.settings.diagnose.auto = "model"  # Show Claude's diagnosis. A local model could take minutes.
+    _enable_model_diagnosis(options)
 
     def build_play_options(say: Callable[[Chapter, str], None]) -> PlayOptions:
         from console.demo.stage import PlayOptions
 
         return PlayOptions(say, auto=auto or not on_screen, target=target, detect_s=timeout)
 
-    return (
-        _play_on_screen(options, script, build_play_options, theme)
-        if on_screen
-        else run_async(_play_in_lines(options, script, build_play_options))
-    )
+    if on_screen:
+        return _play_on_screen(options, script, build_play_options, theme)
+    return run_async(_play_in_lines(options, script, build_play_options))
+
+
+def _has_real_application(options: Options) -> bool:
+    """Return whether the app under test is a real process or has a verify command."""
+    application = options.application
+    if application is None:
+        return False
+    return not application.is_simulated or bool(application.verify)
+
+
+def _enable_model_diagnosis(options: Options) -> None:
+    """Show Claude's diagnosis if there is an API key. A local model is not used because it could take minutes."""
+    from console.diagnose.llm.model_client import build_model_settings
+
+    model = build_model_settings(options.settings.diagnose)
+    if model.has_key and not model.is_local and options.settings.diagnose.auto == "rules":
+        options.settings.diagnose.auto = "model"
 
 
 def _build_demo_options(script: Script, cluster_args: ClusterArgs, application_args: ApplicationArgs) -> Options:
@@ -271,7 +288,7 @@ class _LinePrinter:
             click.echo(f"      {clean_line(line, 1000)}")
 
 
-def _play_without_waiting(
+def _play_in_virtual_time(
     script: Script, cluster_args: ClusterArgs, application: ApplicationSettings | None, *, target: str, timeout: float
 ) -> PlayedDemo:
     from .tape.virtual_session import play_demo
@@ -296,13 +313,13 @@ def _play_simulated(
     from console.demo.chaos_demo import store_simulated_demo
     from console.storage import StorageError
 
-    played_demo = _play_without_waiting(script, cluster_args, application, target=target, timeout=timeout)
+    played_demo = _play_in_virtual_time(script, cluster_args, application, target=target, timeout=timeout)
     click.echo("SIMULATED cluster, running in virtual time")
     if os.environ.get("ANTHROPIC_API_KEY"):
         click.echo("using rule-based diagnosis; the model is used only in the UI or on a lab", err=True)
-    lines = _LinePrinter()
+    printer = _LinePrinter()
     for _, chapter, line in played_demo.lines:
-        lines.print_line(chapter, line)
+        printer.print_line(chapter, line)
     _print_card(played_demo.session.view())
     try:
         run_async(store_simulated_demo(played_demo, script, get_state_dir()))
@@ -311,12 +328,13 @@ def _play_simulated(
     return played_demo.code
 
 
-async def _play_in_lines(options: Any, script: Script, way: Any) -> int:
+async def _play_in_lines(options: Options, script: Script, build_play_options: PlayOptionsBuilder) -> int:
     from console.demo.chaos_demo import play_and_store
 
     async with run_session(options, "the demo has ended") as session:
         click.echo(f"{session.mode.value} cluster {clean_line(session.project, 100)}")
-        code, _ = await play_and_store(session, options.home, script, way(_LinePrinter().print_line), _report_unsaved)
+        play_options = build_play_options(_LinePrinter().print_line)
+        code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
         _print_card(session.view())
         return code
 
@@ -337,8 +355,8 @@ def _report_unsaved(error: Exception) -> None:
 # Terminal UI
 
 
-def _play_on_screen(options: Any, script: Script, way: Any, theme: str | None) -> int:
-    code = [0]
+def _play_on_screen(options: Options, script: Script, build_play_options: PlayOptionsBuilder, theme: str | None) -> int:
+    demo_code = 0
 
     async def connect() -> SessionApi:
         from console.demo.chaos_demo import play_and_store
@@ -353,8 +371,10 @@ def _play_on_screen(options: Any, script: Script, way: Any, theme: str | None) -
             notes.write_chapter(chapter)
 
         async def play_demo() -> None:
+            nonlocal demo_code
             try:
-                code[0], _ = await play_and_store(session, options.home, script, way(show_line), _report_unsaved)
+                play_options = build_play_options(show_line)
+                demo_code, _ = await play_and_store(session, options.home, script, play_options, _report_unsaved)
                 session.report_action("demo ended; S saves the summary, q quits and prints it")
             finally:
                 notes.write_end()
@@ -364,7 +384,7 @@ def _play_on_screen(options: Any, script: Script, way: Any, theme: str | None) -
         return session
 
     exit_code = show_console(connect, options.settings, theme=theme, no_mouse=False, read_only=False)
-    return exit_code or code[0]
+    return exit_code or demo_code
 
 
 def _follow_notes() -> int:
@@ -405,21 +425,25 @@ def _record_tape(
 ) -> int:
     from console.demo.tape.recording import record_demo
 
-    if (
-        cluster_args.sim is False
-        or cluster_args.platform["local"] is not None
-        or any((cluster_args.project, cluster_args.pd, cluster_args.docker_host))
-        or any(cluster_args.platform[name] for name in ("engines", "tiup"))
-    ):
+    if _selects_live_cluster(cluster_args):
         reason = "recording a demo requires a simulated cluster"
         raise CommandError(
             f"{reason}; for a live session, convert its recording: `replay FILE --record`", ExitCode.USAGE
         )
-    played_demo = _play_without_waiting(script, cluster_args, application, target=target, timeout=timeout)
+    played_demo = _play_in_virtual_time(script, cluster_args, application, target=target, timeout=timeout)
     if played_demo.code != ExitCode.OK:
         raise CommandError(f"demo failed; no asciicast written: {_describe_failure(played_demo)}", played_demo.code)
     write_tape(path, lambda progress: record_demo(path, script, played_demo, form, progress))
     return ExitCode.OK
+
+
+def _selects_live_cluster(cluster_args: ClusterArgs) -> bool:
+    platform = cluster_args.platform
+    if cluster_args.sim is False or platform["local"] is not None:
+        return True
+    if cluster_args.project or cluster_args.pd or cluster_args.docker_host:
+        return True
+    return bool(platform["engines"] or platform["tiup"])
 
 
 def _describe_failure(played_demo: PlayedDemo) -> str:

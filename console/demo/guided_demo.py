@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from console.cluster.own_load import has_client, is_serving_load
@@ -17,28 +18,25 @@ from console.impact.lag import (
 from console.model.application import Period
 from console.model.cluster import name_vantage
 from console.model.component import SERVER_ROLES, Role
-from console.model.diagnosis import DiagnosisRun, format_confidence
-from console.model.election_settings import RaftSettings, find_slowest, read_raft_settings
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
+from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level, count_well
-from console.model.health.cluster_status import build_cluster_status, evaluate_shown_regions
+from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import evaluate_components
-from console.model.incident import Vantage
 from console.model.session_events import Noted
-from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
 from console.session.load_tool_controller import LoadToolError
-from console.util.formatting import pluralize
-from console.util.structs import replace
 
 from . import captions
 from .application_result import describe_advice, describe_verdict, evaluate_application
 from .captions import AudienceGuess
 from .check_chapters import ConsistencyChapters
 from .demo_run import DemoEnd
+from .detection_chapters import DetectionChapters
+from .election_chapter import show_elections
 from .script import ChapterAct, Script, ScriptChapter
 from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError
 from .stopped_instances import list_stopped_instances, start_instances
@@ -50,14 +48,10 @@ if TYPE_CHECKING:
 SETTLE_S = 10.0  # How long to wait before reporting the cluster as unhealthy.
 HEALTH_TIMEOUT_S = 90.0  # How long to wait for a healthy cluster before giving up.
 LOAD_TIMEOUT_S = 30.0
-LIST_TIMEOUT_S = 10.0
-LOSS_TIMEOUT_S = 3.0  # The engine may report an exit after PD has responded.
-ELECTION_MARGIN_S = 10.0  # Extra time after the longest election for PD to list the new leaders.
-DIAGNOSIS_TIMEOUT_S = 60.0
+MIN_LOAD_INTERVALS = 10  # Reporting intervals to wait for before showing the throughput.
+AVERAGED_INTERVALS = 5
 RECOVERY_TIMEOUT_S = 90.0
-PD_TIMEOUT_S = 600.0  # How long to keep watching for PD's report while the presenter talks.
 MAX_DEMO_S = 1e6
-VANTAGE_LANES = tuple(v.value for v in Vantage)
 
 
 class GuidedDemo:
@@ -75,15 +69,13 @@ class GuidedDemo:
         self._guess = AudienceGuess(session)
         self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
         self._tuning = TuningChapters(session, self._stage, self._note_deviation)
+        self._detection = DetectionChapters(session, self._stage, options.detect_s, self._note_deviation)
         self._injected_chapters: list[int] = []  # Chapters whose faults are still active.
-        self._has_load = True
-        self._has_waited_for_clients = False  # Clients may never be affected, so wait for them only once.
-        self._explanations: list[str] = []  # The diagnosed fault types, in order.
         self._is_recovered = False  # Whether the cluster was healthy after the last revert.
         self._app_trial: FaultTrial | None = None  # The verdict of an application demo.
         self.reverts: list[Revert] = []
         self.deviations: list[str] = []  # Any deviation makes the demo a failure.
-        self.skipped: list[str] = []  # Waits that were cut short.
+        self.skipped = self._detection.skipped  # Waits that were cut short.
         self.fault_s = 0.0  # The longest duration limit among this demo's faults.
 
     @property
@@ -108,7 +100,7 @@ class GuidedDemo:
             self._session.hide_opinion(hidden=False)
             results = await self._session.operations.revert_all("the demo has ended", disarm=False)
             self.reverts += results
-            if any(r.outcome is not Outcome.COMPLETE for r in results):
+            if not _are_complete(results):
                 code = ExitCode.ROLLBACK
             await self._check.end_check()
             self._session.set_demo(None)
@@ -118,10 +110,10 @@ class GuidedDemo:
     def summarize_end(self, code: int) -> DemoEnd:
         """Return the demo's outcome for its stored run. Quitting after full recovery does not count as a failure."""
         remaining_acts = [chapter.does for chapter in self._script.chapter[self._stage.number :]]
-        is_shown = remaining_acts == [ChapterAct.REPORT] or (
-            remaining_acts == [ChapterAct.REVERT, ChapterAct.REPORT] and self._is_recovered
-        )
-        if code == ExitCode.INTERRUPTED and is_shown and all(r.outcome is Outcome.COMPLETE for r in self.reverts):
+        has_shown_result = remaining_acts == [ChapterAct.REPORT]
+        if remaining_acts == [ChapterAct.REVERT, ChapterAct.REPORT]:
+            has_shown_result = self._is_recovered
+        if code == ExitCode.INTERRUPTED and has_shown_result and _are_complete(self.reverts):
             code = ExitCode.OK
         return DemoEnd(
             code=code,
@@ -135,9 +127,9 @@ class GuidedDemo:
 
     async def _watch_kill_switch(self) -> None:
         """Abort the demo when the kill switch is used, because it reverts the demo's faults."""
-        if not self._session.view().disarmed and await self._session.wait_until(
-            lambda: bool(self._session.view().disarmed), MAX_DEMO_S
-        ):
+        if self._session.view().disarmed:
+            return
+        if await self._session.wait_until(lambda: bool(self._session.view().disarmed), MAX_DEMO_S):
             self._note_deviation("the kill switch ended the demo; press A to re-arm")
             await self.abort()
 
@@ -162,13 +154,13 @@ class GuidedDemo:
     # Chapters
 
     async def _play_chapters(self) -> int:
-        acts = {
+        acts: dict[ChapterAct, Callable[[ScriptChapter], Awaitable[int | None]]] = {
             ChapterAct.HEALTH: self._show_health,
             ChapterAct.LOAD: self._show_load,
             ChapterAct.INJECT: self._inject_fault,
-            ChapterAct.REGIONS: self._show_regions,
-            ChapterAct.DETECT: self._show_detection,
-            ChapterAct.DIAGNOSE: self._show_diagnosis,
+            ChapterAct.REGIONS: partial(show_elections, self._session, self._stage),
+            ChapterAct.DETECT: self._detection.show_detection,
+            ChapterAct.DIAGNOSE: self._detection.show_diagnosis,
             ChapterAct.GUESS: self._stage.wait_for_presenter,
             ChapterAct.CHECK: self._check.start_check,
             ChapterAct.VERDICT: self._check.show_verdict,
@@ -189,7 +181,7 @@ class GuidedDemo:
                 self._stage.number += 1
             except WentBackError:
                 await self._go_back()
-        return ExitCode.OK if all(r.outcome is Outcome.COMPLETE for r in self.reverts) else ExitCode.ROLLBACK
+        return ExitCode.OK if _are_complete(self.reverts) else ExitCode.ROLLBACK
 
     async def _go_back(self) -> None:
         if self._script.chapter[self._stage.number].does is ChapterAct.TUNE:
@@ -243,41 +235,56 @@ class GuidedDemo:
         return count_well(self._session.view().cluster, Role.STORE) or 0
 
     async def _show_load(self, part: ScriptChapter) -> int | None:
+        if not await self._start_load():
+            return ExitCode.NOT_RUN
+        has_load = has_client(self._session.view().cluster) or await self._wait_for_foreign_load()
+        self._detection.has_load = has_load
+        if has_load:
+            await self._report_throughput()
+            await self._check.start_in_background()
+        else:
+            self._note_deviation("no workload is running, so the demo does not wait for clients")
+        await self._stage.wait_for_presenter(part)
+        return None
+
+    async def _start_load(self) -> bool:
+        """Wait for the app, then start the load tool or the built-in workload if needed. Return False on failure."""
         try:
             await self._session.application.wait_until_ready()
         except NotReadyError as error:
             for line in error.output:
                 self._stage.print_line(f"| {line}")
             self._note_deviation(str(error))
-            return ExitCode.NOT_RUN
+            return False
+
         if (tool := self._session.load_tool) is not None:
             tool.repeats = True
             try:
                 await tool.start()
             except LoadToolError as error:
                 self._note_deviation(str(error))
-                return ExitCode.NOT_RUN
+                return False
             self._stage.print_line(f"load on: {tool.command.name}")
-        elif self._session.application.settings is None and (
-            self._session.view().load_on is False or not has_client(self._session.view().cluster)
-        ):
+        elif self._needs_built_in_load():
             self._stage.print_line(await self._session.operations.set_load(on=True))
-        self._has_load = has_client(self._session.view().cluster) or await self._wait_for_foreign_load()
-        if not self._has_load:
-            self._note_deviation("no workload is running, so the demo does not wait for clients")
-            await self._stage.wait_for_presenter(part)
-            return None
-        enough = await self._stage.wait_until(
-            lambda: len(self._session.view().cluster.workload.intervals) >= 10, LOAD_TIMEOUT_S
+        return True
+
+    def _needs_built_in_load(self) -> bool:
+        if self._session.application.settings is not None:
+            return False
+        view = self._session.view()
+        return view.load_on is False or not has_client(view.cluster)
+
+    async def _report_throughput(self) -> None:
+        has_enough_intervals = await self._stage.wait_until(
+            lambda: len(self._session.view().cluster.workload.intervals) >= MIN_LOAD_INTERVALS, LOAD_TIMEOUT_S
         )
-        intervals = self._session.view().cluster.workload.intervals[-5:]
+        intervals = self._session.view().cluster.workload.intervals[-AVERAGED_INTERVALS:]
         if intervals:
-            self._stage.print_line(f"throughput is {sum(i.ops for i in intervals) / len(intervals):,.0f} ops/s")
-        if not enough:
+            mean_ops = sum(interval.ops for interval in intervals) / len(intervals)
+            self._stage.print_line(f"throughput is {mean_ops:,.0f} ops/s")
+        if not has_enough_intervals:
             self._note_deviation("no load detected; the workload lane will stay empty")
-        await self._check.start_in_background()
-        await self._stage.wait_for_presenter(part)
-        return None
 
     async def _wait_for_foreign_load(self) -> bool:
         """Return whether the servers report requests from clients that the console does not manage."""
@@ -290,18 +297,12 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(part, next_step="injects the fault")
         if not part.refused:
             self._stage.show_caption(f"Now: {self._describe_fault(part)}")
-        self._session.hide_opinion(
-            any(
-                later_chapter.does is ChapterAct.GUESS
-                for later_chapter in self._script.chapter[self._stage.number + 1 :]
-            )
-        )
-        self._explanations.clear()
-        self._has_waited_for_clients = False
-        # Limit "random" to stores. An audience expects a store, and losing one of three PD members shows little.
-        target = "random:store" if self._options.target == "random" else self._options.target or part.target
+        later_chapters = self._script.chapter[self._stage.number + 1 :]
+        self._session.hide_opinion(any(chapter.does is ChapterAct.GUESS for chapter in later_chapters))
+        self._detection.reset()
+
         result = await self._session.operations.inject(
-            InjectionRequest(part.kind, self._tuning.target or target, part.params)
+            InjectionRequest(part.kind, self._choose_target(part), part.params)
         )
         if isinstance(result, Refusal):
             if result.code == part.refused:
@@ -311,6 +312,7 @@ class GuidedDemo:
                 return None
             self._note_deviation(f"refused ({result.code}): {result.reason}")
             return ExitCode.REFUSED
+
         self._injected_chapters.append(self._stage.number)
         self._is_recovered = False
         if part.refused:
@@ -320,6 +322,14 @@ class GuidedDemo:
         self.fault_s = max(self.fault_s, duration_s)
         self._stage.print_line(f"{first.kind} on {first.component} for up to {duration_s:.0f}s")
         return None
+
+    def _choose_target(self, part: ScriptChapter) -> str:
+        if self._tuning.target:
+            return self._tuning.target
+        # Limit "random" to stores. An audience expects a store, and losing one of three PD members shows little.
+        if self._options.target == "random":
+            return "random:store"
+        return self._options.target or part.target
 
     async def _show_application(self, part: ScriptChapter) -> None:
         """Wait until the app has recovered, exited, or stayed down too long after the failover, and show the result."""
@@ -342,144 +352,13 @@ class GuidedDemo:
             self._stage.print_line(describe_result())
         await self._stage.wait_for_presenter(part)
 
-    async def _show_regions(self, part: ScriptChapter) -> None:
-        self._session.watch_regions(is_watching=True)
-        try:
-            await self._follow_elections()
-            await self._stage.wait_for_presenter(part)
-        finally:
-            self._session.watch_regions(is_watching=False)
-
-    async def _follow_elections(self) -> None:
-        """Report how many regions lost their leader, and wait until each has a new one."""
-        session = self._session
-        stage = self._stage
-        began = session.now()
-
-        def count_leaderless() -> int:
-            return sum(health.leader is None for health in evaluate_shown_regions(session.view()))
-
-        if not await stage.wait_until(lambda: (session.view().cluster.region_list.at or 0.0) >= began, LIST_TIMEOUT_S):
-            stage.print_line("PD returned no region list")
-        elif await stage.wait_until(lambda: count_leaderless() > 0, LOSS_TIMEOUT_S):
-            stage.print_line(f"{pluralize(count_leaderless(), 'region')} without a leader")
-            settings = find_slowest(read_raft_settings(session.cluster)) or RaftSettings()
-            if await stage.wait_until(lambda: not count_leaderless(), settings.max_election_s + ELECTION_MARGIN_S):
-                record = session.view().latest_record
-                after = f", {session.now() - record.began:.0f}s after the fault" if record is not None else ""
-                stage.show_caption(f"Elections complete: every region has a leader again{after}.")
-                stage.print_line(f"new leaders elected{after}")
-
-    async def _show_detection(self, part: ScriptChapter) -> None:
-        deadline = self._options.detect_s
-        view = self._session.view()
-        is_partition = any(injection.kind == FaultWord.PARTITION for injection in view.active)
-        if view.blind or (is_partition and not view.cluster.traits.shows_networks):
-            part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))
-        if not self._has_load or self._has_waited_for_clients:
-            part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.WORKLOAD))
-        if await self._stage.wait_until(lambda: bool(self._list_detected_lanes()), deadline):
-            self._stage.show_caption(self._build_detection_caption(part))
-            if not await self._stage.wait_until(lambda: self._list_detected_lanes() >= set(part.lanes), deadline):
-                self._note_skipped_lanes(part)
-                self._has_waited_for_clients |= Vantage.WORKLOAD in part.lanes
-            elif Vantage.PD in part.lanes:
-                await self._stage.wait_until(self._is_pd_decided, deadline)
-            self._stage.show_caption(self._build_detection_caption(part))
-        record = self._session.view().latest_record
-        for lane in VANTAGE_LANES:
-            at = dict(record.lanes).get(lane) if record else None
-            after = "not detected yet" if at is None or record is None else f"{at - record.began:.1f}s"
-            self._stage.print_line(f"{name_vantage(lane, self._session.view().cluster):>9}  {after}")
-        message = f"nothing was detected within {deadline:.0f}s"
-        if not self._list_detected_lanes() and message not in self.deviations:
-            self._note_deviation(message)
-        async with run_meanwhile("PD status", self._wait_for_pd(part)):
-            await self._stage.wait_for_presenter(part)
-
-    def _note_skipped_lanes(self, part: ScriptChapter) -> None:
-        missing = [captions.OBSERVER_BY_LANE[lane] for lane in part.lanes if lane not in self._list_detected_lanes()]
-        record = self._session.view().latest_record
-        waited_s = self._session.now() - record.began if record is not None else 0.0
-        self.skipped.append(
-            f"the demo continued after {waited_s:.0f}s, before {' and '.join(missing)} detected the fault"
-        )
-        self._stage.print_line(self.skipped[-1])
-
-    async def _wait_for_pd(self, part: ScriptChapter) -> None:
-        """Update the caption if PD reports the fault while the chapter is still open."""
-        if not self._list_detected_lanes() or self._is_pd_decided():
-            return
-        if await self._session.wait_until(self._is_pd_decided, PD_TIMEOUT_S):
-            self._stage.show_caption(self._build_detection_caption(part))
-
-    def _is_pd_decided(self) -> bool:
-        """Return whether PD has noticed the fault or is unable to see it."""
-        record = self._session.view().latest_record
-        return record is not None and (record.pd_noticed is not None or not record.pd_sees)
-
-    def _list_detected_lanes(self) -> set[str]:
-        record = self._session.view().latest_record
-        self._follow_explanation()
-        return {lane for lane, seconds in record.lanes if seconds is not None} if record else set()
-
-    def _build_detection_caption(self, part: ScriptChapter) -> str:
-        record = self._session.view().latest_record
-        return part.shown_caption if record is None else f"{captions.describe_detection(record)} {part.caption}".strip()
-
-    def _follow_explanation(self) -> None:
-        verdict = next(reversed([*self._session.view().verdicts.values()]), None)
-        if verdict is None or verdict.fault in ("", FaultWord.UNKNOWN):
-            return
-        if verdict.fault not in self._explanations[-1:]:
-            self._explanations.append(verdict.fault)
-
-    async def _show_diagnosis(self, part: ScriptChapter) -> None:
-        self._session.hide_opinion(hidden=False)
-        if self._session.diagnoser.run is None:
-            self._stage.print_line(self._session.diagnose())
-        await self._stage.wait_until(
-            lambda: self._session.diagnoser.run is not None and not self._session.diagnoser.streaming,
-            DIAGNOSIS_TIMEOUT_S,
-        )
-        run = self._session.diagnoser.run
-        if run is not None and self._is_outdated(run):
-            self._session.diagnose(run.incident)
-            await self._stage.wait_until(lambda: not self._session.diagnoser.streaming, DIAGNOSIS_TIMEOUT_S)
-            run = self._session.diagnoser.run
-        best = None if run is None else run.diagnosis or self._session.view().verdicts.get(run.incident)
-        if run is None or best is None:
-            self._note_deviation("no diagnosis" if run is None else f"the diagnosis failed: {run.error}")
-        else:
-            if run.diagnosis is None:
-                self._stage.print_line(f"{run.author}: {run.error or 'no answer yet'}")
-            self._follow_explanation()
-            self._stage.show_caption(captions.describe_explanations(self._explanations) or part.shown_caption)
-            author = run.author if run.diagnosis else "rules"
-            self._stage.print_line(f"{author}: {best.fault} on {best.component}, {format_confidence(best.confidence)}")
-            self._stage.print_line(best.narrative)
-            if not best.is_over:
-                self._stage.print_line(f"action: {best.action}")
-        await self._stage.wait_for_presenter(part)
-
-    def _is_outdated(self, run: DiagnosisRun) -> bool:
-        """Return whether the rules now diagnose a different fault type than `run` did."""
-        verdict = self._session.view().verdicts.get(run.incident)
-        return verdict is not None and run.diagnosis is not None and verdict.fault != run.diagnosis.fault
-
     async def _revert_fault(self, part: ScriptChapter) -> None:
         results = await self._revert_all("demo revert step")
         if not results:
             self._stage.show_caption("The fault already ended; there is nothing to revert.")
         for result in results:
-            outcome = f"{result.outcome.value} in {result.seconds:.1f}s"
-            self._stage.print_line(f"{result.kind} on {result.component}: {outcome}")
-            for message in result.verified:
-                self._stage.print_line(f"    {message}")
-            if self._guess.requested or self._guess.text:
-                truth = self._guess.compare_with_truth(result.kind, result.component)
-                self._stage.show_caption(truth)
-                self._stage.print_line(truth)
+            self._report_revert(result)
+
         # Keep the consistency check running during recovery. If it finds a violation, stop it, because the violation's
         # incident stays open until the check ends.
         await self._stage.wait_until(lambda: self._has_recovered() or self._check.is_violated(), RECOVERY_TIMEOUT_S)
@@ -487,36 +366,54 @@ class GuidedDemo:
             await self._check.end_check()
             await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
         self._is_recovered = self._session.view().level is Level.GREEN
-        if results and not (self._guess.requested or self._guess.text):
+
+        if results and not self._has_guess:
             healthy = "The fault is fully reverted and the cluster is healthy."
             unhealthy = f"The fault is reverted, but the cluster is not healthy ({self._describe_unhealthy()})."
             self._stage.show_caption(healthy if self._is_recovered else unhealthy)
-        self._stage.print_line(
-            "the cluster has recovered"
-            if self._is_recovered
-            else f"the cluster is not healthy yet: {self._describe_unhealthy()}"
-        )
+        if self._is_recovered:
+            self._stage.print_line("the cluster has recovered")
+        else:
+            self._stage.print_line(f"the cluster is not healthy yet: {self._describe_unhealthy()}")
         await self._check.end_check()
         await self._stage.wait_for_presenter(part)
+
+    @property
+    def _has_guess(self) -> bool:
+        """Whether the audience was asked for a guess or has made one."""
+        return self._guess.requested or bool(self._guess.text)
+
+    def _report_revert(self, result: Revert) -> None:
+        self._stage.print_line(f"{result.kind} on {result.component}: {result.outcome.value} in {result.seconds:.1f}s")
+        for message in result.verified:
+            self._stage.print_line(f"    {message}")
+        if self._has_guess:
+            truth = self._guess.compare_with_truth(result.kind, result.component)
+            self._stage.show_caption(truth)
+            self._stage.print_line(truth)
 
     def _has_recovered(self) -> bool:
         """Return whether the fault's incident has ended, and the cluster is healthy or has an unrelated incident."""
         view = self._session.view()
         record = self._session.tracker.latest_injected
+        if record is not None and record.running:
+            return False
         has_other_incident = any(each.running and not each.injections for each in view.fault_records)
-        return (record is None or not record.running) and (view.level is Level.GREEN or has_other_incident)
+        return view.level is Level.GREEN or has_other_incident
 
     def _describe_unhealthy(self) -> str:
         """Describe each unhealthy server, or else the cluster state shown in the header."""
         view = self._session.view()
         status = build_cluster_status(view)
-        words = {
+        reasons = {
             name: f"{component_status.word} {component_status.detail}".strip()
             for name, component_status in status.unhealthy_components.items()
         }
-        healths = (health for role in SERVER_ROLES for health in evaluate_components(view.cluster, role))
-        words |= {health.name: health.why for health in healths if not health.well}
-        return "; ".join(f"{name}: {reason}" for name, reason in words.items()) or status.state.summary
+        for role in SERVER_ROLES:
+            for health in evaluate_components(view.cluster, role):
+                if not health.well:
+                    reasons[health.name] = health.why
+        return "; ".join(f"{name}: {reason}" for name, reason in reasons.items()) or status.state.summary
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)
@@ -530,17 +427,8 @@ class GuidedDemo:
         comparison = self._tuning.summarize()
         run = self._session.diagnoser.find_run(record.incident) if record is not None else None
         if record is not None:
-            outcome = build_outcome(record)
-            summary = comparison or captions.summarize_demo(outcome, self._session.consistency.state)
-            if any(chapter.does is ChapterAct.APPLICATION for chapter in self._script.chapter):
-                self._app_trial = evaluate_application(self._session.cluster, record)
-            if self._app_trial is not None:
-                summary = f"{describe_verdict(self._app_trial)} {describe_advice(self._app_trial)}".strip()
-                self._stage.print_line(summary)
-            self._stage.show_caption(summary)
-            for milestone, seconds in captions.list_milestones(record):
-                name = name_vantage(milestone, self._session.view().cluster)
-                self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - record.began:.1f}s'}")
+            self._show_summary(record, comparison)
+            self._print_milestones(record)
         if self._check.summary:
             self._stage.print_line(self._check.summary)
         if run is not None and run.score is not None:
@@ -553,6 +441,23 @@ class GuidedDemo:
         if self._options.save_result is not None:
             await self._options.save_result()
         await self._stage.wait_for_presenter(part)
+
+    def _show_summary(self, record: FaultRecord, comparison: str) -> None:
+        """Show the final caption: the app's verdict, or else the tuning comparison, or else the fault's outcome."""
+        outcome = build_outcome(record)
+        summary = comparison or captions.summarize_demo(outcome, self._session.consistency.state)
+        if any(chapter.does is ChapterAct.APPLICATION for chapter in self._script.chapter):
+            self._app_trial = evaluate_application(self._session.cluster, record)
+        if self._app_trial is not None:
+            summary = f"{describe_verdict(self._app_trial)} {describe_advice(self._app_trial)}".strip()
+            self._stage.print_line(summary)
+        self._stage.show_caption(summary)
+
+    def _print_milestones(self, record: FaultRecord) -> None:
+        for milestone, reached_at in captions.list_milestones(record):
+            name = name_vantage(milestone, self._session.view().cluster)
+            elapsed = "-" if reached_at is None else f"{reached_at - record.began:.1f}s"
+            self._stage.print_line(f"{name:>12}  {elapsed}")
 
     # Output
 
@@ -572,3 +477,7 @@ class GuidedDemo:
         self.deviations.append(text)
         self._session.emit(Noted(self._session.now(), "demo", text, "warn"))
         self._stage.print_line(text)
+
+
+def _are_complete(reverts: Sequence[Revert]) -> bool:
+    return all(revert.outcome is Outcome.COMPLETE for revert in reverts)

@@ -108,11 +108,10 @@ def _read_file(path: Path) -> tuple[str, dict[str, Any]]:
     try:
         raw = text_file.read_file(path, caps.SETTINGS_FILE)
         data = json_text.decode_json(raw, caps.SETTINGS_FILE)
-        return (
-            (raw.decode(), data)
-            if isinstance(data, dict) and ("over" in data or data.keys() >= _CHAPTER_KEYS)
-            else ("", {})
-        )
+        if not isinstance(data, dict):
+            return "", {}
+        is_valid = "over" in data or data.keys() >= _CHAPTER_KEYS
+        return (raw.decode(), data) if is_valid else ("", {})
     except (OSError, ValueError):
         return "", {}
 

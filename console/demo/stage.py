@@ -139,18 +139,19 @@ class DemoStage:
         Args:
             skips: Allow the presenter to skip the wait.
         """
-        real = self._session.clock.to_real_seconds(seconds)
+        real_s = self._session.clock.to_real_seconds(seconds)
         began = self._session.now()
         self._skip = False
 
         def is_over() -> bool:
             is_skipped = skips and self._skip and self._session.now() - began >= MIN_SKIP_DELAY_S
-            return self._is_aborted or self._going_back or is_skipped or condition()
+            is_interrupted = self._is_aborted or self._going_back or is_skipped
+            return is_interrupted or condition()
 
         if skips and not self._options.auto and not condition():
             self._wait_deadline = began + seconds
             self.show_caption(self._caption)
-        await self._session.wait_until(is_over, real)
+        await self._session.wait_until(is_over, real_s)
         if self._wait_deadline is not None:
             self._wait_deadline = None
             self.show_caption(self._caption)

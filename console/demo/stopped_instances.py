@@ -43,7 +43,8 @@ async def start_instances(session: Session, stopped_instances: list[InstanceFact
     actor = session.actor
     if actor is None or not stopped_instances:
         return
-    session.note(f"starting stopped components for the demo: {', '.join(c.service for c in stopped_instances)}")
+    names = ", ".join(instance.service for instance in stopped_instances)
+    session.note(f"starting stopped components for the demo: {names}")
     try:
         for instance in sorted(stopped_instances, key=lambda c: CLUSTER_ROLES.index(c.role)):
             await actor.lab.find_control(instance.id).start(instance.id)

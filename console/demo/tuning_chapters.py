@@ -56,13 +56,14 @@ class TuningChapters:
             self._after_s = stalled_s
         else:
             self._before_s = stalled_s
-            self._first_target = next((injection.component for injection in self._session.view().active), "")
+            active = self._session.view().active
+            self._first_target = active[0].component if active else ""
         if stalled_s is None:
             self._stage.show_caption("No complete stall was measured.")
             self._note_deviation(f"no complete stall was measured within {OUTAGE_TIMEOUT_S:.0f}s")
         else:
-            which = "tuned" if self._is_tuned else "default"
-            result = f"With the {which} settings, simulated clients stalled for {format_duration(stalled_s)}."
+            settings_name = "tuned" if self._is_tuned else "default"
+            result = f"With the {settings_name} settings, simulated clients stalled for {format_duration(stalled_s)}."
             self._stage.show_caption(result)
             self._stage.print_line(result)
         await self._stage.wait_for_presenter(part)
@@ -73,7 +74,9 @@ class TuningChapters:
         if record is None or record.impact.recovered is None:
             return None
         is_settled = self._session.now() >= record.impact.recovered + SETTLED_S
-        return (record.impact.stalled_s or None) if is_settled else None
+        if is_settled and record.impact.stalled_s:
+            return record.impact.stalled_s
+        return None
 
     async def tune_stores(self, part: ScriptChapter) -> None:
         """Apply the tuned settings, and wait until the stores report them and the first target has leaders again."""
@@ -95,7 +98,9 @@ class TuningChapters:
         if set(read_raft_settings(cluster).values()) != {TUNED_RAFT}:
             return False
         target = cluster.stores.get(self._first_target)
-        return target is None or (target.pd is not None and bool(target.pd.leaders))
+        if target is None:
+            return True
+        return target.pd is not None and bool(target.pd.leaders)
 
     def summarize(self) -> str:
         """Return the final caption, or an empty string unless both outages were measured."""

@@ -100,8 +100,11 @@ async def _record_replay(
 ) -> None:
     session = ReplaySession(record, blind=blind, reveal=reveal)
     session.set_speed(speed)
-    frames = [replace(v, now=v.now / speed) for v in await session.build_views(FRAME_PERIOD_S * speed)]
-    marks = [TapeEvent(t / speed, "m", label) for t, label in frames[-1].playback.marks] if frames[-1].playback else []
+    views = await session.build_views(FRAME_PERIOD_S * speed)
+    frames = [replace(view, now=view.now / speed) for view in views]
+    marks = []
+    if playback := frames[-1].playback:
+        marks = [TapeEvent(t / speed, "m", label) for t, label in playback.marks]
     await _write_frames(path, frames, form, title=f"Chaos Console: {record.path.name}", marks=marks, progress=progress)
 
 

@@ -21,6 +21,7 @@ from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.model.application import SIMULATED_SCHEME
 from console.model.consistency import CheckState
+from console.model.election_settings import RaftSettings
 from console.model.own_load import OwnLoadState
 from console.model.view import Chapter, Mode, View
 from console.observe.clock import Clock
@@ -184,7 +185,7 @@ async def open_virtual_session(
                 start_recorder=partial(_start_recorder, lab, db),
                 start_load=partial(_start_load, lab, db),
                 application=application,
-                tune_simulator=lambda raft: _call_world(lab, lambda world: world.tune_stores(raft)),
+                tune_simulator=partial(_tune_stores, lab),
                 simulate_application=partial(SimulatedApplication, partial(_call_world, lab)),
             )
         )
@@ -209,6 +210,10 @@ async def open_virtual_session(
 
 async def _call_world(lab: WorldLab, action: Callable[[World], None]) -> None:
     action(lab.advance_world())
+
+
+async def _tune_stores(lab: WorldLab, settings: RaftSettings) -> None:
+    lab.advance_world().tune_stores(settings)
 
 
 def _start_recorder(lab: WorldLab, db: Database, config: CheckConfig) -> RunningClient[CheckState]:
