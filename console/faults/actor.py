@@ -256,4 +256,5 @@ def _describe_failed_start(results: Sequence[Revert]) -> str:
     worst = find_worst_outcome(results)
     if worst is Outcome.COMPLETE:
         return "all injected faults were reverted"
-    return f"revert: {worst.value}, {next(r.detail for r in results if r.outcome is worst)}"
+    worst_results = [result for result in results if result.outcome is worst]
+    return f"revert: {worst.value}, {worst_results[0].detail}"

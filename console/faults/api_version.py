@@ -12,7 +12,7 @@ from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.observe.instance_facts import InstanceFacts
 
-from .lab import Lab
+from .lab import Lab, select_active
 from .store_status import read_config
 
 MAX_QUERIED_STORES = 3
@@ -24,7 +24,7 @@ async def uses_api_v2(lab: Lab, instances: Sequence[InstanceFacts]) -> bool:
 
     Returns False if no status port responds. The first RawKV request then fails with TiKV's own error.
     """
-    stores = [each for each in instances if each.role is Role.STORE and each.running and not each.paused]
+    stores = select_active(instances, Role.STORE)
     requests = [asyncio.create_task(read_config(lab, store)) for store in stores[:MAX_QUERIED_STORES]]
     try:
         for request in asyncio.as_completed(requests):

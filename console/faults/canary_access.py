@@ -12,7 +12,7 @@ from console.tikv.address import PD_PORT, join_address
 from console.tikv.canary import CanaryError, LoadClient
 from console.tikv.command_line import list_advertised_addresses
 
-from .lab import Lab, read_loop_time
+from .lab import Lab, read_loop_time, select_active
 from .pd.admin import build_identity
 from .write_consent import WriteConsent, Writer, request_consent
 
@@ -33,12 +33,15 @@ class LabCanaryAccess:
             instances = await self._lab.list_reachable()
         except PlatformError as error:
             raise CanaryError(str(error)) from error
-        running = [c for c in instances if c.running and not c.paused]
-        client = next((c for c in running if c.role is Role.LOAD), None)
-        if client is None:
+        clients = select_active(instances, Role.LOAD)
+        if not clients:
             return None
-        members = [a for c in running if c.role is Role.PD for a in _list_client_addresses(c)]
-        return LoadClient(client.id, client.service, client.command, tuple(members))
+        client = clients[0]
+
+        pd_addresses = []
+        for member in select_active(instances, Role.PD):
+            pd_addresses += _list_client_addresses(member)
+        return LoadClient(client.id, client.service, client.command, tuple(pd_addresses))
 
     async def request_consent(self, *, is_raw: bool = False) -> WriteConsent:
         """Decide whether new canary records may be written. Raises PlatformError."""
@@ -66,5 +69,6 @@ class LabCanaryAccess:
 
 def _list_client_addresses(member: InstanceFacts) -> list[str]:
     """Return a PD member's advertised client addresses, falling back to its service name."""
-    client_addresses = [a for a in list_advertised_addresses(member.command) if a.endswith(f":{_CLIENT_PORT}")]
+    advertised = list_advertised_addresses(member.command)
+    client_addresses = [address for address in advertised if address.endswith(f":{_CLIENT_PORT}")]
     return client_addresses or [join_address(member.service, _CLIENT_PORT)]

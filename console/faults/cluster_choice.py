@@ -18,7 +18,7 @@ from console.tikv.pd_client import read_cluster_id
 from console.util.formatting import join_words
 from console.util.safe_output import clean_line
 
-from .lab import Lab
+from .lab import Lab, select_active
 
 _ADDRESS_PATTERN = re.compile(r"[\w.-]{1,253}:\d{1,5}")
 
@@ -33,42 +33,69 @@ class ListedCluster(Struct, frozen=True):
 async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
     """Group the instances by cluster ID. Returns an empty list unless the PD members report more than one ID."""
     try:
-        return await _request_members(lab, instances)
+        return await _group_by_cluster(lab, instances)
     finally:
         await lab.pd.close()  # this lab may be replaced by a single-cluster lab
 
 
-async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
-    running_members = [c for c in instances if c.role is Role.PD and c.running and not c.paused]
-    urls = {c.service: url for c in running_members if (url := lab.build_url(c, PD_PORT))}
+async def _group_by_cluster(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
+    urls = {}
+    for member in select_active(instances, Role.PD):
+        if url := lab.build_url(member, PD_PORT):
+            urls[member.service] = url
     responses = await asyncio.gather(
-        *(lab.pd.request_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items())
+        *(lab.pd.request_member(name, url, "GET", f"{PD_API}/members") for name, url in urls.items())
     )
-    ids = {response.member: read_cluster_id(response.body) for response in responses}
-    answer_by_id = {ids[response.member]: response for response in responses if ids[response.member]}
-    if len(answer_by_id) < 2:
+
+    id_by_member = {response.member: read_cluster_id(response.body) for response in responses}
+    response_by_id = {}
+    for response in responses:
+        if cluster_id := id_by_member[response.member]:
+            response_by_id[cluster_id] = response
+    if len(response_by_id) < 2:
         return []
+
     book = AddressBook(instances)
     clusters = []
-    for cluster_id, response in answer_by_id.items():
-        named_components = {book.find_component(url) for url in _list_client_urls(response.body)}
+    for cluster_id, response in response_by_id.items():
         # A responding member reports its cluster ID. An unresponsive one is assigned to the cluster that lists it.
-        silent = {name for name in named_components if name and not ids.get(name)}
-        answering_members = {name for name, reported_id in ids.items() if reported_id == cluster_id}
-        members = tuple(c for c in instances if c.role is Role.PD and c.service in answering_members | silent)
+        listed = _find_components(book, _list_client_urls(response.body))
+        unresponsive = {name for name in listed if not id_by_member.get(name)}
+        responding = {name for name, reported_id in id_by_member.items() if reported_id == cluster_id}
+        names = responding | unresponsive
+        members = tuple(each for each in instances if each.role is Role.PD and each.service in names)
+
         stores = await lab.pd.request_member(response.member, urls[response.member], "GET", f"{PD_API}/stores")
-        own_services = {member.service for member in members}
-        clients = {c.service for c in instances if own_services & set(map(book.find_component, _list_addresses(c)))}
-        listed_stores = {
-            name for address in _list_store_addresses(stores.body) if (name := book.find_component(address))
-        }
-        clusters.append(ListedCluster(members, frozenset(own_services | listed_stores | clients)))
+        member_names = {member.service for member in members}
+        client_names = _find_clients(book, instances, member_names)
+        store_names = _find_components(book, _list_store_addresses(stores.body))
+        clusters.append(ListedCluster(members, frozenset(member_names | store_names | client_names)))
     return sorted(clusters, key=lambda cluster: cluster.members[0].service)
 
 
+def _find_components(book: AddressBook, addresses: Sequence[str]) -> set[str]:
+    """Return the names of the components at these addresses. Unknown addresses are skipped."""
+    names = (book.find_component(address) for address in addresses)
+    return {name for name in names if name}
+
+
+def _find_clients(book: AddressBook, instances: Sequence[InstanceFacts], member_names: set[str]) -> set[str]:
+    """Return the names of the instances whose command line has the address of one of these PD members."""
+    clients = set()
+    for instance in instances:
+        addresses = []
+        for argument in instance.command:
+            addresses += _ADDRESS_PATTERN.findall(argument)
+        if member_names & _find_components(book, addresses):
+            clients.add(instance.service)
+    return clients
+
+
 def _list_client_urls(members_response: object) -> list[str]:
-    members = map(read_mapping, read_list(read_mapping(members_response).get("members")))
-    return [str(url) for member in members for url in read_list(member.get("client_urls"))]
+    urls: list[str] = []
+    for member in read_list(read_mapping(members_response).get("members")):
+        urls.extend(str(url) for url in read_list(read_mapping(member).get("client_urls")))
+    return urls
 
 
 def _list_store_addresses(stores_response: object) -> list[str]:
@@ -76,17 +103,13 @@ def _list_store_addresses(stores_response: object) -> list[str]:
     return [str(read_mapping(row.get("store")).get("address")) for row in rows]
 
 
-def _list_addresses(instance: InstanceFacts) -> list[str]:
-    return [address for word in instance.command for address in _ADDRESS_PATTERN.findall(word)]
-
-
 def choose_cluster(clusters: Sequence[ListedCluster], project: str, name: str) -> ListedCluster:
     """Return the cluster that contains the named component. Raises OpenError."""
     chosen_clusters = [cluster for cluster in clusters if name in cluster.components]
     if len(chosen_clusters) == 1:
         return chosen_clusters[0]
-    place = f"the project {project}"
-    raise build_choice_error(place, f"--project {project} --cluster", [c.members[0].service for c in clusters])
+    names = [cluster.members[0].service for cluster in clusters]
+    raise build_choice_error(f"the project {project}", f"--project {project} --cluster", names)
 
 
 def build_choice_error(place: str, option: str, names: Sequence[str]) -> OpenError:

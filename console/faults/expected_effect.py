@@ -33,6 +33,7 @@ _SLOWING_FAULTS = (
     FaultWord.LOSS,
     FaultWord.ISOLATE_CLIENTS,
 )
+_DEFAULT_CPU_PERIOD_US = 100_000
 
 
 class TargetUse(Struct, frozen=True):
@@ -57,19 +58,33 @@ def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
     stats = instance.stats if instance else None
     pd = store.pd if store else None
     limits = instance.limits if instance else {}
-    quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or 100_000)
-    return TargetUse(
-        name,
-        cpu_percent=stats.cpu_pct if stats else None,
-        cpu_limit=limits.get("NanoCpus", 0) / 1e9 or (quota if quota > 0 else None),
-        cores=cores,
-        memory_mb=stats.mem / BYTES_PER_MIB if stats and stats.mem else None,
-        written_kb=stats.written_rate / 1024 if stats and stats.written_rate is not None else None,
-        sent_kbit=stats.tx_rate * 8 / 1000 if stats and stats.tx_rate is not None else None,
-        free_bytes=parse_size(pd.available) if pd else None,
-        capacity_bytes=parse_size(pd.capacity) if pd else None,
-        leads_nothing=pd is not None and pd.leaders == 0,
-    )
+
+    use = TargetUse(name, cpu_limit=_read_cpu_limit(limits), cores=cores)
+    if stats:
+        use = replace(use, cpu_percent=stats.cpu_pct)
+        if stats.mem:
+            use = replace(use, memory_mb=stats.mem / BYTES_PER_MIB)
+        if stats.written_rate is not None:
+            use = replace(use, written_kb=stats.written_rate / 1024)
+        if stats.tx_rate is not None:
+            use = replace(use, sent_kbit=stats.tx_rate * 8 / 1000)
+    if pd:
+        use = replace(
+            use,
+            free_bytes=parse_size(pd.available),
+            capacity_bytes=parse_size(pd.capacity),
+            leads_nothing=pd.leaders == 0,
+        )
+    return use
+
+
+def _read_cpu_limit(limits: Mapping[str, float]) -> float | None:
+    """Return a container's CPU limit in cores, or None if it has none."""
+    if nano_cpus := limits.get("NanoCpus"):
+        return nano_cpus / 1e9
+    period_us = limits.get("CpuPeriod") or _DEFAULT_CPU_PERIOD_US
+    quota = limits.get("CpuQuota", 0) / period_us
+    return quota if quota > 0 else None
 
 
 def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:

@@ -118,8 +118,10 @@ def describe_forbidden(instances: Sequence[InstanceFacts], targets: Sequence[Ins
     for instance in instances:
         if instance.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
             return f"{instance.service} is labeled {ENVIRONMENT_LABEL}=production; fault injection is forbidden"
-    unlabelled_services = [t.service for t in targets if t.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
-    return f"{', '.join(unlabelled_services)}: {missing}" if unlabelled_services else ""
+    unlabeled = [target.service for target in targets if target.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
+    if unlabeled:
+        return f"{', '.join(unlabeled)}: {missing}"
+    return ""
 
 
 def _check_environment(situation: GuardInput) -> str | None:
@@ -132,13 +134,15 @@ def _check_allow_label(situation: GuardInput) -> str | None:
 
 def _check_target_role(situation: GuardInput) -> str | None:
     roles = situation.fault.targets
-    wrong = [t for t in situation.targets if t.role not in roles]
-    if wrong:
-        fits = " or ".join(situation.fault.target_words)
-        return f"{situation.fault.kind} requires a {fits}; {wrong[0].service} is a {wrong[0].role.value}"
+    for target in situation.targets:
+        if target.role not in roles:
+            required = " or ".join(situation.fault.target_words)
+            return f"{situation.fault.kind} requires a {required}; {target.service} is a {target.role.value}"
+
     for target in situation.targets:
         if target.running and is_stranger(situation.cluster, target.service):
             return f"{target.service} is not a cluster member: PD does not list it"
+
     if situation.fault.majority:
         group = [c for c in situation.instances if c.role in roles and not is_stranger(situation.cluster, c.service)]
         majority = len(group) // 2 + 1
@@ -182,8 +186,8 @@ def describe_wrong_parameter(fault: Fault, given_values: Mapping[str, float]) ->
     parameters = {p.name: p for p in fault.params}
     for name, value in given_values.items():
         if name not in parameters:
-            takes = ", ".join(parameters) or "none"
-            return f"{fault.kind} has no parameter {name!r} (available: {takes})"
+            available = ", ".join(parameters) or "none"
+            return f"{fault.kind} has no parameter {name!r} (available: {available})"
         if not math.isfinite(value):
             return f"{name} is not a number"
         if message := parameters[name].check(value):
@@ -267,10 +271,10 @@ def _check_blast_radius(situation: GuardInput) -> str | None:
         size = f"{format_domain(situation.domain)} has {total} targets"
         return f"{size}; the limit is {situation.limit}: confirm with --exceed-limit, or {remedy}"
 
-    already = f" ({len(faulted_ids)} already faulted)" if faulted_ids else ""
+    faulted_note = f" ({len(faulted_ids)} already faulted)" if faulted_ids else ""
     if len(simultaneous) <= situation.limit or situation.domain:
         remedy = f"revert a fault, or {remedy}"
-    return f"{pluralize(total, 'target')} would have a fault{already}; the limit is {situation.limit}: {remedy}"
+    return f"{pluralize(total, 'target')} would have a fault{faulted_note}; the limit is {situation.limit}: {remedy}"
 
 
 def is_over_limit(situation: GuardInput) -> bool:
@@ -297,20 +301,30 @@ def _check_quorum(situation: GuardInput) -> str | None:
     if situation.allow_quorum_loss or not situation.fault.removes_target:
         return None
     quorums = _build_quorums(situation)
+    if not situation.fault.one_by_one:
+        return _check_simultaneous_loss(situation, quorums, situation.targets)
+
     # A sequential fault takes down one target at a time, so each target is evaluated separately.
-    rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
-    for targets in rounds:
-        losses = quorums.find_losses([t.service for t in targets])
-        if losses:
-            if situation.domain and not situation.fault.one_by_one:
-                return _describe_domain_loss(situation, losses[0])
-            return _describe_loss(situation.cluster, losses[0])
-        stores = [t.service for t in targets if t.role is Role.STORE]
-        if not stores:
-            continue
-        doubt = quorums.doubt or _describe_reliance_on_unlisted(situation, stores)
-        if doubt:
-            return f"{doubt}: a region may lose quorum without {format_names(stores)}"
+    for target in situation.targets:
+        if message := _check_simultaneous_loss(situation, quorums, [target]):
+            return message
+    return None
+
+
+def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: Sequence[InstanceFacts]) -> str | None:
+    """Return a refusal message if quorum would or might be lost while all these targets are down."""
+    losses = quorums.find_losses([target.service for target in targets])
+    if losses:
+        if situation.domain and not situation.fault.one_by_one:
+            return _describe_domain_loss(situation, losses[0])
+        return _describe_loss(situation.cluster, losses[0])
+
+    stores = [target.service for target in targets if target.role is Role.STORE]
+    if not stores:
+        return None
+    doubt = quorums.doubt or _describe_reliance_on_unlisted(situation, stores)
+    if doubt:
+        return f"{doubt}: a region may lose quorum without {format_names(stores)}"
     return None
 
 
@@ -318,11 +332,15 @@ def _build_quorums(situation: GuardInput) -> Quorums:
     return build_quorums(situation.cluster, situation.placement, situation.peers, situation.instances)
 
 
+def _describe_outcome(loss: QuorumLoss) -> str:
+    verb = "could lose" if loss.is_worst_case else "would lose"
+    lost = "all full replicas" if loss.is_data_only else "quorum"
+    return f"{verb} {lost}"
+
+
 def _describe_loss(cluster: Cluster, loss: QuorumLoss) -> str:
-    outcome = "could lose" if loss.is_worst_case else "would lose"
-    what = "all full replicas" if loss.is_data_only else "quorum"
     clauses = (
-        f"{format_names(loss.holders)}: {loss.subject} {outcome} {what}",
+        f"{format_names(loss.holders)}: {loss.subject} {_describe_outcome(loss)}",
         f"at most {loss.tolerance} of {loss.voter_count} may be lost",
         *loss.describe_unavailable(),
         describe_unlisted(cluster, loss.role),
@@ -331,12 +349,10 @@ def _describe_loss(cluster: Cluster, loss: QuorumLoss) -> str:
 
 
 def _describe_domain_loss(situation: GuardInput, loss: QuorumLoss) -> str:
-    outcome = "could lose" if loss.is_worst_case else "would lose"
-    what = "all full replicas" if loss.is_data_only else "quorum"
     subject = "PD" if loss.role is Role.PD else "the region"
     clauses = (
         loss.describe(format_domain(situation.domain)),
-        f"{subject} {outcome} {what}",
+        f"{subject} {_describe_outcome(loss)}",
         describe_unlisted(situation.cluster, loss.role),
     )
     return "; ".join(filter(None, clauses))

@@ -33,8 +33,9 @@ def build_owner_labels(folder: Path | None, seconds: float) -> dict[str, str]:
     Args:
         folder: The data directory whose journal lists the injection, or None for a one-shot helper.
     """
+    folder_path = folder.resolve() if folder else ""
     return {
-        OWNER_LABEL: f"{_identify_machine()} {os.getpid()} {folder.resolve() if folder else ''}",
+        OWNER_LABEL: f"{_identify_machine()} {os.getpid()} {folder_path}",
         EXPIRY_LABEL: str(int(time.time() + seconds)),
     }
 

@@ -6,7 +6,7 @@ import asyncio
 import random
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 
@@ -66,6 +66,12 @@ class InjectionPlan(Struct, frozen=True):
     exceeded_limit: int | None = None  # the blast radius limit, if the user confirmed exceeding it
 
 
+class _PlannedTarget(NamedTuple):
+    injection_id: str
+    target: InstanceFacts
+    undo: Mapping[str, Any]  # the revert plan
+
+
 class InjectionPlanner:
     """Evaluates injection requests for an `Actor` without changing the cluster."""
 
@@ -82,53 +88,40 @@ class InjectionPlanner:
         """Return what the request would do and whether the guard allows it. Raises PlatformError."""
         kind = self._choose_kind(request)
         if kind is None:
-            return Preview(
-                kind=request.kind,
-                targets=(),
-                mechanism="",
-                signature="",
-                quorum="",
-                expires_s=0.0,
-                undo="",
-                refusal=self._refuse_unknown_kind(request.kind),
-            )
+            return build_refused_preview(request.kind, self._refuse_unknown_kind(request.kind))
         try:
             situation = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
-            refusal = Refusal(RefusalCode.BAD_SELECTOR, str(error))
-            return Preview(
-                kind=request.kind,
-                targets=(),
-                mechanism=kind.spec.mechanism,
-                signature=kind.spec.signature,
-                quorum="",
-                expires_s=0.0,
-                undo="",
-                refusal=refusal,
-            )
-        cluster = situation.cluster
+            refused = build_refused_preview(request.kind, Refusal(RefusalCode.BAD_SELECTOR, str(error)))
+            return replace(refused, mechanism=kind.spec.mechanism, signature=kind.spec.signature)
+
+        targets = situation.targets
         undos: list[Undo] = []
-        refused = guard.find_refusal(situation)
-        if refused is None:
+        refusal = guard.find_refusal(situation)
+        if refusal is None:
             spec = _build_spec("preview", situation)
             try:
                 settings = await self._plan_settings(situation)
-                undos = [await kind.plan(self._lab.at_host(t.host), t, spec) | settings for t in situation.targets]
+                undos = [await kind.plan(self._lab.at_host(target.host), target, spec) | settings for target in targets]
             except PlatformError as error:
-                refused = Refusal(RefusalCode.NOT_HERE, str(error))
-        revert_steps = _describe_revert_steps(kind, undos, situation.targets)
-        far_side = ", ".join(c.service for c in situation.far_side)
+                refusal = Refusal(RefusalCode.NOT_HERE, str(error))
+
+        revert_steps = _describe_revert_steps(kind, undos, targets)
+        target_names = [target.service for target in targets]
+        mechanism = kind.spec.mechanism
+        if far_side := ", ".join(instance.service for instance in situation.far_side):
+            mechanism += f": {far_side}"
         return Preview(
             kind=request.kind,
-            targets=tuple(_freeze_target(t) for t in situation.targets),
-            mechanism=f"{kind.spec.mechanism}: {far_side}" if far_side else kind.spec.mechanism,
-            signature=kind.predict_signs(cluster, [t.service for t in situation.targets], situation.params),
+            targets=tuple(_freeze_target(target) for target in targets),
+            mechanism=mechanism,
+            signature=kind.predict_signs(situation.cluster, target_names, situation.params),
             quorum=guard.describe_quorum_effect(situation),
             expires_s=_choose_lifetime_s(situation),
             undo=revert_steps,
-            refusal=refused,
-            current_load=describe_load(cluster, (t.service for t in situation.targets)),
-            effect=await self._predict_effect(situation) if refused is None else Effect(),
+            refusal=refusal,
+            current_load=describe_load(situation.cluster, target_names),
+            effect=await self._predict_effect(situation) if refusal is None else Effect(),
             domain=situation.domain,
             unlocated=_list_unlocated(situation),
             needs_confirmation=_needs_confirmation(situation),
@@ -191,11 +184,13 @@ class InjectionPlanner:
             return refusal
         try:
             settings = await self._plan_settings(situation)
-            undos = [await self._plan_undo(kind, situation, target, settings) for target in situation.targets]
+            planned_targets = [
+                await self._plan_target(kind, situation, target, settings) for target in situation.targets
+            ]
         except PlatformError as error:
             return Refusal(RefusalCode.NOT_HERE, str(error))
         # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
-        injections = [self._build_injection(situation, *each) for each in undos]
+        injections = [self._build_injection(situation, planned) for planned in planned_targets]
         exceeded_limit = situation.limit if guard.is_over_limit(situation) else None
         return InjectionPlan(injections, exceeded_limit=exceeded_limit)
 
@@ -234,6 +229,7 @@ class InjectionPlanner:
     async def _read_situation(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, cluster: Cluster, now: float
     ) -> GuardInput:
+        """Read the cluster state and select the targets. Raises SelectorError, PlatformError or StorageError."""
         control = self._control
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
@@ -244,12 +240,14 @@ class InjectionPlanner:
             control.journal.list_live(),
             self._lab.pd_queries.read_placement(),
         )
+
         is_own_load = isinstance(kind, OwnLoadKind)
         if is_own_load:
             instances = [c for c in instances if c.role is not Role.LOAD]
             own_load = find_own_load(self._lab)
             if own_load is not None:
                 instances.append(own_load)
+
         select = partial(
             select_targets,
             instances=instances,
@@ -263,17 +261,22 @@ class InjectionPlanner:
         else:
             targets = select(request.selector)
             far_side = []
+
         if not is_own_load:
             availability = await self._check_on_target_hosts(kind, request, targets, availability)
         domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
         if request.exceed_limit and targets and not domain:
             raise SelectorError("--exceed-limit applies only to one host or zone, as in zone:a or host:b")
-        defaults = {p.name: p.default for p in kind.spec.params}
-        removes_store = kind.spec.removes_target and any(t.role is Role.STORE for t in targets)
+
+        defaults = {parameter.name: parameter.default for parameter in kind.spec.params}
+        duration_s = request.duration_s
+        if duration_s is None:
+            duration_s = kind.choose_duration(targets)
+        removes_store = kind.spec.removes_target and any(target.role is Role.STORE for target in targets)
         return GuardInput(
             fault=kind.spec,
             params={**defaults, **request.params},
-            duration_s=request.duration_s if request.duration_s is not None else kind.choose_duration(targets),
+            duration_s=duration_s,
             targets=targets,
             selector=request.selector,
             instances=instances,
@@ -304,7 +307,7 @@ class InjectionPlanner:
         """Refine a fault's general availability for the targets' hosts, and for its host or zone variant."""
         if len(self._lab.hosts) > 1 and targets:  # capabilities can differ between hosts
             availability = await self._control.check_availability(request.kind, {t.host for t in targets})
-        if availability.ok and kind is not self._kinds[request.kind]:
+        if availability.ok and kind is not self._kinds[request.kind]:  # `_choose_kind` chose the variant
             return await _check_variant(kind, self._lab, targets)
         return availability
 
@@ -322,10 +325,10 @@ class InjectionPlanner:
         region = parse_region(selector)
         return None if region is None else await self._lab.pd_queries.find_region_stores(region)
 
-    async def _plan_undo(
+    async def _plan_target(
         self, kind: FaultKind[Any, Any], situation: GuardInput, target: InstanceFacts, settings: SettingsUndo
-    ) -> tuple[str, InstanceFacts, Mapping[str, Any]]:
-        """Return a new injection ID, the target, and the revert plan."""
+    ) -> _PlannedTarget:
+        """Create an injection ID and a revert plan for one target. Raises PlatformError."""
         spec = _build_spec(self._lab.create_id(), situation)
         undo = await kind.plan(self._lab.at_host(target.host), target, spec) | settings
         if kind.slows_store and target.role is not Role.PD:
@@ -337,26 +340,31 @@ class InjectionPlanner:
             undo = {**undo, FAR_SIDE: [other_target.service for other_target in situation.far_side]}
         if situation.domain:
             undo = {**undo, DOMAIN: situation.domain}
-        return spec.id, target, undo
+        return _PlannedTarget(spec.id, target, undo)
 
-    def _build_injection(
-        self, situation: GuardInput, injection_id: str, target: InstanceFacts, undo: Mapping[str, Any]
-    ) -> Injection:
+    def _build_injection(self, situation: GuardInput, planned: _PlannedTarget) -> Injection:
         wall = self._lab.read_wall()
         lifetime_s = _choose_lifetime_s(situation)
         return Injection(
-            id=injection_id,
+            id=planned.injection_id,
             lab=self._lab.id,
             kind=situation.fault.kind,
-            targets=(_freeze_target(target),),
+            targets=(_freeze_target(planned.target),),
             params=situation.params,
             began_wall=wall,
             expires_wall=wall + lifetime_s,
             owner=self._control.policy.owner,
             boot=read_boot_id(),
             expires_boot=read_boot_clock() + lifetime_s,
-            undo=undo,
+            undo=planned.undo,
         )
+
+
+def build_refused_preview(kind: str, refusal: Refusal) -> Preview:
+    """Return the preview of a request that was refused before any target was selected."""
+    return Preview(
+        kind=kind, targets=(), mechanism="", signature="", quorum="", expires_s=0.0, undo="", refusal=refusal
+    )
 
 
 def _describe_revert_steps(kind: FaultKind[Any, Any], undos: Sequence[Undo], targets: Sequence[InstanceFacts]) -> str:

@@ -99,6 +99,23 @@ class MarkedUndo(InstanceUndo):
 UndoT = TypeVar("UndoT", bound=Undo, default=Any)
 
 
+class UnmetHostNeed(Availability, frozen=True):
+    """A requirement that a host does not meet. `reason` has no subject, as in "lacks a working nft or ss"."""
+
+
+def add_host_name(availability: Availability, host: str) -> Availability:
+    """Return the result of an availability check with the host named in its reason.
+
+    `host` is empty if the platform does not distinguish between hosts.
+    """
+    if isinstance(availability, UnmetHostNeed):
+        subject = host or "this host"
+        return Availability(ok=False, reason=f"{subject} {availability.reason}", remedy=availability.remedy)
+    if availability.ok or not host:
+        return availability
+    return replace(availability, reason=f"on {host}: {availability.reason}")
+
+
 class NotConfirmedError(PlatformError):
     """The platform accepted a revert but has not confirmed that the fault has ended."""
 
@@ -134,7 +151,9 @@ class InjectionSpec(Struct, frozen=True):
 
     def split_by_domain(self) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
         """Return the instances inside and outside the targeted domain. Without a domain, all are outside."""
-        inside_ids = {target.id for target in self.targets} if self.domain else set()
+        if not self.domain:
+            return [], list(self.others)
+        inside_ids = {target.id for target in self.targets}
         inside = [each for each in self.others if each.id in inside_ids]
         outside = [each for each in self.others if each.id not in inside_ids]
         return inside, outside
@@ -184,7 +203,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         return self
 
     async def check_availability(self, lab: LabT) -> Availability:
-        """Return whether this fault type is available in the lab."""
+        """Return whether this fault type is available in the lab. The caller adds the host name to the reason."""
         return Availability(ok=True)
 
     @abstractmethod
@@ -295,7 +314,9 @@ async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT)
 async def find_restart(lab: Lab, undo: InstanceUndo) -> str:
     """Implement `FaultKind.find_end` for a fault that ends when its target restarts."""
     facts = await require_instance(lab, undo)
-    return f"{facts.service} was restarted" if facts.running and facts.started_at != undo["started_at"] else ""
+    if facts.running and facts.started_at != undo["started_at"]:
+        return f"{facts.service} was restarted"
+    return ""
 
 
 async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | None:
@@ -305,23 +326,34 @@ async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | Non
     """
     if facts.started_s is None or len(lab.hosts) == 1:
         return facts.started_s
+    leader_host = await _find_pd_leader_host(lab, default=facts.host)
+    return facts.started_s - await lab.read_clock_lead(facts.host) + await lab.read_clock_lead(leader_host)
+
+
+async def _find_pd_leader_host(lab: Lab, default: str) -> str:
     leader = await find_leader(lab)
-    names = await lab.pd_queries.map_member_names()
-    host = next((c.host for c in await lab.list_reachable() if names.get(c.service) == leader), facts.host)
-    return facts.started_s - await lab.read_clock_lead(facts.host) + await lab.read_clock_lead(host)
+    member_names = await lab.pd_queries.map_member_names()
+    for instance in await lab.list_reachable():
+        if member_names.get(instance.service) == leader:
+            return instance.host
+    return default
 
 
 async def _check_with_pd(lab: Lab, facts: InstanceFacts) -> Check:
     row = await lab.pd_queries.find_store(facts.service)
     if row is None:
         return Check(ok=True, message=f"failed to read {facts.service}'s state from PD; not checked")
-    beat_ns = parse_int(row["last_heartbeat"])
-    heard_at = beat_ns / 1e9 if beat_ns else None
-    signs = StoreSigns(str(row["state"]), await _read_start_on_pd_clock(lab, facts), heard_at)
+
+    heartbeat_ns = parse_int(row["last_heartbeat"])
+    heartbeat_s = heartbeat_ns / 1e9 if heartbeat_ns else None
+    signs = StoreSigns(str(row["state"]), await _read_start_on_pd_clock(lab, facts), heartbeat_s)
     if missing := find_missing_sign(signs):
         return Check(ok=False, message=f"{facts.service}: {missing}", final=False)
-    heard = f", last heartbeat {datetime.fromtimestamp(signs.heard_at, UTC):%H:%M:%S}Z" if signs.heard_at else ""
-    return Check(ok=True, message=f"PD reports {facts.service} as {signs.pd_state}{heard}")
+
+    message = f"PD reports {facts.service} as {signs.pd_state}"
+    if signs.heard_at:
+        message += f", last heartbeat {datetime.fromtimestamp(signs.heard_at, UTC):%H:%M:%S}Z"
+    return Check(ok=True, message=message)
 
 
 async def check_running(lab: Lab, undo: InstanceUndo) -> list[Check]:

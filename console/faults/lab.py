@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, NamedTuple, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 from msgspec import Struct, to_builtins
 
@@ -27,11 +26,10 @@ from console.tikv.tls import NO_TLS, TlsAccess, load_tls
 
 from .pd_queries import MEMBERS_CACHE_S, PdQueries
 from .scratch.record import ScratchRecord
+from .shared_requests import SharedRequests
 
 ASK_TIMEOUT_S = 2.0
 GRACE_S = 10  # shutdown grace period for a manual restart
-CLEANUP_TIMEOUT_S = 8.0  # time for a canceled query to remove its helper container
-T = TypeVar("T")
 
 
 def read_loop_time() -> float:
@@ -44,18 +42,17 @@ def build_tls(settings: Settings) -> TlsAccess:
     return load_tls(settings.tls.ca, settings.tls.cert, settings.tls.key, settings.tls.server_name)
 
 
+def select_active(instances: Iterable[InstanceFacts], role: Role) -> list[InstanceFacts]:
+    """Return the instances with this role that are running and not paused."""
+    with_role = [instance for instance in instances if instance.role is role]
+    return [instance for instance in with_role if instance.running and not instance.paused]
+
+
 class Machine(Struct, frozen=True):
     """A host that runs lab instances."""
 
     name: str
     clock: float | None  # the host's Unix time when it was queried, or None if unknown
-
-
-class _SharedResponse(NamedTuple):
-    """A pending or completed request, shared by all callers that use the same key."""
-
-    asked_at: float  # event loop time
-    task: asyncio.Task[Any]
 
 
 class ProcessControl(Protocol):
@@ -83,7 +80,7 @@ class ProcessControl(Protocol):
         """Resume a paused process."""
 
 
-class Lab(ABC):
+class Lab(SharedRequests, ABC):
     """A connection to one cluster, through which faults find and control its instances.
 
     Each platform has a subclass. `Platform.find_lab` creates it for a session, which disconnects it on close. `id`
@@ -96,6 +93,10 @@ class Lab(ABC):
             stores = await lab.pd_queries.list_stores()
         finally:
             await lab.disconnect()
+
+    A subclass must implement only `list_instances`, plus `find_control` for process faults. Every other method has a
+    default, which either builds on those two or reports that the platform lacks the feature. Methods that query the
+    platform raise PlatformError. `SharedRequests` provides the request cache.
     """
 
     platform: str  # the platform's module name in `console/platforms`
@@ -109,44 +110,37 @@ class Lab(ABC):
     is_embedded = False  # an embedded lab ends with this process, so it needs no watchdog
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:
+        super().__init__()
         self.id = lab_id
         self.address = address
         self.project = project
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # queries the running PD members
         self.pd_queries = PdQueries(self)
         self.folder: Path | None = None  # the data directory that holds this lab's journal
-        self._answers: dict[str, _SharedResponse] = {}
-        self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
-    @property
-    def hosts(self) -> tuple[str, ...]:
-        """The lab's host names, or a single empty name if the platform does not distinguish between hosts."""
-        return ("",)
+    # -- listing instances --------------------------------------------------------------------------------------------
 
-    @property
-    def controller(self) -> str:
-        """The name that error messages use for the system that applies and reverts faults."""
-        return load_traits(self.platform).controller
+    @abstractmethod
+    async def list_instances(self) -> list[InstanceFacts]:
+        """Return all instances, sorted by component. Raises PlatformError."""
 
-    def at_host(self, host: str) -> Lab:
-        """Return a view of the lab for running faults on the given host."""
-        return self
+    async def list_reachable(self) -> list[InstanceFacts]:
+        """Return the instances on all reachable hosts. Raises PlatformError if no host is reachable."""
+        return await self.list_instances()
 
-    def describe_start(self) -> str:
-        """Return a notice to show at the start of a session, or an empty string."""
-        return ""
+    async def inspect_instance(self, instance: str) -> InstanceFacts | None:
+        """Return the current state of an instance, or None if it does not exist."""
+        for facts in await self.list_instances():
+            if facts.id == instance:
+                return facts
+        return None
 
-    def read_wall(self) -> float:
-        """Return the current Unix time for journal entries."""
-        return time.time()
-
-    def create_id(self) -> str:
-        """Return a new injection ID."""
-        return uuid.uuid4().hex[:8]
-
-    async def read_clock_lead(self, host: str) -> float:
-        """Return how many seconds a host's clock is ahead of the local clock."""
-        return 0.0
+    async def describe_instance(self, instance: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
+        """Return an instance's facts and the platform's full description of the instance."""
+        facts = await self.inspect_instance(instance)
+        if facts is None:
+            raise PlatformError(f"container {instance[:12]} not found", 404)
+        return facts, to_builtins(facts)
 
     async def find_added_store(self, address: str) -> InstanceFacts | None:
         """Return the store that `scale-out` started at this address, or None. Raises PlatformError.
@@ -155,57 +149,26 @@ class Lab(ABC):
         """
         return None
 
-    async def find_scratch(self) -> ScratchRecord | None:
-        """Return the cluster's record if it is a scratch lab, or None. Raises PlatformError."""
-        return None
-
-    async def count_cores(self) -> int | None:
-        """Return the host's core count, or None if the platform does not report it. Raises PlatformError."""
-        return None
-
-    async def list_reachable(self) -> list[InstanceFacts]:
-        """Return the instances on all reachable hosts. Raises PlatformError if no host is reachable."""
-        return await self.list_instances()
-
-    # -- platform interface -----------------------------------------------------------------------------------------
-
-    @abstractmethod
-    async def list_instances(self) -> list[InstanceFacts]:
-        """Return all instances, sorted by component. Like the methods below, this raises PlatformError."""
-
-    async def inspect_instance(self, instance: str) -> InstanceFacts | None:
-        """Return the current state of an instance, or None if it does not exist."""
-        return next((c for c in await self.list_instances() if c.id == instance), None)
-
-    def find_control(self, instance: str) -> ProcessControl:
-        """Return the `ProcessControl` for an instance."""
-        raise PlatformError(f"{instance[:12]} cannot be started or stopped from here")
-
     async def observe(self, sink: SourceSink) -> None:
         """Emit instance states and events, and record instance addresses, until canceled."""
         await poll_instances(self.list_reachable, sink)
 
-    async def open_port(self, instance: InstanceFacts, port: int) -> tuple[str, int]:
-        """Return the host and port that the console can use to connect to an instance's TCP port."""
-        if (published_address := instance.published.get(f"{port}/tcp")) is not None:
-            return published_address
-        if instance.network_mode == "host" and instance.published:
-            host, _ = next(iter(instance.published.values()))
-            return host, port
-        if instance.own_addresses:
-            return instance.own_addresses[0], port
-        raise PlatformError(f"{instance.service} does not publish port {port} and has no reachable address")
+    async def take_snapshot(self) -> dict[str, Any]:
+        """Return the state of all instances and helpers, limited to the fields that a revert may change."""
+        return {
+            instance.service: {
+                "container": instance.id,
+                "state": (instance.state, instance.started_at),
+                "image": instance.image,
+            }
+            for instance in await self.list_instances()
+        }
 
-    def load_tls(self, settings: Settings) -> TlsAccess:
-        """Load the certificates for `open_port` connections into a new, unshared TLS context. Raises TlsError."""
-        return build_tls(settings)
+    # -- controlling instances ----------------------------------------------------------------------------------------
 
-    async def describe_instance(self, instance: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
-        """Return an instance's facts and the platform's full description of the instance."""
-        facts = await self.inspect_instance(instance)
-        if facts is None:
-            raise PlatformError(f"container {instance[:12]} not found", 404)
-        return facts, to_builtins(facts)
+    def find_control(self, instance: str) -> ProcessControl:
+        """Return the `ProcessControl` for an instance."""
+        raise PlatformError(f"{instance[:12]} cannot be started or stopped from here")
 
     async def repair_instance(self, repair: str, instance: InstanceFacts) -> str:
         """Unpause, start or restart an instance at the user's request, and return a one-line result.
@@ -223,6 +186,12 @@ class Lab(ABC):
         await calls[repair](instance.id)
         return f"{repair} {instance.service}: done"
 
+    async def execute(self, instance: str, command: list[str]) -> tuple[int, str]:
+        """Run a command in a running instance, and return its exit code and output. Requires `can_execute`."""
+        raise PlatformError("container exec is not supported on this platform")
+
+    # -- reading logs -------------------------------------------------------------------------------------------------
+
     async def read_log_tail(self, instance: str, lines: int) -> str:
         """Return the last lines of an instance's output."""
         return ""
@@ -238,79 +207,29 @@ class Lab(ABC):
         """Stream the lines of an instance's output. This is used only for the load generator."""
         raise PlatformError("logs cannot be followed on this platform")
 
-    async def execute(self, instance: str, command: list[str]) -> tuple[int, str]:
-        """Run a command in a running instance, and return its exit code and output. Requires `can_execute`."""
-        raise PlatformError("container exec is not supported on this platform")
+    # -- connecting to instances --------------------------------------------------------------------------------------
 
-    async def list_machines(self) -> list[Machine]:
-        """Return the machines that the instances run on."""
-        return [Machine(host, time.time()) for host in sorted({c.host for c in await self.list_instances()} - {""})]
+    async def open_port(self, instance: InstanceFacts, port: int) -> tuple[str, int]:
+        """Return the host and port that the console can use to connect to an instance's TCP port."""
+        if (published_address := instance.published.get(f"{port}/tcp")) is not None:
+            return published_address
+        if instance.network_mode == "host" and instance.published:
+            host, _ = next(iter(instance.published.values()))
+            return host, port
+        if instance.own_addresses:
+            return instance.own_addresses[0], port
+        raise PlatformError(f"{instance.service} does not publish port {port} and has no reachable address")
 
-    async def take_snapshot(self) -> dict[str, Any]:
-        """Return the state of all instances and helpers, limited to the fields that a revert may change."""
-        instances = await self.list_instances()
-        return {c.service: {"container": c.id, "state": (c.state, c.started_at), "image": c.image} for c in instances}
+    def build_url(self, instance: InstanceFacts, port: str) -> str | None:
+        """Return the base URL of an instance's port, or None if the console cannot reach it."""
+        url = instance.build_url(port, self.pd.tls.scheme)
+        if url is not None:
+            self.pd.tls.add_names(url, instance.addresses)
+        return url
 
-    async def disconnect(self) -> None:
-        """Close the lab and its connections to the platform."""
-        await self.close()
-
-    # -- shared requests --------------------------------------------------------------------------------------------
-
-    async def request_once(
-        self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf
-    ) -> T:
-        """Send a request, and share its result with callers that use the same `question` key within `keep_s` seconds.
-
-        Errors are raised but not cached.
-        """
-        shared_response = self._answers.get(question)
-        if (
-            shared_response is None
-            or shared_response.task.cancelled()
-            or read_loop_time() - shared_response.asked_at > keep_s
-        ):
-            shared_response = _SharedResponse(read_loop_time(), asyncio.create_task(send_request(), name=question))
-            self._answers[question] = shared_response
-            shared_response.task.add_done_callback(partial(self._forget_error, question))
-        await asyncio.wait({shared_response.task})  # `shield` would log the error if the caller was canceled
-        response: T = shared_response.task.result()
-        return response
-
-    def _forget_error(self, question: str, task: asyncio.Task[Any]) -> None:
-        """Remove a failed request from the cache, even if no caller is still waiting for it."""
-        has_failed = not task.cancelled() and task.exception() is not None
-        shared_response = self._answers.get(question)
-        # A newer task may have replaced this one.
-        if has_failed and shared_response is not None and shared_response.task is task:
-            self.forget(question)
-
-    def forget(self, question: str) -> None:
-        """Remove a cached response, so that the next caller sends a new request."""
-        self._answers.pop(question, None)
-
-    def forget_answers(self) -> None:
-        """Remove all cached responses. Call this when the cluster has been replaced."""
-        self._answers.clear()
-
-    def start_cleanup(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Start a task that removes a helper container. `close` waits for it even if the caller was canceled."""
-        task = asyncio.create_task(work)
-        self._cleanups.add(task)
-        task.add_done_callback(self._cleanups.discard)
-        return task
-
-    async def close(self) -> None:
-        """Cancel pending queries, and wait until they have removed their helper containers."""
-        pending_tasks = [
-            shared_response.task for shared_response in self._answers.values() if not shared_response.task.done()
-        ]
-        for task in pending_tasks:
-            task.cancel()
-        for tasks in (pending_tasks, list(self._cleanups)):
-            if tasks:
-                await asyncio.wait(tasks, timeout=CLEANUP_TIMEOUT_S)
-        await self.pd.close()
+    def load_tls(self, settings: Settings) -> TlsAccess:
+        """Load the certificates for `open_port` connections into a new, unshared TLS context. Raises TlsError."""
+        return build_tls(settings)
 
     async def check_health(self, instance: InstanceFacts) -> tuple[bool, str]:
         """Probe the instance's health port, and return whether it is healthy and a message.
@@ -320,10 +239,10 @@ class Lab(ABC):
         """
         port = instance.role.health_port
         path = instance.role.traits.path
-        base = self.build_url(instance, port) if port else None
-        if base is None:
+        base_url = self.build_url(instance, port) if port else None
+        if base_url is None:
             return True, f"{instance.service}: no reachable health port, not checked"
-        response = await self.pd.request_member(instance.service, base, "GET", path)
+        response = await self.pd.request_member(instance.service, base_url, "GET", path)
         if response.status == PROXY_FORBIDS:
             return True, f"{instance.service}: no permission to query its health port, not checked"
         if not response.status:
@@ -335,12 +254,69 @@ class Lab(ABC):
         return await self.request_once("PD members", self._find_running_members, MEMBERS_CACHE_S)
 
     async def _find_running_members(self) -> dict[str, str]:
-        members = [c for c in await self.list_reachable() if c.role is Role.PD and c.running and not c.paused]
-        return {member.service: url for member in members if (url := self.build_url(member, PD_PORT)) is not None}
+        urls = {}
+        for member in select_active(await self.list_reachable(), Role.PD):
+            url = self.build_url(member, PD_PORT)
+            if url is not None:
+                urls[member.service] = url
+        return urls
 
-    def build_url(self, instance: InstanceFacts, port: str) -> str | None:
-        """Return the base URL of an instance's port, or None if the console cannot reach it."""
-        url = instance.build_url(port, self.pd.tls.scheme)
-        if url is not None:
-            self.pd.tls.add_names(url, instance.addresses)
-        return url
+    # -- hosts --------------------------------------------------------------------------------------------------------
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The lab's host names, or a single empty name if the platform does not distinguish between hosts."""
+        return ("",)
+
+    def at_host(self, host: str) -> Lab:
+        """Return a view of the lab for running faults on the given host."""
+        return self
+
+    async def list_machines(self) -> list[Machine]:
+        """Return the machines that the instances run on."""
+        hosts = {instance.host for instance in await self.list_instances() if instance.host}
+        return [Machine(host, time.time()) for host in sorted(hosts)]
+
+    async def count_cores(self) -> int | None:
+        """Return the host's core count, or None if the platform does not report it. Raises PlatformError."""
+        return None
+
+    async def read_clock_lead(self, host: str) -> float:
+        """Return how many seconds a host's clock is ahead of the local clock."""
+        return 0.0
+
+    # -- describing the lab -------------------------------------------------------------------------------------------
+
+    @property
+    def controller(self) -> str:
+        """The name that error messages use for the system that applies and reverts faults."""
+        return load_traits(self.platform).controller
+
+    def describe_start(self) -> str:
+        """Return a notice to show at the start of a session, or an empty string."""
+        return ""
+
+    async def find_scratch(self) -> ScratchRecord | None:
+        """Return the cluster's record if it is a scratch lab, or None. Raises PlatformError."""
+        return None
+
+    # -- journal timestamps and IDs -----------------------------------------------------------------------------------
+
+    def read_wall(self) -> float:
+        """Return the current Unix time for journal entries."""
+        return time.time()
+
+    def create_id(self) -> str:
+        """Return a new injection ID."""
+        return uuid.uuid4().hex[:8]
+
+    # -- closing ------------------------------------------------------------------------------------------------------
+
+    async def disconnect(self) -> None:
+        """Close the lab and its connections to the platform."""
+        await self.close()
+
+    async def close(self) -> None:
+        """Cancel pending requests, wait for their cleanup, and close the connections to PD."""
+        await super().close()
+        await self.pd.close()

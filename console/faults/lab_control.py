@@ -20,9 +20,8 @@ from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
-from console.util.structs import replace
 
-from .kind import NOT_IN_SCRATCH, FaultKind
+from .kind import NOT_IN_SCRATCH, FaultKind, add_host_name
 from .lab import Lab
 from .load_generator import set_load
 from .own_load import OWN_LOAD_KINDS, find_own_load
@@ -66,9 +65,7 @@ class Preflights:
         response = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
         if isinstance(response, _FailedPreflight):
             self._lab.forget(question)
-        if response.ok or not host or response.reason.startswith(f"{host} "):
-            return response
-        return replace(response, reason=f"on {host}: {response.reason}")
+        return add_host_name(response, host)
 
     async def _check_kind(self, kind: FaultKind[Any, Any], host: str) -> Availability:
         try:
@@ -156,8 +153,10 @@ class LabControl:
     def faults(self) -> tuple[Fault, ...]:
         """The faults that the platform supports, followed by the unsupported ones."""
         platform = get_platform(self.lab)
-        missing = (OWN_LOAD_KINDS[word].spec if word in OWN_LOAD_KINDS else FAULTS[word] for word in platform.missing)
-        return (*(kind.spec for kind in platform.kinds.values()), *missing)
+        faults = [kind.spec for kind in platform.kinds.values()]
+        for word in platform.missing:
+            faults.append(OWN_LOAD_KINDS[word].spec if word in OWN_LOAD_KINDS else FAULTS[word])
+        return tuple(faults)
 
     async def list_availability(self) -> dict[str, Availability]:
         """Return the availability of every fault type in this lab. Preflight results are cached."""

@@ -11,7 +11,7 @@ from console.model.fault import Injection
 from console.observe.instance_facts import ALLOW_LABEL
 from console.tikv.ycsb_output import TOTAL_OPERATION, parse_rows, strip_line
 
-from .lab import Lab
+from .lab import Lab, select_active
 
 LOG_LINES = 200
 MIN_STUCK_S = 30.0  # measured after a fault; TiKV elects new leaders within 20s
@@ -33,7 +33,7 @@ async def read_summaries(lab: Lab) -> list[Summary]:
 
     Older clients do not print a total, so their most frequent operation is used instead.
     """
-    clients = [c for c in await lab.list_reachable() if c.role is Role.LOAD and c.running and not c.paused]
+    clients = select_active(await lab.list_reachable(), Role.LOAD)
     if not clients:
         return []
     summaries: dict[str, list[Summary]] = defaultdict(list)
@@ -41,13 +41,13 @@ async def read_summaries(lab: Lab) -> list[Summary]:
         for row in parse_rows(strip_line(line)) or ():
             if row.failed:
                 continue
-            earlier_summary = summaries[row.operation]
-            if earlier_summary and row.takes_s < earlier_summary[-1].seconds:
+            earlier_summaries = summaries[row.operation]
+            if earlier_summaries and row.takes_s < earlier_summaries[-1].seconds:
                 summaries.clear()  # The elapsed time decreased, so a new run has started.
             summaries[row.operation].append(Summary(row.takes_s, row.count))
     if TOTAL_OPERATION in summaries:
         return summaries[TOTAL_OPERATION]
-    return max(summaries.values(), key=lambda found: found[-1].operations, default=[])
+    return max(summaries.values(), key=lambda series: series[-1].operations, default=[])
 
 
 def limit_to_average(rate: float, latest_summary: Summary) -> float:
@@ -75,7 +75,8 @@ def calculate_baseline_rate(summaries: list[Summary]) -> float:
         return 0.0
     rate = calculate_rate(summaries) or 0.0
     average = summaries[-1].operations / summaries[-1].seconds
-    return average if rate < MAX_STUCK_SHARE * average else min(rate, average)
+    is_stuck = rate < MAX_STUCK_SHARE * average
+    return average if is_stuck else min(rate, average)
 
 
 async def set_load(lab: Lab, on: bool, live_injections: Sequence[Injection]) -> tuple[bool, str]:
@@ -89,10 +90,13 @@ async def set_load(lab: Lab, on: bool, live_injections: Sequence[Injection]) -> 
     generator = generators[0]
     if generator.labels.get(ALLOW_LABEL, "").lower() != "true":
         return False, f"{generator.service}: {lab.missing_permission}"
-    if any(generator.id == t.container_id for i in live_injections for t in i.targets):
-        return False, f"{generator.service} has an active fault; revert it first"
+    for injection in live_injections:
+        if any(target.container_id == generator.id for target in injection.targets):
+            return False, f"{generator.service} has an active fault; revert it first"
+
     if on and not generator.running:
         await lab.find_control(generator.id).start(generator.id)
     elif not on and generator.running:
         await lab.find_control(generator.id).stop(generator.id, STOP_GRACE_S)
-    return True, f"load {'on' if on else 'off'}: {generator.service}"
+    state = "on" if on else "off"
+    return True, f"load {state}: {generator.service}"

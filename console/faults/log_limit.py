@@ -18,7 +18,7 @@ from console.util.finite_number import parse_int
 from console.util.formatting import pluralize
 
 from .kind import Check, LogLimitPlan, SettingsUndo, SnapshotCount
-from .lab import Lab, read_loop_time
+from .lab import Lab, read_loop_time, select_active
 from .store_status import (
     list_running,
     read_counters,
@@ -45,13 +45,16 @@ async def plan_log_limit(
         return {}
     if entries < MIN_ENTRIES or any(target.role is not Role.STORE for target in targets):
         raise PlatformError(f"{LOG_LIMIT} applies only to stores and must be 0 or at least {MIN_ENTRIES} entries")
-    if other_injection := next((i for i in live_injections if LOG_LIMIT in i.undo), None):
-        raise PlatformError(f"injection {other_injection.id} already lowered the Raft log limit")
-    absent = {target.service for target in targets}
-    stores = [c for c in await lab.list_reachable() if c.role is Role.STORE and c.running and not c.paused]
-    await require_volatile_settings(lab, (store for store in stores if store.service not in absent))
-    limits = {store.service: await _read_limit(lab, store) for store in stores if store.service not in absent}
-    counts = {store.service: await _read_count(lab, store, store.service in absent) for store in stores}
+    for injection in live_injections:
+        if LOG_LIMIT in injection.undo:
+            raise PlatformError(f"injection {injection.id} already lowered the Raft log limit")
+
+    target_names = {target.service for target in targets}
+    stores = select_active(await lab.list_reachable(), Role.STORE)
+    other_stores = [store for store in stores if store.service not in target_names]
+    await require_volatile_settings(lab, other_stores)
+    limits = {store.service: await _read_limit(lab, store) for store in other_stores}
+    counts = {store.service: await _read_count(lab, store, is_target=store.service in target_names) for store in stores}
     return {LOG_LIMIT: {"entries": int(entries), "stores": limits, "snapshots": counts}}
 
 
@@ -78,9 +81,12 @@ async def verify_log_limit(lab: Lab, undo: SettingsUndo) -> list[Check]:
     """Verify that the original limits are restored. Raises PlatformError."""
     if not (plan := undo.get(LOG_LIMIT)):
         return []
-    stores = await list_running(lab, plan["stores"])
-    wrong = [store.service for store in stores if await _read_limit(lab, store) != plan["stores"][store.service]]
-    return [Check(not wrong, f"{', '.join(wrong) or 'no store'} has a shortened {STORE_SETTING}", final=False)]
+    not_restored = []
+    for store in await list_running(lab, plan["stores"]):
+        if await _read_limit(lab, store) != plan["stores"][store.service]:
+            not_restored.append(store.service)
+    names = ", ".join(not_restored) or "no store"
+    return [Check(not not_restored, f"{names} has a shortened {STORE_SETTING}", final=False)]
 
 
 async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s: float) -> str:
@@ -90,24 +96,14 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
     """
     if not (plan := undo.get(LOG_LIMIT)):
         return ""
-    deadline = read_loop_time() + wait_s
-    before: dict[str, int] = {}
-    while True:
-        try:
-            gains = await _count_new_snapshots(lab, plan, service)
-        except PlatformError as error:
-            if error.retryable and read_loop_time() < deadline:
-                await asyncio.sleep(SNAPSHOT_POLL_S)
-                continue
-            return f"failed to check whether a snapshot was sent: {error}"
-        has_settled = gains.get(service) and gains == before
-        if has_settled or read_loop_time() >= deadline:
-            break
-        before = gains
-        await asyncio.sleep(min(SNAPSHOT_POLL_S, wait_s))
-    applied_count = gains.pop(service, 0)
-    sent_text = pluralize(sum(gains.values()), "snapshot")
-    if applied_count or any(gains.values()):
+    try:
+        counts = await _wait_for_snapshots(lab, plan, service, wait_s)
+    except PlatformError as error:
+        return f"failed to check whether a snapshot was sent: {error}"
+
+    applied_count = counts.pop(service, 0)
+    sent_text = pluralize(sum(counts.values()), "snapshot")
+    if applied_count or any(counts.values()):
         return f"metrics show the other stores have sent {sent_text} so far, and {service} has applied {applied_count}"
     return (
         f"no snapshot was sent within {wait_s:.0f}s of {service} rejoining: that requires well over {plan['entries']} "
@@ -115,23 +111,46 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
     )
 
 
+async def _wait_for_snapshots(lab: Lab, plan: LogLimitPlan, service: str, wait_s: float) -> dict[str, int]:
+    """Poll the snapshot counts until `service` has applied a snapshot and the counts stop changing.
+
+    Returns the latest counts, also after `wait_s` seconds. Raises PlatformError.
+    """
+    deadline = read_loop_time() + wait_s
+    previous_counts: dict[str, int] = {}
+    while True:
+        try:
+            counts = await _count_new_snapshots(lab, plan, service)
+        except PlatformError as error:
+            if error.retryable and read_loop_time() < deadline:
+                await asyncio.sleep(SNAPSHOT_POLL_S)
+                continue
+            raise
+        has_settled = counts.get(service) and counts == previous_counts
+        if has_settled or read_loop_time() >= deadline:
+            return counts
+        previous_counts = counts
+        await asyncio.sleep(min(SNAPSHOT_POLL_S, wait_s))
+
+
 async def _count_new_snapshots(lab: Lab, plan: LogLimitPlan, service: str) -> dict[str, int]:
     """Return each store's number of snapshots since the fault was planned.
 
     Applied snapshots are counted for `service`, and sent snapshots for the other stores.
     """
-    gains = {}
+    counts = {}
     for store in await list_running(lab, (service, *plan["stores"])):
-        now = await _read_count(lab, store, store.service == service)
+        current = await _read_count(lab, store, is_target=store.service == service)
         before = plan["snapshots"][store.service]
-        is_same_process = now["started_at"] == before["started_at"]
-        gains[store.service] = now["count"] - (before["count"] if is_same_process else 0)
-    return gains
+        is_same_process = current["started_at"] == before["started_at"]
+        baseline = before["count"] if is_same_process else 0  # A restart resets the counter.
+        counts[store.service] = current["count"] - baseline
+    return counts
 
 
-async def _read_count(lab: Lab, store: InstanceFacts, is_absent: bool) -> SnapshotCount:
+async def _read_count(lab: Lab, store: InstanceFacts, *, is_target: bool) -> SnapshotCount:
     counters = await read_counters(lab, store)
-    count = counters.get("snapshots_applied" if is_absent else "snapshots_sent", 0.0)
+    count = counters.get("snapshots_applied" if is_target else "snapshots_sent", 0.0)
     return {"count": int(count), "started_at": store.started_at}
 
 

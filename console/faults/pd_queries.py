@@ -61,8 +61,9 @@ class PdQueries:
             raise PlatformError("failed to locate the region: no PD member is responding")
         if not isinstance(response, dict) or response.get("id") != region:  # PD returns ID 0 for an unknown region
             raise PlatformError(f"region {region} not found in PD")
-        names = {s["id"]: s["component"] for s in await self.list_stores()}
-        holders = [names.get(p.get("store_id"), "") for p in response.get("peers") or () if isinstance(p, dict)]
+        names = {row["id"]: row["component"] for row in await self.list_stores()}
+        peers = [peer for peer in response.get("peers") or () if isinstance(peer, dict)]
+        holders = [names.get(peer.get("store_id"), "") for peer in peers]
         leader = response.get("leader") or {}
         return RegionHolders(sorted(name for name in holders if name), names.get(leader.get("store_id")))
 
@@ -72,8 +73,9 @@ class PdQueries:
         flow = reduce_flow(response)
         if not flow:
             raise PlatformError("PD has not counted any requests yet, so the hottest store is unknown")
-        names = {s["id"]: s["component"] for s in await self.list_stores()}
-        return str(names.get(max(sorted(flow), key=flow.__getitem__), ""))
+        names = {row["id"]: row["component"] for row in await self.list_stores()}
+        hottest_id = max(sorted(flow), key=lambda store_id: flow[store_id])  # The lowest ID wins a tie.
+        return str(names.get(hottest_id, ""))
 
     async def list_stores(self) -> list[dict[str, Any]]:
         """Return PD's stores as `{id, addr, state, component, ...}` rows, or an empty list if PD does not respond.
@@ -91,12 +93,12 @@ class PdQueries:
             return []
         self._store_count = len(rows)
         book = AddressBook(await self._list_instances())
-        names = {str(store): f"store-{store}" for store in find_superseded(rows)}
+        superseded_names = {str(store): f"store-{store}" for store in find_superseded(rows)}
         labels = reduce_labels(body)
         return [
             {
                 **row,
-                "component": names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or "")),
+                "component": superseded_names.get(str(row["id"])) or book.resolve_component(str(row["addr"] or "")),
                 "labels": labels.get(row["id"], {}),
             }
             for row in rows
@@ -108,22 +110,20 @@ class PdQueries:
         rows = body.get("members") if isinstance(body, dict) else None
         members = [c for c in await self._list_instances() if c.role is Role.PD]
         names: dict[str, str] = {}
-        for row in (r for r in rows or () if isinstance(r, dict) and r.get("name")):
+        for row in rows or ():
+            if not isinstance(row, dict) or not row.get("name"):
+                continue
             name = str(row["name"])
             urls = row.get("client_urls") or [""]
-            # Prefer matching by address. Otherwise, match the member name against component and host names.
-            at_address = find_component_at(str(urls[0]), members)
-            same_name = next((c.service for c in members if c.service == name), None)
-            component = at_address or same_name or find_component_at(name, members) or name
-            names[component] = name
+            names[_find_member_component(name, str(urls[0]), members)] = name
         return names
 
     async def find_store_id(self, component: str) -> int:
         """Return a component's store ID. Raises PlatformError if PD has no such store."""
         rows = await self.list_stores()
-        numbers = [row["id"] for row in rows if row["component"] == component and isinstance(row["id"], int)]
-        if len(numbers) == 1:
-            return int(numbers[0])
+        store_ids = [row["id"] for row in rows if row["component"] == component and isinstance(row["id"], int)]
+        if len(store_ids) == 1:
+            return int(store_ids[0])
         known_addresses = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
         raise PlatformError(f"PD has no store at {component} (known: {known_addresses})")
 
@@ -145,28 +145,32 @@ class PdQueries:
         rules, groups = await asyncio.gather(
             self._lab.pd.request_any("GET", "/config/rules"), self._lab.pd.request_any("GET", "/config/rule_groups")
         )
-        if not rules.ok or not groups.decided:
-            raise ResponseError(groups.failure if rules.ok else rules.failure)
+        if not rules.ok:
+            raise ResponseError(rules.failure)
+        if not groups.decided:
+            raise ResponseError(groups.failure)
         return parse_layouts(rules.body, groups.body if groups.ok else None, stores)
 
     async def _read_placed_stores(self) -> dict[str, PlacedStore]:
         rows = await self.list_stores()
         names = _map_store_names(rows)
         has_region_counts = any(row["regions"] for row in rows)  # A new PD leader may not have loaded regions yet.
-        return {
-            names[row["id"]]: PlacedStore(
+        stores = {}
+        for row in rows:
+            if row["engine"] == "tiflash" or row["state"] == TOMBSTONE_STATE:
+                continue
+            stores[names[row["id"]]] = PlacedStore(
                 labels={key.lower(): value for key, value in row["labels"].items()},
                 is_up=row["state"] in SERVING_STATES,
                 is_leaving=row["state"] in LEAVING_STATES,
                 is_empty=has_region_counts and not row["regions"],
             )
-            for row in rows
-            if row["engine"] != "tiflash" and row["state"] != TOMBSTONE_STATE
-        }
+        return stores
 
     async def read_store_labels(self) -> dict[str, dict[str, str]]:
         """Return the labels of each serving store, by component. The result is empty if PD does not respond."""
-        return {s["component"]: s["labels"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
+        rows = await self.list_stores()
+        return {row["component"]: row["labels"] for row in rows if row["state"] == "Up" and not row["engine"]}
 
     async def read_location_labels(self) -> tuple[str, ...]:
         """Return the location labels that PD uses to spread replicas."""
@@ -181,7 +185,10 @@ class PdQueries:
 
     async def find_store(self, service: str) -> dict[str, Any] | None:
         """Return the store's row from `list_stores`, or None if PD does not respond or does not list it."""
-        return next((row for row in await self.list_stores() if row["component"] == service), None)
+        for row in await self.list_stores():
+            if row["component"] == service:
+                return row
+        return None
 
     async def _request_pd(self, path: str) -> Any:
         """Return the first successful decoded JSON response from a PD member, or None.
@@ -196,6 +203,15 @@ class PdQueries:
 
     async def _list_instances(self) -> list[InstanceFacts]:
         return await self._lab.request_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)
+
+
+def _find_member_component(name: str, client_url: str, members: Sequence[InstanceFacts]) -> str:
+    """Return the component of a PD member. Match by address first, then by component name, then by host name."""
+    if component := find_component_at(client_url, members):
+        return component
+    if any(member.service == name for member in members):
+        return name
+    return find_component_at(name, members) or name
 
 
 def _map_store_names(rows: Sequence[Mapping[str, Any]]) -> dict[int, str]:

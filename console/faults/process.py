@@ -32,7 +32,7 @@ from .kind import (
     finish_despite_cancel,
     require_instance,
 )
-from .lab import Lab, read_loop_time
+from .lab import Lab, read_loop_time, select_active
 from .load_generator import (
     MAX_STUCK_SHARE,
     MIN_STUCK_S,
@@ -136,8 +136,8 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
         return await self._hooks.check_availability(lab)
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
-        of_platform = await self._hooks.plan(lab, target, spec, ends_process=self.ends_process)
-        return {**build_undo(target), "params": dict(spec.params), **of_platform}
+        platform_keys = await self._hooks.plan(lab, target, spec, ends_process=self.ends_process)
+        return {**build_undo(target), "params": dict(spec.params), **platform_keys}
 
     async def apply(self, lab: Lab, undo: ProcessUndo) -> None:
         await self._hooks.prepare_signal(lab, undo)
@@ -337,8 +337,11 @@ class RollingRestart(Restart):
 
 async def _restart_client(lab: Lab) -> bool:
     """Restart the load generator, if its label allows it. Return whether it was restarted."""
-    client = next((c for c in await lab.list_reachable() if c.role is Role.LOAD and c.running and not c.paused), None)
-    if client is None or client.labels.get(ALLOW_LABEL, "").lower() != "true":
+    clients = select_active(await lab.list_reachable(), Role.LOAD)
+    if not clients:
+        return False
+    client = clients[0]
+    if client.labels.get(ALLOW_LABEL, "").lower() != "true":
         return False
     await lab.find_control(client.id).restart(client.id, STOP_GRACE_S)
     return True
@@ -351,10 +354,10 @@ class _Recovery:
         self._lab = lab
         self._undo = undo
         self._has_ended_handover = False
-        self._leaders = -1
-        self._leaders_since = 0.0
-        self._clients_since: float | None = None  # on the client's own clock
-        self._stuck_since: float | None = None
+        self._leaders: int | None = None  # the last observed leader count
+        self._leaders_since = 0.0  # when that count last changed
+        self._clients_since: float | None = None  # start of the throughput measurement, on the client's own clock
+        self._stuck_since: float | None = None  # None unless client throughput is very low
 
     def is_client_stuck(self) -> bool:
         """Return whether client throughput has stayed very low for `MIN_STUCK_S` although the target is healthy."""
@@ -370,15 +373,15 @@ class _Recovery:
             with expect_cluster(self._undo.get("cluster_id", "")):
                 await end_handover(self._lab, self._undo.get("handover", {}))
             self._has_ended_handover = True
-        return await self._find_missing_leaders() or await self._find_missing_clients()
+        return await self._check_leaders() or await self._check_throughput()
 
-    async def _find_missing_leaders(self) -> str:
+    async def _check_leaders(self) -> str:
         """Return a message while the store is still regaining leaders, or else an empty string.
 
         The store is done once its leader count is near the baseline or has not changed for `BALANCED_S`.
         """
-        before = int(self._undo["leaders"])
-        if not before:
+        baseline = int(self._undo["leaders"])
+        if not baseline:
             return ""
         row = await self._lab.pd_queries.find_store(self._undo["service"]) or {}
         now = read_loop_time()
@@ -386,13 +389,14 @@ class _Recovery:
         if leaders != self._leaders:
             self._leaders = leaders
             self._leaders_since = now
-        if leaders >= RECOVERED_SHARE * before or now - self._leaders_since > BALANCED_S:
+        if leaders >= RECOVERED_SHARE * baseline or now - self._leaders_since > BALANCED_S:
             return ""
-        return f"it leads {leaders} regions (baseline {before})"
+        return f"it leads {leaders} regions (baseline {baseline})"
 
-    async def _find_missing_clients(self) -> str:
-        before = float(self._undo["client_rate"])
-        summaries = await read_summaries(self._lab) if before else []
+    async def _check_throughput(self) -> str:
+        """Return a message while client throughput is below the baseline, and track whether the client is stuck."""
+        baseline = float(self._undo["client_rate"])
+        summaries = await read_summaries(self._lab) if baseline else []
         if not summaries:
             return ""
         latest_s = summaries[-1].seconds
@@ -400,14 +404,14 @@ class _Recovery:
             self._clients_since = latest_s
         rate = calculate_rate(summaries, self._clients_since)
         if rate is not None:
-            if rate >= RECOVERED_SHARE * before:
+            if rate >= RECOVERED_SHARE * baseline:
                 return ""
             self._clients_since = latest_s  # Exclude this slow period from the next measurement.
-            if rate >= MAX_STUCK_SHARE * before:
+            if rate >= MAX_STUCK_SHARE * baseline:
                 self._stuck_since = None
             elif self._stuck_since is None:
                 self._stuck_since = read_loop_time()
-        return f"throughput is {rate or 0:.0f} ops/s (baseline {before:.0f})"
+        return f"throughput is {rate or 0:.0f} ops/s (baseline {baseline:.0f})"
 
 
 _CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {

@@ -110,21 +110,25 @@ async def revert_one(
         if first_reason or injection.state.undone:
             reason = first_reason
     recorder = _ResultRecorder(lab, journal, injection, reason)
+
     if injection.state is InjectionState.INTENT:
         try:
             await journal.move(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
         except ConcurrentUpdateError:  # the owning console has just started applying it
-            injection = recorder.injection = await journal.get(injection.id) or injection
+            injection = await journal.get(injection.id) or injection
+            recorder.injection = injection
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
+
     kind = find_kind(lab, injection)
     if not injection.undo:
-        reason = injection.note or "the journal has no revert data for it"
-        return recorder.build_result(Outcome.FAILED, f"{reason}; revert it manually")
+        cause = injection.note or "the journal has no revert data for it"
+        return recorder.build_result(Outcome.FAILED, f"{cause}; revert it manually")
     if kind is None:
-        reason = f"unknown fault type {injection.kind!r}; revert it manually"
-        return await recorder.record(InjectionEvent.REVERT_FAILED, reason)
+        detail = f"unknown fault type {injection.kind!r}; revert it manually"
+        return await recorder.record(InjectionEvent.REVERT_FAILED, detail)
+
     try:
         with prioritize_revert(), expect_cluster(read_undo(injection).get("cluster_id", "")):
             return await _undo_and_verify(recorder, kind, reason, on_undone, pace)
@@ -143,9 +147,10 @@ async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pa
     if kind is None or get_landing_seconds(injection) <= 0:
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
     try:
-        return all(c.ok for c in await _read_checks(kind.verify(lab, read_undo(injection)), pace or RevertPace()))
+        checks = await _read_checks(kind.verify(lab, read_undo(injection)), pace or RevertPace())
     except TargetGoneError:
         return True
+    return all(check.ok for check in checks)
 
 
 async def find_early_end(lab: Lab, injection: Injection) -> str:
@@ -170,7 +175,9 @@ def describe_early_end(cause: str) -> str:
 
 def get_landing_seconds(injection: Injection) -> float:
     """Return the seconds left during which an unanswered inject call may still take effect, or 0 after a reboot."""
-    return max(0.0, injection.lands_boot - read_boot_clock()) if injection.boot == read_boot_id() else 0.0
+    if injection.boot != read_boot_id():
+        return 0.0
+    return max(0.0, injection.lands_boot - read_boot_clock())
 
 
 async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -> Injection:
@@ -215,10 +222,11 @@ class _ResultRecorder:
                 f"; {self.lab.controller} never responded to the inject request, which may still take effect: "
                 f"monitoring for another {remaining_s:.0f}s"
             )
-        stored = f"{detail}; reason: {self._reason}" if self._reason else detail
+
+        journal_note = f"{detail}; reason: {self._reason}" if self._reason else detail
         try:
             await self.journal.end(
-                self.injection, event, stored, verified=verified_checks, lands_boot=self.injection.lands_boot
+                self.injection, event, journal_note, verified=verified_checks, lands_boot=self.injection.lands_boot
             )
         except ConcurrentUpdateError:
             raise
@@ -251,29 +259,23 @@ async def _undo_and_verify(
     """Revert a fault and verify the result. Raises ConcurrentUpdateError if another process has reverted it."""
     was_undone = recorder.injection.state.undone
     try:
-        injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
+        recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
     except ConcurrentUpdateError:
         if on_undone is not None:
             on_undone(recorder.injection)
         raise
+
+    injection = recorder.injection
     lab = recorder.lab
     undo = read_undo(injection)
     try:
         # In a scratch lab, a revert must not start a server while another revert is rebuilding the cluster.
-        async with nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True):
+        lab_lock = nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True)
+        async with lab_lock:
             error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
-        if isinstance(error, RevertUnderWayError):
-            reason = f"{UNDER_WAY}: {error}; a running console or the watchdog will finish it"
-            return replace(await recorder.record(InjectionEvent.REVERT_POSTPONED, reason), outcome=Outcome.PARTIAL)
-        if error is not None and error.retryable:
-            end = "expires automatically" if kind.ends_by_itself else "does not expire automatically"
-            reason = f"{error}; retrying until {lab.controller} responds; this fault {end}"
-            return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
         if error is not None:
-            event = (
-                InjectionEvent.NOT_CONFIRMED if isinstance(error, NotConfirmedError) else InjectionEvent.REVERT_FAILED
-            )
-            return await recorder.record(event, str(error))
+            return await _record_failure(recorder, kind, error)
+
         if on_undone is not None:
             on_undone(injection)
         await build_identity(lab).refute()  # verifying against a different cluster would be meaningless
@@ -284,14 +286,30 @@ async def _undo_and_verify(
             await build_identity(lab).refute()
     except (TargetGoneError, ClusterReplacedError) as gone:
         return await recorder.record(InjectionEvent.TARGET_REMOVED, str(gone))
-    verified_messages = tuple(c.message for c in checks if c.ok)
-    wrong = [c.message for c in checks if not c.ok]
+
+    verified_messages = tuple(check.message for check in checks if check.ok)
+    failure_messages = [check.message for check in checks if not check.ok]
     recorder.remains = await describe_eviction(lab, undo)
-    if wrong:
-        return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(wrong), verified_messages)
+    if failure_messages:
+        return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(failure_messages), verified_messages)
     snapshots = "" if was_undone else await describe_snapshots(lab, undo, undo["service"], pace.snapshot_s)
     detail = "; ".join(filter(None, ("reverted and verified", snapshots)))
     return await recorder.record(InjectionEvent.RECOVERED, detail, verified_messages)
+
+
+async def _record_failure(recorder: _ResultRecorder, kind: FaultKind[Any, Any], error: PlatformError) -> Revert:
+    """Record a revert whose last attempt ended with this error. Raises ConcurrentUpdateError."""
+    if isinstance(error, RevertUnderWayError):
+        detail = f"{UNDER_WAY}: {error}; a running console or the watchdog will finish it"
+        result = await recorder.record(InjectionEvent.REVERT_POSTPONED, detail)
+        return replace(result, outcome=Outcome.PARTIAL)
+    if error.retryable:
+        expiry = "expires automatically" if kind.ends_by_itself else "does not expire automatically"
+        detail = f"{error}; retrying until {recorder.lab.controller} responds; this fault {expiry}"
+        return await recorder.record(InjectionEvent.REVERT_POSTPONED, detail)
+    if isinstance(error, NotConfirmedError):
+        return await recorder.record(InjectionEvent.NOT_CONFIRMED, str(error))
+    return await recorder.record(InjectionEvent.REVERT_FAILED, str(error))
 
 
 async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
@@ -317,11 +335,12 @@ async def close_removed(
     lab: Lab, journal: Journal, injections: Sequence[Injection], *, with_data: bool = False
 ) -> list[Injection]:
     """Mark the injections whose instance was removed as gone, and return them. Raises StorageError."""
-    return [
-        await journal.move(i, InjectionEvent.TARGET_REMOVED, "its container was removed, which ended the fault")
-        for i in injections
-        if await is_instance_removed(lab, i, with_data=with_data)
-    ]
+    note = "its container was removed, which ended the fault"
+    closed = []
+    for injection in injections:
+        if await is_instance_removed(lab, injection, with_data=with_data):
+            closed.append(await journal.move(injection, InjectionEvent.TARGET_REMOVED, note))
+    return closed
 
 
 async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
@@ -333,9 +352,12 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
     last_error: PlatformError = PlatformError("no attempt was made")
     began = read_loop_time()
     deadline = began + pace.undo_s
-    refusals = 0
+    failed_attempts = 0  # counts only non-retryable errors
     pause = pace.poll_s
-    while refusals < MAX_ATTEMPTS and (remaining_s := deadline - read_loop_time()) > 0:
+    while failed_attempts < MAX_ATTEMPTS:
+        remaining_s = deadline - read_loop_time()
+        if remaining_s <= 0:
+            break
         try:
             async with asyncio.timeout(remaining_s):
                 try:
@@ -351,9 +373,9 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             if isinstance(error, RevertUnderWayError):  # Extend the deadline by the recovery time.
                 deadline = began + pace.undo_s + pace.verify_s
             if not error.retryable:
-                refusals += 1
+                failed_attempts += 1
         except TimeoutError:
-            if refusals or isinstance(last_error, RevertUnderWayError):  # Keep the more specific error.
+            if failed_attempts or isinstance(last_error, RevertUnderWayError):  # Keep the more specific error.
                 break
             host = f" ({undo['host']})" if len(lab.hosts) > 1 and undo.get("host") else ""
             last_error = PlatformError(
@@ -367,20 +389,21 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
 async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> list[Check]:
     """Poll until all checks have passed for `stable_s` or the deadline expires, and return the last checks."""
     deadline = read_loop_time() + pace.verify_s
-    well_since: float | None = None
+    healthy_since: float | None = None
     while True:
         checks = await _read_checks(kind.verify(lab, undo), pace)
         checks = checks + await _read_checks(verify_down_time(lab, undo), pace)
         checks = checks + await _read_checks(verify_log_limit(lab, undo), pace)
         now = read_loop_time()
-        if all(c.ok for c in checks):
-            if well_since is None:
-                well_since = now
-            if now - well_since >= pace.stable_s:
+        if all(check.ok for check in checks):
+            if healthy_since is None:
+                healthy_since = now
+            if now - healthy_since >= pace.stable_s:
                 return checks
         else:
-            well_since = None
-        if now >= deadline or any(not c.ok and c.final for c in checks):
+            healthy_since = None
+        has_final_failure = any(not check.ok and check.final for check in checks)
+        if now >= deadline or has_final_failure:
             return checks
         await asyncio.sleep(pace.poll_s)
 

@@ -154,7 +154,9 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         await pd_admin.request_pd(lab, "POST", f"/store/{store.id}/weight", {"leader": 0, "region": 1})
 
     async def check_effect(self, lab: LabT, undo: JoinUndoT) -> str:
-        if (store := await _find_store(lab, await self._identify_store(lab, undo))) is None:
+        identity = await self._identify_store(lab, undo)
+        store = await _find_store(lab, identity)
+        if store is None:
             raise NoEffectError(f"PD lists no new store at {undo['address']}")
         return f"PD lists the new store {store.id} at {store.address}"
 
@@ -172,23 +174,25 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
     async def verify(self, lab: LabT, undo: JoinUndoT) -> list[Check]:
         stores = await _list_stores(lab)
         identity = await self._identify_store(lab, undo)
-        own_store = next(filter(identity.matches, stores), None)
+        own_store = _select_store(stores, identity)
         if own_store is not None and own_store.state != TOMBSTONE_STATE:
             return [Check(ok=False, message=f"PD lists store {own_store.id} as {own_store.state}", final=False)]
         if await self.is_store_left(lab, undo):
             return [Check(ok=False, message="the new store's process or data still exists", final=False)]
+
         # Check only for a leftover limit of the removed store.
-        strays = set(await _read_limits(lab)) - set(undo["limits"]) - {str(store.id) for store in stores}
-        limits = f"PD still has a limit for store {min(strays)}" if strays else "PD has no store limit left for it"
-        checks = [Check(ok=True, message=_describe_departure(undo, own_store)), Check(not strays, limits, final=False)]
-        for other_store in stores:
-            if other_store.address == undo["address"] and other_store != own_store:
-                checks.append(
-                    Check(
-                        ok=True,
-                        message=f"store {other_store.id} at the same address was kept: it may be a different store",
-                    )
-                )
+        listed_ids = {str(store.id) for store in stores}
+        leftover_ids = set(await _read_limits(lab)) - set(undo["limits"]) - listed_ids
+        checks = [Check(ok=True, message=_describe_departure(undo, own_store))]
+        if leftover_ids:
+            checks.append(Check(ok=False, message=f"PD still has a limit for store {min(leftover_ids)}", final=False))
+        else:
+            checks.append(Check(ok=True, message="PD has no store limit left for it", final=False))
+
+        for store in stores:
+            if store.address == undo["address"] and store != own_store:
+                message = f"store {store.id} at the same address was kept: it may be a different store"
+                checks.append(Check(ok=True, message=message))
         return checks
 
     def describe_revert(self, undo: JoinUndoT) -> str:
@@ -202,24 +206,9 @@ async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, addres
     """Plan the addition and later removal of a store configured like the target. Raises PlatformError."""
     if len(spec.targets) > 1:
         raise PlatformError("only one store can join at a time; specify one target")
-    stores = await _list_stores(lab)
-    if tombstones := [str(store.id) for store in stores if store.state == TOMBSTONE_STATE]:
-        raise PlatformError(
-            f"PD can only remove all tombstones at once, and one exists for store {', '.join(tombstones)}; remove it "
-            "with `pd-ctl store remove-tombstone` or `tiup cluster prune`"
-        )
-    voter_count = (await lab.pd_queries.read_placement()).most_voters
-    staying_stores = [store for store in stores if store.state not in LEAVING_STATES]
-    if len(staying_stores) < voter_count:
-        raise PlatformError(
-            f"scale-in would be impossible: {len(staying_stores)} stores would remain for {voter_count} replicas"
-        )
-    if any(store.address == address for store in stores):
-        raise PlatformError(f"PD already has a store at {address}")
-    members = map(
-        read_mapping, read_list(read_mapping(await pd_admin.request_pd(lab, "GET", "/members")).get("members"))
-    )
-    endpoints = [str(url).rpartition("://")[2] for member in members for url in read_list(member.get("client_urls"))]
+    await _require_removable_store(lab, address)
+
+    endpoints = await _list_pd_endpoints(lab)
     labels = (await lab.pd_queries.read_store_labels()).get(target.service, {})
     replication = read_mapping(await pd_admin.request_pd(lab, "GET", "/config/replicate"))
     # With this setting, PD rejects a store that has labels other than the location labels.
@@ -235,20 +224,51 @@ async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, addres
     }
 
 
+async def _require_removable_store(lab: Lab, address: str) -> None:
+    """Raise PlatformError unless a store can be added at this address and later be removed without side effects."""
+    stores = await _list_stores(lab)
+    if tombstones := [str(store.id) for store in stores if store.state == TOMBSTONE_STATE]:
+        raise PlatformError(
+            f"PD can only remove all tombstones at once, and one exists for store {', '.join(tombstones)}; remove it "
+            "with `pd-ctl store remove-tombstone` or `tiup cluster prune`"
+        )
+
+    voter_count = (await lab.pd_queries.read_placement()).most_voters
+    staying_stores = [store for store in stores if store.state not in LEAVING_STATES]
+    if len(staying_stores) < voter_count:
+        raise PlatformError(
+            f"scale-in would be impossible: {len(staying_stores)} stores would remain for {voter_count} replicas"
+        )
+
+    if any(store.address == address for store in stores):
+        raise PlatformError(f"PD already has a store at {address}")
+
+
+async def _list_pd_endpoints(lab: Lab) -> list[str]:
+    """Return the client addresses of all PD members, without the URL scheme."""
+    response = read_mapping(await pd_admin.request_pd(lab, "GET", "/members"))
+    endpoints: list[str] = []
+    for member in read_list(response.get("members")):
+        urls = read_list(read_mapping(member).get("client_urls"))
+        endpoints.extend(str(url).rpartition("://")[2] for url in urls)
+    return endpoints
+
+
 def has_label(undo: JoinUndo) -> bool:
     """Return whether the new store is started with `STORE_LABEL`."""
     return STORE_LABEL in undo["config"]
 
 
-def _format_config(of_target: Mapping[str, Any], labels: Mapping[str, str]) -> str:
-    encryption = read_mapping(read_mapping(of_target.get("security")).get("encryption"))
+def _format_config(target_config: Mapping[str, Any], labels: Mapping[str, str]) -> str:
+    encryption = read_mapping(read_mapping(target_config.get("security")).get("encryption"))
     if encryption.get("data-encryption-method", "plaintext") != "plaintext":
         raise PlatformError("the stores use encryption at rest, and the new store would be unencrypted")
     # TiKV's defaults assume a dedicated host. The target's usage limit is known to fit this one.
-    target_bytes = int(min(parse_size(str(of_target.get(USAGE_KEY))) or 0, STORE_LIMIT_BYTES))
+    usage_limit = parse_size(str(target_config.get(USAGE_KEY))) or 0
+    target_bytes = int(min(usage_limit, STORE_LIMIT_BYTES))
     settings = build_store_defaults({}, MemoryBudget(host_bytes=target_bytes))
     for section, names in _COPIED_SETTINGS.items():
-        values = read_mapping(of_target.get(section))
+        values = read_mapping(target_config.get(section))
         settings |= {f"{section}.{name}": values[name] for name in names if values.get(name)}
     settings |= {f"server.labels.{json.dumps(name)}": value for name, value in labels.items()}
     return "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items())
@@ -276,9 +296,9 @@ async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], A
         raise RevertUnderWayError(f"store {store.id} is empty but not yet a tombstone")
     await asyncio.sleep(NOTICE_S)
     await stop()
-    if all(
-        other_store.id == store.id for other_store in await _list_stores(lab) if other_store.state == TOMBSTONE_STATE
-    ):
+    # PD can only remove all tombstones at once, so keep this one if there are others.
+    tombstones = [listed for listed in await _list_stores(lab) if listed.state == TOMBSTONE_STATE]
+    if all(tombstone.id == store.id for tombstone in tombstones):
         await pd_admin.request_pd(lab, "DELETE", "/stores/remove-tombstone")
 
 
@@ -293,7 +313,14 @@ def _describe_departure(undo: JoinUndo, tombstone: ListedStore | None) -> str:
 
 
 async def _find_store(lab: Lab, identity: StoreIdentity) -> ListedStore | None:
-    return next(filter(identity.matches, await _list_stores(lab)), None)
+    return _select_store(await _list_stores(lab), identity)
+
+
+def _select_store(stores: list[ListedStore], identity: StoreIdentity) -> ListedStore | None:
+    for store in stores:
+        if identity.matches(store):
+            return store
+    return None
 
 
 async def _list_stores(lab: Lab) -> list[ListedStore]:
@@ -307,15 +334,21 @@ async def _list_stores(lab: Lab) -> list[ListedStore]:
 
 def _parse_store(row: Mapping[str, Any]) -> ListedStore:
     store = read_mapping(row.get("store"))
-    labels = map(read_mapping, read_list(store.get("labels")))
     return ListedStore(
         id=parse_int(store.get("id")) or 0,
         address=str(store.get("address")),
         state=str(store.get("state_name")),
         replicas=parse_int(read_mapping(row.get("status")).get("region_count")) or 0,
-        injection=next((str(label.get("value")) for label in labels if label.get("key") == STORE_LABEL), ""),
+        injection=_read_injection_label(store),
         started_s=parse_int(store.get("start_timestamp")) or 0,
     )
+
+
+def _read_injection_label(store: Mapping[str, Any]) -> str:
+    for label in map(read_mapping, read_list(store.get("labels"))):
+        if label.get("key") == STORE_LABEL:
+            return str(label.get("value"))
+    return ""
 
 
 async def _read_limits(lab: Lab) -> Mapping[str, Any]:

@@ -21,8 +21,9 @@ async def open_store_endpoint(lab: Lab, instance: InstanceFacts, address: str) -
 async def open_member_endpoint(lab: Lab, member: str) -> Endpoint:
     """Return the endpoint of a PD member. Raises PlatformError."""
     instances = await lab.request_once("members' endpoints", lab.list_reachable, MEMBERS_CACHE_S)
-    instance = next((instance for instance in instances if instance.service == member and instance.running), None)
-    if instance is None:
+    matches = [instance for instance in instances if instance.service == member and instance.running]
+    if not matches:
         raise PlatformError(f"{member} is not running")
+    instance = matches[0]
     host, port = await lab.open_port(instance, int(PD_PORT.removesuffix("/tcp")))
     return Endpoint(member, host, port, (*instance.addresses, instance.service, instance.name))

@@ -25,7 +25,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 
 from console.model.cluster import Cluster
@@ -98,69 +98,96 @@ def select_targets(
     if SIDES_PATTERN.fullmatch(text):
         raise SelectorError(f"{text}: only cut-between accepts a two-sided selector")
     if text == "majority":
-        fitting_instances = [c for c in instances if c.role in roles]
-        text = f"random:{len(fitting_instances) // 2 + 1}"
-    ordered_instances = sorted(instances, key=lambda c: natural_sort_key(c.service))
-    may_be_id = len(text) >= MIN_ID_LENGTH
-    exact = [c for c in ordered_instances if text in (c.service, c.name) or (may_be_id and c.id.startswith(text))]
-    if exact:
-        return exact[:1]
+        eligible = [each for each in instances if each.role in roles]
+        text = f"random:{len(eligible) // 2 + 1}"
+
+    ordered_instances = _sort_by_service(instances)
+    exact_matches = [each for each in ordered_instances if _is_exact_match(text, each)]
+    if exact_matches:
+        return [exact_matches[0]]
+
     if text == WHOLE_PD and roles == (Role.PD,):
         text = "pd-leader"
     peers, leader = region_holders or RegionHolders([], None)
     if text == HOTTEST_STORE:
-        return [c for c in ordered_instances if c.service == leader]
+        return [each for each in ordered_instances if each.service == leader]
     if match := REGION_PATTERN.fullmatch(text):
         holders = peers if match["which"] == "stores" else [leader]
-        return [c for c in ordered_instances if c.service in holders]
-    fitting_instances = [c for c in ordered_instances if c.role in roles]
+        return [each for each in ordered_instances if each.service in holders]
+
+    eligible = [each for each in ordered_instances if each.role in roles]
     if NAMES_PATTERN.fullmatch(text):
-        return _select_names(text, ordered_instances, fitting_instances)
+        return _select_names(text, ordered_instances, eligible)
     if match := PLACE_PATTERN.fullmatch(text):
         domain_type = DomainType(match["kind"])
         locations = map_locations(domain_type, instances, cluster)
-        return _select_domain(domain_type, match["place"], fitting_instances, locations, rng)
+        return _select_domain(domain_type, match["place"], eligible, locations, rng)
     if match := LABEL_PATTERN.fullmatch(text):
-        return [c for c in fitting_instances if c.labels.get(match["key"]) == match["value"]]
-    chosen_at_random = _choose_at_random(text, [c for c in fitting_instances if c.running and not c.paused], rng)
+        return [each for each in eligible if each.labels.get(match["key"]) == match["value"]]
+
+    active_instances = [each for each in eligible if each.running and not each.paused]
+    chosen_at_random = _choose_at_random(text, active_instances, rng)
     if chosen_at_random is not None:
         return chosen_at_random
     if text in ROLES_BY_GROUP:
-        return [c for c in fitting_instances if c.role in ROLES_BY_GROUP[text]]
-    named_instances = _find_by_role(text, cluster, ordered_instances)
-    return [c for c in ordered_instances if c.service in named_instances]
+        return [each for each in eligible if each.role in ROLES_BY_GROUP[text]]
+    names = _find_by_role(text, cluster, ordered_instances)
+    return [each for each in ordered_instances if each.service in names]
+
+
+def _sort_by_service(instances: Iterable[InstanceFacts]) -> list[InstanceFacts]:
+    return sorted(instances, key=lambda instance: natural_sort_key(instance.service))
+
+
+def _is_exact_match(text: str, instance: InstanceFacts) -> bool:
+    if text in (instance.service, instance.name):
+        return True
+    return len(text) >= MIN_ID_LENGTH and instance.id.startswith(text)
 
 
 def select_sides(
     selector: str, instances: Instances, select: Callable[[str], list[InstanceFacts]]
 ) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
     """Return the two sides of a partition. The far side defaults to the next store. Raises SelectorError."""
-    if (sides := SIDES_PATTERN.fullmatch(selector.strip())) is None:
+    sides = SIDES_PATTERN.fullmatch(selector.strip())
+    if sides is None:
         near_side = select(selector)
-        stores = sorted((c for c in instances if c.role is Role.STORE), key=lambda c: natural_sort_key(c.service))
-        start = stores.index(near_side[-1]) if near_side and near_side[-1] in stores else 0
-        in_turn = stores[start:] + stores[:start]  # Wrap around to the first store.
-        far_side = [c for c in in_turn if c.running and c not in near_side][:1]
+        far_side = _select_next_store(near_side, instances)
     else:
         near_side = select(sides["near"])
         far_side = select(sides["far"])
-    if near_side and (not far_side or any(c in near_side or c.role is not Role.STORE for c in far_side)):
+
+    are_other_stores = all(each.role is Role.STORE and each not in near_side for each in far_side)
+    is_far_side_valid = bool(far_side) and are_other_stores
+    if near_side and not is_far_side_valid:
         raise SelectorError(f"{selector}: the far side must be other stores, as in tikv0~tikv1 or zone:a~zone:b")
     return near_side, far_side
 
 
-def _select_names(text: str, instances: Instances, fitting_instances: Instances) -> list[InstanceFacts]:
+def _select_next_store(near_side: Instances, instances: Instances) -> list[InstanceFacts]:
+    """Return the first running store after the near side, wrapping around. The list is empty if there is none."""
+    stores = _sort_by_service(each for each in instances if each.role is Role.STORE)
+    start = 0
+    if near_side and near_side[-1] in stores:
+        start = stores.index(near_side[-1])
+    for store in stores[start:] + stores[:start]:
+        if store.running and store not in near_side:
+            return [store]
+    return []
+
+
+def _select_names(text: str, instances: Instances, eligible: Instances) -> list[InstanceFacts]:
     """Return the instances with these names. Patterns match only instances that the fault can target."""
     selected: dict[str, InstanceFacts] = {}
     for name in filter(None, re.split(r"[,\s]+", text)):
         is_pattern = "*" in name or "?" in name
-        candidates = fitting_instances if is_pattern else instances
-        named_instances = [c for c in candidates if fnmatchcase(c.service, name) or c.name == name]
+        candidates = eligible if is_pattern else instances
+        named_instances = [each for each in candidates if fnmatchcase(each.service, name) or each.name == name]
         if not named_instances:
-            candidate_names = ", ".join(c.service for c in fitting_instances) or "none"
+            candidate_names = ", ".join(each.service for each in eligible) or "none"
             raise SelectorError(f"{name!r} matches no target; this fault can target {candidate_names}")
-        selected |= {c.id: c for c in named_instances}
-    return sorted(selected.values(), key=lambda c: natural_sort_key(c.service))
+        selected |= {each.id: each for each in named_instances}
+    return _sort_by_service(selected.values())
 
 
 def find_selected_domain(selector: str, targets: Instances, instances: Instances, cluster: Cluster) -> str:
@@ -188,55 +215,70 @@ def _select_domain(
 
 def _choose_at_random(text: str, candidates: Instances, rng: random.Random) -> list[InstanceFacts] | None:
     """Return randomly chosen targets, or None if the selector is not random."""
-    for pattern, count in _RANDOM_SELECTORS:
-        if match := pattern.fullmatch(text):
-            if role := match.groupdict().get("role"):
-                candidates = [c for c in candidates if c.role is Role(role)]
-            elif pattern is not RANDOM_PATTERN:
-                candidates = [c for c in candidates if c.role is Role.STORE] or candidates
-            wanted_count = count(match, len(candidates))
-            if match.groupdict().get("seed"):
-                rng = random.Random(int(match["seed"]))
-            return sorted(
-                rng.sample(candidates, min(wanted_count, len(candidates))), key=lambda c: natural_sort_key(c.service)
-            )
-    return None
+    if match := RANDOM_PATTERN.fullmatch(text):
+        if match["role"]:
+            candidates = [each for each in candidates if each.role is Role(match["role"])]
+        count = _parse_count(match)
+    elif match := ALL_BUT_PATTERN.fullmatch(text):
+        candidates = _prefer_stores(candidates)
+        count = _parse_count(match)
+    elif match := SHARE_PATTERN.fullmatch(text):
+        candidates = _prefer_stores(candidates)
+        count = _count_share(match, len(candidates))
+    else:
+        return None
+
+    if match["seed"]:
+        rng = random.Random(int(match["seed"]))
+    return _sort_by_service(rng.sample(candidates, min(count, len(candidates))))
 
 
-def _count_share(match: re.Match[str], among: int) -> int:
+def _prefer_stores(candidates: Instances) -> Instances:
+    """Return the stores among the candidates, or all candidates if none is a store."""
+    return [each for each in candidates if each.role is Role.STORE] or candidates
+
+
+def _count_share(match: re.Match[str], total: int) -> int:
     percent = float(match["share"])
     if not 0 < percent <= 100:
         raise SelectorError(f"{match[0]}: percentage must be above 0% and at most 100%")
-    return max(1, int(among * percent / 100))
+    return max(1, int(total * percent / 100))
 
 
-def _parse_count(match: re.Match[str], among: int) -> int:
-    del among
-    wanted_count = int(match["n"] or 1)
-    if wanted_count < 1:
+def _parse_count(match: re.Match[str]) -> int:
+    count = int(match["n"] or 1)
+    if count < 1:
         raise SelectorError(f"{match[0]}: must select at least one target")
-    return wanted_count
-
-
-_Count = Callable[[re.Match[str], int], int]
-_RANDOM_SELECTORS: tuple[tuple[re.Pattern[str], _Count], ...] = (
-    (RANDOM_PATTERN, _parse_count),
-    (ALL_BUT_PATTERN, _parse_count),
-    (SHARE_PATTERN, _count_share),
-)
+    return count
 
 
 def _find_by_role(text: str, cluster: Cluster, instances: Instances) -> set[str]:
     if text == "load":
-        return {c.service for c in instances if c.role is Role.LOAD}
+        return {each.service for each in instances if each.role is Role.LOAD}
     if text == "pd-leader":
         return {cluster.leader} if cluster.leader else set()
     if text == "pd-follower":
-        followers = [c.service for c in instances if c.role is Role.PD and c.running and c.service != cluster.leader]
-        return set(followers[:1]) if cluster.leader else set()
+        return _find_first_follower(cluster, instances)
     if text == "store-with-most-leaders":
-        leaders_by_store = {n: s.pd.leaders for n, s in cluster.stores.items() if s.pd and s.pd.leaders is not None}
-        if leaders_by_store:
-            by_name = sorted(leaders_by_store, key=natural_sort_key)  # Break ties by name.
-            return {max(by_name, key=leaders_by_store.__getitem__)}
+        return _find_store_with_most_leaders(cluster)
     return set()
+
+
+def _find_first_follower(cluster: Cluster, instances: Instances) -> set[str]:
+    if not cluster.leader:
+        return set()
+    for instance in instances:
+        if instance.role is Role.PD and instance.running and instance.service != cluster.leader:
+            return {instance.service}
+    return set()
+
+
+def _find_store_with_most_leaders(cluster: Cluster) -> set[str]:
+    leaders_by_store = {}
+    for name, store in cluster.stores.items():
+        if store.pd and store.pd.leaders is not None:
+            leaders_by_store[name] = store.pd.leaders
+    if not leaders_by_store:
+        return set()
+    names = sorted(leaders_by_store, key=natural_sort_key)  # Break ties by name.
+    return {max(names, key=lambda name: leaders_by_store[name])}

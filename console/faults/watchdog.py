@@ -96,7 +96,13 @@ class WatchdogState:
 
     def list_overdue(self) -> list[Injection]:
         """Return the live injections that are overdue or whose console has died."""
-        return [i for i in self.live if not i.state.stuck and (_is_overdue(i) or not self._is_owner_alive(i))]
+        overdue = []
+        for injection in self.live:
+            if injection.state.stuck:
+                continue
+            if _is_overdue(injection) or not self._is_owner_alive(injection):
+                overdue.append(injection)
+        return overdue
 
     def _is_owner_alive(self, injection: Injection) -> bool:
         console = self.console

@@ -152,7 +152,8 @@ def _runs_only_transactions(instances: Sequence[InstanceFacts]) -> bool:
 
 def _require_raw_clients(instances: Sequence[InstanceFacts], writer: Writer, *, is_declared: bool) -> None:
     types = {each.service: _read_client_type(each) for each in instances if each.role is Role.LOAD}
-    if transactional := next((name for name, kind in types.items() if kind == "txn"), None):
-        raise _NoConsentError(f"{transactional} uses transactions, and RawKV writes would corrupt transactional data")
+    for name, client_type in types.items():
+        if client_type == "txn":
+            raise _NoConsentError(f"{name} uses transactions, and RawKV writes would corrupt transactional data")
     if not is_declared and "raw" not in types.values():
         raise _NoConsentError(_NOT_KNOWN_RAW_BY_WRITER[writer])

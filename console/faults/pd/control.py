@@ -91,8 +91,9 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
         names = await lab.pd_queries.map_member_names()
         if leader != names.get(target.service, target.service):
             raise PlatformError(f"the PD leader is {leader}, not {target.service}; use the selector pd-leader")
-        running = [names.get(o.service, o.service) for o in spec.others if o.role is Role.PD and o.running]
-        followers = sorted(n for n in running if n != leader)
+        running = [other for other in spec.others if other.role is Role.PD and other.running]
+        running_names = [names.get(member.service, member.service) for member in running]
+        followers = sorted(name for name in running_names if name != leader)
         if not followers:
             raise PlatformError("no other PD member can become leader")
         return {**build_undo(target), "from": leader, "to": followers[0]}
@@ -118,7 +119,8 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
             leader = await pd_admin.find_leader(lab)
         except PlatformError as error:
             return [Check(ok=False, message=str(error), final=False)]
-        return [Check(leader == undo["from"], f"{leader} is the PD leader", final=leader == undo["from"])]
+        is_restored = leader == undo["from"]
+        return [Check(is_restored, f"{leader} is the PD leader", final=is_restored)]
 
     def describe_revert(self, undo: TransferUndo) -> str:
         return f"POST /leader/transfer/{undo['from']}"
@@ -130,10 +132,10 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
     spec = FAULTS[FaultWord.EVICTION].with_mechanism(f"POST /schedulers {EVICT_SCHEDULER}")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
-        number = await lab.pd_queries.find_store_id(target.service)
-        if number in await list_evicted_stores(lab):
+        store_id = await lab.pd_queries.find_store_id(target.service)
+        if store_id in await list_evicted_stores(lab):
             raise PlatformError(f"{target.service} already has a leader eviction that this console did not create")
-        return {**build_undo(target), "store": number}
+        return {**build_undo(target), "store": store_id}
 
     async def apply(self, lab: Lab, undo: StoreUndo) -> None:
         await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": EVICT_SCHEDULER, "store_id": undo["store"]})
@@ -188,9 +190,8 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
 
     async def verify(self, lab: Lab, undo: InstanceUndo) -> list[Check]:
         is_removed = not await _is_running(lab, self._scheduler)
-        return [
-            Check(is_removed, f"PD {'no longer' if is_removed else 'still'} runs {self._scheduler}", final=is_removed)
-        ]
+        state = "no longer runs" if is_removed else "still runs"
+        return [Check(is_removed, f"PD {state} {self._scheduler}", final=is_removed)]
 
     def describe_revert(self, undo: InstanceUndo) -> str:
         merge_note = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
@@ -221,12 +222,18 @@ async def _is_running(lab: Lab, scheduler: str) -> bool:
     if scheduler in await list_schedulers(lab):
         return True
     schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
-    stored = schedule.get("schedulers-v2") if isinstance(schedule, dict) else None
-    if isinstance(stored, list):
-        for entry in stored:
-            if isinstance(entry, dict) and f"{entry.get('type')}-scheduler" == scheduler and not entry.get("disable"):
-                raise PlatformError(f"PD has {scheduler} in its config but has not started it yet", retryable=True)
+    if _is_configured(schedule, scheduler):
+        raise PlatformError(f"PD has {scheduler} in its config but has not started it yet", retryable=True)
     return False
+
+
+def _is_configured(schedule: object, scheduler: str) -> bool:
+    """Return whether PD's schedule config has an enabled entry for the scheduler."""
+    entries = schedule.get("schedulers-v2") if isinstance(schedule, dict) else None
+    if not isinstance(entries, list):
+        return False
+    enabled = [entry for entry in entries if isinstance(entry, dict) and not entry.get("disable")]
+    return any(f"{entry.get('type')}-scheduler" == scheduler for entry in enabled)
 
 
 async def list_evicted_stores(lab: Lab) -> set[int]:
@@ -240,7 +247,9 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
             return set()
         raise
     ranges = config.get("store-id-ranges") if isinstance(config, dict) else None
-    return {int(k) for k in ranges} if isinstance(ranges, dict) else set()
+    if not isinstance(ranges, dict):
+        return set()
+    return {int(store_id) for store_id in ranges}
 
 
 class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
@@ -250,13 +259,15 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     spec = FAULTS[FaultWord.SCHEDULING_STOPPED].with_mechanism("POST /config?ttlSecond=... with every schedule limit 0")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ScheduleUndo:
-        before = await pd_admin.request_pd(lab, "GET", "/config/schedule")
-        limits = {k: before[k] for k in SCHEDULE_LIMITS if isinstance(before, dict) and k in before}
+        schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
+        limits = {}
+        if isinstance(schedule, dict):
+            limits = {name: schedule[name] for name in SCHEDULE_LIMITS if name in schedule}
         return {**build_undo(target), "limits": limits, "seconds": int(spec.duration_s) + EXTRA_LIFETIME_S}
 
     async def apply(self, lab: Lab, undo: ScheduleUndo) -> None:
-        zero = {f"schedule.{k}": 0 for k in undo["limits"]}
-        await pd_admin.request_pd(lab, "POST", f"/config?ttlSecond={undo['seconds']}", zero)
+        zero_limits = {f"schedule.{name}": 0 for name in undo["limits"]}
+        await pd_admin.request_pd(lab, "POST", f"/config?ttlSecond={undo['seconds']}", zero_limits)
 
     async def check_effect(self, lab: Lab, undo: ScheduleUndo) -> str:
         # PD does not expose temporary values in its config, so we can only check that it accepted the request.
@@ -264,15 +275,15 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
         return f"PD accepted {len(undo['limits'])} limits of 0 for {undo['seconds']}s"
 
     async def revert(self, lab: Lab, undo: ScheduleUndo) -> None:
-        await pd_admin.request_pd(
-            lab, "POST", "/config?ttlSecond=0", {f"schedule.{k}": v for k, v in undo["limits"].items()}
-        )
+        original_limits = {f"schedule.{name}": value for name, value in undo["limits"].items()}
+        await pd_admin.request_pd(lab, "POST", "/config?ttlSecond=0", original_limits)
 
     async def verify(self, lab: Lab, undo: ScheduleUndo) -> list[Check]:
         schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
-        wrong = [k for k, v in undo["limits"].items() if not isinstance(schedule, dict) or schedule.get(k) != v]
-        message = f"{wrong[0]} was not restored" if wrong else "PD schedule limits restored; temporary limits removed"
-        return [Check(not wrong, message, final=not wrong)]
+        for name, original in undo["limits"].items():
+            if not isinstance(schedule, dict) or schedule.get(name) != original:
+                return [Check(ok=False, message=f"{name} was not restored", final=False)]
+        return [Check(ok=True, message="PD schedule limits restored; temporary limits removed")]
 
     def describe_revert(self, undo: ScheduleUndo) -> str:
         return f"POST /config?ttlSecond=0 removes {len(undo['limits'])} temporary limits"
@@ -284,12 +295,12 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     spec = FAULTS[FaultWord.STORE_LIMIT].with_mechanism("POST /store/{id}/limit")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreLimitUndo:
-        number = await lab.pd_queries.find_store_id(target.service)
+        store_id = await lab.pd_queries.find_store_id(target.service)
         limits = await pd_admin.request_pd(lab, "GET", "/stores/limit")
-        before = limits.get(str(number)) if isinstance(limits, dict) else None
+        before = limits.get(str(store_id)) if isinstance(limits, dict) else None
         if not isinstance(before, dict) or not before:
-            raise PlatformError(f"PD reports no limits for store {number}, so they could not be restored")
-        return {**build_undo(target), "store": number, "before": before, "rate": spec.params["rate"]}
+            raise PlatformError(f"PD reports no limits for store {store_id}, so they could not be restored")
+        return {**build_undo(target), "store": store_id, "before": before, "rate": spec.params["rate"]}
 
     async def apply(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in undo["before"]:
@@ -304,7 +315,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     async def check_effect(self, lab: Lab, undo: StoreLimitUndo) -> str:
         limits = await self._read_limits(lab, undo)
-        if any(abs(limits.get(k, -1) - undo["rate"]) > RATE_TOLERANCE for k in undo["before"]):
+        if any(_is_rate_different(limits, kind, undo["rate"]) for kind in undo["before"]):
             raise NoEffectError(f"PD's limits for store {undo['store']} are {limits}")
         return f"store {undo['store']} may move {undo['rate']:g} peers per minute"
 
@@ -313,19 +324,24 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     async def revert(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in self._list_changed_limits(await self._read_limits(lab, undo), undo):
-            spec = {"type": kind, "rate": undo["before"][kind]}
-            await pd_admin.request_pd(lab, "POST", f"/store/{undo['store']}/limit", spec)
+            body = {"type": kind, "rate": undo["before"][kind]}
+            await pd_admin.request_pd(lab, "POST", f"/store/{undo['store']}/limit", body)
 
     def _list_changed_limits(self, limits: dict[str, float], undo: StoreLimitUndo) -> list[str]:
-        return [k for k, v in undo["before"].items() if abs(limits.get(k, -1) - v) > RATE_TOLERANCE]
+        return [kind for kind, rate in undo["before"].items() if _is_rate_different(limits, kind, rate)]
 
     async def verify(self, lab: Lab, undo: StoreLimitUndo) -> list[Check]:
-        wrong = self._list_changed_limits(await self._read_limits(lab, undo), undo)
-        state = "limits not restored" if wrong else "limits restored"
-        return [Check(not wrong, f"store {undo['store']}: {state}", final=not wrong)]
+        is_restored = not self._list_changed_limits(await self._read_limits(lab, undo), undo)
+        state = "limits restored" if is_restored else "limits not restored"
+        return [Check(is_restored, f"store {undo['store']}: {state}", final=is_restored)]
 
     def describe_revert(self, undo: StoreLimitUndo) -> str:
         return f"POST /store/{undo['store']}/limit with {undo['before']}"
+
+
+def _is_rate_different(limits: dict[str, float], kind: str, expected_rate: float) -> bool:
+    rate = limits.get(kind, -1)  # A missing limit differs from every valid rate.
+    return abs(rate - expected_rate) > RATE_TOLERANCE
 
 
 CONTROL_PLANE_KINDS: tuple[FaultKind[Lab, Any], ...] = (

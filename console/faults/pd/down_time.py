@@ -33,6 +33,7 @@ from . import admin as pd_admin
 DOWN_TIME: Final = "down_time"  # the parameter name, and its key in the revert plan
 MIN_DOWN_S = 40  # half of this must cover two TiKV election timeouts
 PD_SETTING = "max-store-down-time"
+# The shortened value of each store setting, as a fraction of the down time.
 _SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-check-interval": 0.5}
 
 
@@ -44,25 +45,31 @@ async def plan_down_time(
         return {}
     if seconds < MIN_DOWN_S or any(target.role is not Role.STORE for target in targets):
         raise PlatformError(f"{DOWN_TIME} applies only to stores and must be 0 or at least {MIN_DOWN_S}s")
-    if other_injection := next((i for i in live_injections if DOWN_TIME in i.undo), None):
-        raise PlatformError(f"injection {other_injection.id} already shortened the down time")
+    for injection in live_injections:
+        if DOWN_TIME in injection.undo:
+            raise PlatformError(f"injection {injection.id} already shortened the down time")
+
     replicas = (await lab.pd_queries.read_placement()).most_voters
-    leaving_stores = {target.service for target in targets}
-    up_stores = {
-        row["component"] for row in await lab.pd_queries.list_stores() if row["state"] == "Up" and not row["engine"]
-    }
-    staying_stores = [
-        c for c in await lab.list_reachable() if c.service in up_stores - leaving_stores and c.running and not c.paused
-    ]
+    staying_stores = await _list_staying_stores(lab, targets)
     if len(staying_stores) < replicas:
         raise PlatformError(
             f"a repair requires a spare store: {pluralize(len(staying_stores), 'store')} would remain for {replicas} "
             f"replicas; start the cluster with {replicas + len(targets)} stores"
         )
+
     await require_volatile_settings(lab, staying_stores)
     values = await asyncio.gather(*(_read_store(lab, store) for store in staying_stores))
     stores = {store.service: store_value for store, store_value in zip(staying_stores, values, strict=True)}
     return {DOWN_TIME: {"seconds": int(seconds), "pd": await _read_pd(lab), "stores": stores}}
+
+
+async def _list_staying_stores(lab: Lab, targets: Sequence[InstanceFacts]) -> list[InstanceFacts]:
+    """Return the TiKV stores that are up and are not targets."""
+    rows = await lab.pd_queries.list_stores()
+    up_names = {row["component"] for row in rows if row["state"] == "Up" and not row["engine"]}
+    staying_names = up_names - {target.service for target in targets}
+    active = [instance for instance in await lab.list_reachable() if instance.running and not instance.paused]
+    return [instance for instance in active if instance.service in staying_names]
 
 
 def describe_down_time(undo: SettingsUndo) -> list[str]:
@@ -89,25 +96,26 @@ async def verify_down_time(lab: Lab, undo: SettingsUndo) -> list[Check]:
     """Verify that the original settings are restored. Raises PlatformError."""
     if not (plan := undo.get(DOWN_TIME)):
         return []
-    now = await _read_pd(lab)
-    wrong = [
-        c.service
-        for c in await list_running(lab, plan["stores"])
-        if await _read_store(lab, c) != plan["stores"][c.service]
-    ]
+    pd_value = await _read_pd(lab)
+    not_restored = []
+    for store in await list_running(lab, plan["stores"]):
+        if await _read_store(lab, store) != plan["stores"][store.service]:
+            not_restored.append(store.service)
+    names = ", ".join(not_restored) or "no store"
     return [
-        Check(now == plan["pd"], f"PD's {PD_SETTING} is {now}", final=False),
-        Check(not wrong, f"{', '.join(wrong) or 'no store'} has a shortened max-peer-down-duration", final=False),
+        Check(pd_value == plan["pd"], f"PD's {PD_SETTING} is {pd_value}", final=False),
+        Check(not not_restored, f"{names} has a shortened max-peer-down-duration", final=False),
     ]
 
 
-async def _write_all(lab: Lab, of_pd: str, by_store: Mapping[str, Mapping[str, str]]) -> None:
-    write_pd = pd_admin.request_pd(lab, "POST", "/config", {f"schedule.{PD_SETTING}": of_pd})
+async def _write_all(lab: Lab, pd_value: str, by_store: Mapping[str, Mapping[str, str]]) -> None:
+    write_pd = pd_admin.request_pd(lab, "POST", "/config", {f"schedule.{PD_SETTING}": pd_value})
     await finish_all((write_pd, write_raft_settings(lab, by_store)))
 
 
 async def _read_pd(lab: Lab) -> str:
-    return _read_duration("PD", read_mapping(await pd_admin.request_pd(lab, "GET", "/config/schedule")), PD_SETTING)
+    schedule = read_mapping(await pd_admin.request_pd(lab, "GET", "/config/schedule"))
+    return _read_duration("PD", schedule, PD_SETTING)
 
 
 async def _read_store(lab: Lab, store: InstanceFacts) -> dict[str, str]:

@@ -38,7 +38,8 @@ async def plan_handover(lab: Lab, target: InstanceFacts, spec: InjectionSpec) ->
 
     if target.role is Role.PD:
         names = await lab.pd_queries.map_member_names()
-        others = [each for each in spec.others if each.role is Role.PD and each.running and each.id != target.id]
+        running_members = [each for each in spec.others if each.role is Role.PD and each.running]
+        others = [each for each in running_members if each.id != target.id]
         if others:
             successor = min(names.get(each.service, each.service) for each in others)
             return {"member": names.get(target.service, target.service), "successor": successor}

@@ -118,14 +118,15 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> LabelUndo:
         labels = (await lab.pd_queries.read_store_labels()).get(target.service) or {}
-        key = next(
-            (name for name in (*await lab.pd_queries.read_location_labels(), *sorted(labels)) if name in labels), None
-        )
-        if key is None:
+        location_labels = await lab.pd_queries.read_location_labels()
+        candidates = [name for name in location_labels if name in labels] or sorted(labels)
+        if not candidates:
             raise PlatformError(f"{target.service} has no label to remove (set one with `tikv-server --labels`)")
+        key = candidates[0]
+
         rules = await list_rules(lab)
-        spare = await _count_candidate_stores(lab) > reduce_rules(rules)["replicas"]
-        if spare and key in _list_constrained_labels(rules):
+        has_spare_store = await _count_candidate_stores(lab) > reduce_rules(rules)["replicas"]
+        if has_spare_store and key in _list_constrained_labels(rules):
             raise PlatformError(f"a placement rule requires {key} and spare stores exist: PD would move replicas")
         return {
             **build_undo(target),
@@ -158,10 +159,10 @@ class MissingLabel(_PlacementFault[LabelUndo]):
         response = await pd_admin.request_pd(lab, "GET", f"/store/{undo['store']}")
         store = response.get("store") if isinstance(response, dict) else None
         labels = store.get("labels") if isinstance(store, dict) else None
-        matching_labels = [
-            label for label in labels or () if isinstance(label, dict) and label.get("key") == undo["label"]
-        ]
-        return str(matching_labels[0].get("value")) if matching_labels else None
+        for label in labels or ():
+            if isinstance(label, dict) and label.get("key") == undo["label"]:
+                return str(label.get("value"))
+        return None
 
     def describe_revert(self, undo: LabelUndo) -> str:
         return f"POST /store/{undo['store']}/label with {undo['label']}={undo['value']}"
@@ -169,13 +170,20 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
 async def list_rules(lab: Lab, group: str = "") -> list[Mapping[str, Any]]:
     """Return the placement rules of one group, or of all groups by default. Raises PlatformError."""
-    response = await pd_admin.request_pd(lab, "GET", f"/config/rules/group/{group}" if group else "/config/rules")
-    return [rule for rule in response if isinstance(rule, dict)] if isinstance(response, list) else []
+    path = f"/config/rules/group/{group}" if group else "/config/rules"
+    response = await pd_admin.request_pd(lab, "GET", path)
+    if not isinstance(response, list):
+        return []
+    return [rule for rule in response if isinstance(rule, dict)]
 
 
 def _list_constrained_labels(rules: Iterable[Mapping[str, Any]]) -> set[str]:
-    constraints = (c for rule in rules for c in rule.get("label_constraints") or () if isinstance(c, dict))
-    return {str(c.get("key")) for c in constraints}
+    labels = set()
+    for rule in rules:
+        for constraint in rule.get("label_constraints") or ():
+            if isinstance(constraint, dict):
+                labels.add(str(constraint.get("key")))
+    return labels
 
 
 async def _count_candidate_stores(lab: Lab) -> int:

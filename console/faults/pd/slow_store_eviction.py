@@ -46,7 +46,9 @@ async def plan_release(lab: Lab) -> SettingsUndo:
         config = await _read_config(lab)
     except PlatformError:  # the revert result will report the eviction instead
         return {}
-    return {} if config is None or _list_held_stores(config) else {UNDO_KEY: _get_settings(config)}
+    if config is None or _list_held_stores(config):
+        return {}
+    return {UNDO_KEY: _get_settings(config)}
 
 
 async def release_store(lab: Lab, undo: Undo) -> list[Check]:
@@ -55,23 +57,23 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     Returns no checks if nothing was changed: there is no such eviction, the store is still slow, or the scheduler has
     been reconfigured since the fault started.
     """
-    wanted_store = undo.get(UNDO_KEY)
-    if not isinstance(wanted_store, dict):
+    original_settings = undo.get(UNDO_KEY)
+    if not isinstance(original_settings, dict):
         return []
     try:
         config = await _read_config(lab)
     except PlatformError:  # another fault may have taken PD down, which must not fail this revert
         return [Check(ok=True, message="PD did not report its slow-store eviction status")]
     try:
-        if config is None or _has_lost_settings(config, wanted_store):
-            await _restore_scheduler(lab, wanted_store)
+        if config is None or _has_lost_settings(config, original_settings):
+            await _restore_scheduler(lab, original_settings)
             return [Check(ok=True, message=f"{SCHEDULER} restored with its settings")]
-        if _get_settings(config) != wanted_store:
+        if _get_settings(config) != original_settings:
             return []
         name = await _wait_for_releasable(lab, undo, config)
         if not name:
             return []
-        await finish_despite_cancel(_renew_scheduler(lab, wanted_store))
+        await finish_despite_cancel(_renew_scheduler(lab, original_settings))
     except PlatformError as error:
         return [Check(ok=False, message=f"{SCHEDULER} may be missing or changed ({error}); revert again")]
     return [Check(ok=True, message=f"{SCHEDULER} has released {name}: leaders return once its slow score is below 80")]
@@ -117,6 +119,7 @@ async def _read_config(lab: Lab) -> dict[str, Any] | None:
 
 
 def _hides_stores(config: dict[str, Any]) -> bool:
+    """Return whether this PD version omits the evicted stores from the scheduler's config."""
     return bool(config) and reduce_slow_stores(config)["stores"] is None
 
 
@@ -127,14 +130,17 @@ def _get_settings(config: dict[str, Any]) -> dict[str, int]:
 def _has_lost_settings(config: dict[str, Any], wanted_settings: dict[str, int]) -> bool:
     """Return whether the scheduler has been reset from custom settings to PD's defaults."""
     settings = _get_settings(config)
-    return (
-        settings != wanted_settings and settings.items() <= DEFAULT_SETTINGS.items() and not _list_held_stores(config)
-    )
+    has_default_settings = settings.items() <= DEFAULT_SETTINGS.items()
+    return settings != wanted_settings and has_default_settings and not _list_held_stores(config)
 
 
 def _list_held_stores(config: dict[str, Any]) -> list[Any]:
-    lists = config.get("evict-stores"), config.get("paused-network-slow-stores")
-    return [store for stores in lists if isinstance(stores, list) for store in stores]
+    """Return the IDs of the stores that the scheduler keeps leaders away from."""
+    store_ids = []
+    for key in ("evict-stores", "paused-network-slow-stores"):
+        if isinstance(config.get(key), list):
+            store_ids += config[key]
+    return store_ids
 
 
 async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict[str, Any] | None:
@@ -145,10 +151,14 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
         return None
     rows = await lab.pd_queries.list_stores()
     if _hides_stores(config):  # This PD version does not list the store, so infer it.
-        held_stores = [r["id"] for r in rows if may_be_held(parse_int(r["slow_score"]), parse_int(r["leaders"]))]
-    return next(
-        (r for r in rows if r["id"] in held_stores and (is_load or r["component"] == undo.get("service"))), None
-    )
+        held_stores = [
+            row["id"] for row in rows if may_be_held(parse_int(row["slow_score"]), parse_int(row["leaders"]))
+        ]
+    for row in rows:
+        is_affected = is_load or row["component"] == undo.get("service")
+        if is_affected and row["id"] in held_stores:
+            return row
+    return None
 
 
 async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
@@ -160,7 +170,10 @@ async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> 
     if len(_list_held_stores(config)) != 1:  # A new scheduler would release the other stores too.
         return ""
     deadline = read_loop_time() + SCORE_TIMEOUT_S
-    while read_loop_time() < deadline and (store := await _find_held_store(lab, undo, config)):
+    while read_loop_time() < deadline:
+        store = await _find_held_store(lab, undo, config)
+        if store is None:
+            return ""
         if (parse_int(store["slow_score"]) or 0) < SLOW_SCORE:
             return str(store["component"])
         await asyncio.sleep(POLL_S)

@@ -37,8 +37,9 @@ async def sample_keys(client: RawClient, ranges: Sequence[KeyRange] = (ALL_KEYS,
     """Read keys from the write and default column families. A raw scan takes no locks. Raises PlatformError."""
     versions = await _scan_column_family(client, "write", ranges)
     values = await _scan_column_family(client, "default", ranges)
+    prefixes = [find_encoded_prefix(version) for version in versions]
     return KeySample(
-        transactional=[key for version in versions if (key := find_encoded_prefix(version))],
+        transactional=[prefix for prefix in prefixes if prefix],
         raw=[key for key in values if not _is_transactional_value(key) and not key.startswith(_OWN_KEY_PREFIXES)],
         is_truncated=max(len(versions), len(values)) >= MAX_SAMPLED_KEYS,
     )
@@ -66,12 +67,15 @@ def choose_split_keys(sample: KeySample) -> list[bytes]:
     separate raw keys that share their first eight bytes.
     """
     keys = sample.keys
+    if not keys:
+        return []
     boundary_by_position: dict[int, bytes] = {}
-    for number in range(1, TARGET_REGIONS if keys else 0):
+    for number in range(1, TARGET_REGIONS):
         key = keys[number * len(keys) // TARGET_REGIONS]
         # TiKV drops anything after an encoded prefix from a split key.
         boundary = find_encoded_prefix(key) or encode_key(key)
-        if 0 < (position := bisect_left(keys, boundary)) < len(keys):
+        position = bisect_left(keys, boundary)
+        if 0 < position < len(keys):
             boundary_by_position.setdefault(position, boundary)
     return sorted(boundary_by_position.values())
 
@@ -79,6 +83,9 @@ def choose_split_keys(sample: KeySample) -> list[bytes]:
 def list_covered_regions(sample: KeySample, regions: Sequence[RegionRoute]) -> list[RegionRoute]:
     """Return the regions that hold a sampled key."""
     keys = sample.keys
-    return [
-        region for region in regions if (at := bisect_left(keys, region.start)) < len(keys) and region.holds(keys[at])
-    ]
+    covered = []
+    for region in regions:
+        position = bisect_left(keys, region.start)  # the first key at or after the region's start
+        if position < len(keys) and region.holds(keys[position]):
+            covered.append(region)
+    return covered

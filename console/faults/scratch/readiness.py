@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.scratch import ScratchSpec
@@ -38,7 +39,7 @@ async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
         return f"Waiting for stores: {len(stores)}/{spec.stores} up"
     rows = await _list_region_rows(pd)
     replicas = await _read_replicas(pd, spec)
-    if not rows or not all(_is_whole(row, replicas) for row in rows):
+    if not rows or not all(_is_replicated(row, replicas) for row in rows):
         return "Waiting for regions to replicate"
     keys = find_split_keys(TYPICAL_RECORDS, REGIONS_PER_STORE * spec.stores)
     return await advance_layout(pd, [encode_key(key) for key in keys])
@@ -47,8 +48,11 @@ async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
 async def find_missing_tidb(record: ScratchRecord) -> str | None:
     """Return a progress line until every TiDB server accepts clients."""
     names = record.spec.tidb_names
-    ready = sum(await asyncio.gather(*(_sends_greeting(f"127.0.0.1:{record.ports[name].client}") for name in names)))
-    return f"Waiting for TiDB servers: {ready}/{len(names)} up" if ready < len(names) else None
+    addresses = [f"127.0.0.1:{record.ports[name].client}" for name in names]
+    ready_count = sum(await asyncio.gather(*(_sends_greeting(address) for address in addresses)))
+    if ready_count < len(names):
+        return f"Waiting for TiDB servers: {ready_count}/{len(names)} up"
+    return None
 
 
 async def find_missing_endpoint(record: ScratchRecord) -> str | None:
@@ -76,16 +80,19 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
     regions = await list_regions(pd)
     if not stores or not regions:
         return "Waiting for region heartbeats"
+
     starts = {region.start for region in regions}
     if missing := [key for key in split_keys if key not in starts]:
         await pd.request_any("POST", "/regions/split", build_split_request(missing), deadline_s=SPLIT_DEADLINE_S)
         return "Splitting regions"
+
     if split_keys:  # PD also creates empty keyspace regions, whose leaders serve nothing.
         first_start = max((start for start in starts if start < min(split_keys)), default=b"")
         regions = [region for region in regions if first_start <= region.start <= max(split_keys)]
+
     # If every store holds every region, leader transfers alone can spread the leaders evenly. Otherwise, PD's balancer
     # interferes, so one leader per store is enough.
-    is_fully_replicated = all(store in region.peers for region in regions for store in stores)
+    is_fully_replicated = all(set(stores).issubset(region.peers) for region in regions)
     quota = len(regions) // len(stores) if is_fully_replicated else 1
     leader_counts = Counter(region.leader for region in regions)
     if underused := [store for store in stores if leader_counts[store] < quota]:
@@ -96,31 +103,36 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
 
 async def list_regions(pd: PdClient) -> list[RegionRoute]:
     """Return all regions of a small cluster. Raises PlatformError."""
-    return [region for row in await _list_region_rows(pd) if (region := parse_region(row)) is not None]
+    regions = [parse_region(row) for row in await _list_region_rows(pd)]
+    return [region for region in regions if region is not None]
+
+
+async def _read_field(pd: PdClient, path: str, key: str) -> object:
+    """Return one top-level field of a PD response, or None if it is missing."""
+    response = await pd.request_any("GET", path)
+    return read_mapping(response.body).get(key)
 
 
 async def _list_region_rows(pd: PdClient) -> Sequence[object]:
-    return read_list(read_mapping((await pd.request_any("GET", "/regions")).body).get("regions"))
+    return read_list(await _read_field(pd, "/regions", "regions"))
 
 
 async def _list_stores(pd: PdClient) -> list[int] | None:
+    """Return the IDs of the stores that are up, or None if the request fails."""
     response = await pd.request_any("GET", "/stores")
     if not response.ok:
         return None
-    stores = [
-        read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(response.body).get("stores"))
-    ]
+    rows = read_list(read_mapping(response.body).get("stores"))
+    stores = [read_mapping(read_mapping(row).get("store")) for row in rows]
     return [parse_int(store.get("id")) or 0 for store in stores if store.get("state_name") == "Up"]
 
 
 async def _read_replicas(pd: PdClient, spec: ScratchSpec) -> int:
-    wanted_replicas = parse_int(
-        read_mapping((await pd.request_any("GET", "/config/replicate")).body).get("max-replicas")
-    )
+    wanted_replicas = parse_int(await _read_field(pd, "/config/replicate", "max-replicas"))
     return min(wanted_replicas or spec.replicas, spec.stores)
 
 
-def _is_whole(row: object, replicas: int) -> bool:
+def _is_replicated(row: object, replicas: int) -> bool:
     region = read_mapping(row)
     voters = [peer for peer in map(read_mapping, read_list(region.get("peers"))) if not is_learner(peer)]
     return len(voters) >= replicas and not region.get("pending_peers")
@@ -136,10 +148,15 @@ async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_store
         return
     leader_counts = Counter(region.leader for region in regions)
     remaining_regions = list(regions)
+
+    def rank(store: int, region: RegionRoute) -> tuple[bool, bool, int]:
+        source_leaders = leader_counts[region.leader]
+        source_keeps_a_leader = source_leaders > 1
+        has_peer_on_store = store in region.peers
+        return source_keeps_a_leader, has_peer_on_store, source_leaders
+
     for store in idle_stores:
-        region = max(
-            remaining_regions, key=lambda r: (leader_counts[r.leader] > 1, store in r.peers, leader_counts[r.leader])
-        )
+        region = max(remaining_regions, key=partial(rank, store))
         remaining_regions.remove(region)
         leader_counts[region.leader] -= 1
         await pd.request_any("POST", "/operators", build_leader_step(region, store, labels))
@@ -147,11 +164,12 @@ async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_store
 
 async def read_versions(pd: PdClient, record: ScratchRecord) -> dict[str, str]:
     """Return the version and commit of each server type."""
-    members = read_list(read_mapping((await pd.request_any("GET", "/members")).body).get("members"))
-    rows = read_list(read_mapping((await pd.request_any("GET", "/stores")).body).get("stores"))
+    members = read_list(await _read_field(pd, "/members", "members"))
+    rows = read_list(await _read_field(pd, "/stores", "stores"))
     stores = [read_mapping(row).get("store") for row in rows]
     versions = {"pd": _describe_builds(members, "binary_version"), "tikv": _describe_builds(stores, "version")}
-    for name in record.spec.tidb_names[:1]:
+    if record.spec.tidb_names:
+        name = record.spec.tidb_names[0]
         response = await pd.request_member(name, f"http://127.0.0.1:{record.ports[name].second}", "GET", "/status")
         versions["tidb"] = _describe_builds([response.body], "version")
     return versions

@@ -99,10 +99,13 @@ def create_name() -> str:
 
 def choose_ports(spec: ScratchSpec) -> dict[str, ServerPorts]:
     """Choose free ports for every server. Ports assigned to other scratch labs are skipped even if not in use."""
-    taken_ports = {
-        port for lab in list_records() for ports in lab.ports.values() for port in (ports.client, ports.second)
-    }
+    taken_ports: set[int] = set()
+    for lab in list_records():
+        for ports in lab.ports.values():
+            taken_ports.update((ports.client, ports.second))
+
     shuffled_ports = random.SystemRandom().sample(_PORTS, len(_PORTS))
+    # A generator, so that only as many ports are probed as are needed.
     free = (port for port in shuffled_ports if port not in taken_ports and _is_free(port))
     try:
         return {name: ServerPorts(next(free), next(free)) for name in spec.process_names}
@@ -144,7 +147,7 @@ def check_records(only: str | None = None) -> None:
     except (FileNotFoundError, NotADirectoryError):
         return
     for name in sorted(filter(NAME_PATTERN.fullmatch, names)):
-        if only not in (None, name):
+        if only is not None and name != only:
             continue
         file = get_lab_folder(name) / RECORD_FILE
         try:
@@ -160,12 +163,16 @@ def check_records(only: str | None = None) -> None:
 def list_records() -> list[ScratchRecord]:
     """Return the records of all scratch labs in the data directory."""
     folders = sorted((get_state_dir() / SCRATCH_FOLDER).glob("scratch-*"))
-    return [record for folder in folders if (record := read_record(folder.name))]
+    records = [read_record(folder.name) for folder in folders]
+    return [record for record in records if record is not None]
 
 
 def find_running_record() -> ScratchRecord | None:
     """Return the persistent lab created by `up --scratch`, or None."""
-    return next((record for record in list_records() if not record.is_temporary), None)
+    for record in list_records():
+        if not record.is_temporary:
+            return record
+    return None
 
 
 def make_lab_folder(name: str) -> Path:
@@ -194,22 +201,22 @@ async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[Scrat
     Args:
         is_shared: Take a shared lock, for callers that only use the lab.
     """
-    folder = None
+    descriptor = None
     if NAME_PATTERN.fullmatch(name):
         with contextlib.suppress(FileNotFoundError):
-            folder = os.open(get_lab_folder(name), os.O_RDONLY | os.O_DIRECTORY)
-    if folder is None:
+            descriptor = os.open(get_lab_folder(name), os.O_RDONLY | os.O_DIRECTORY)
+    if descriptor is None:
         yield None
         return
     try:
-        while not try_lock(folder, is_shared=is_shared):
+        while not try_lock(descriptor, is_shared=is_shared):
             if not is_shared:
                 with contextlib.suppress(OSError):  # The lock holder may have just removed the lab.
                     refuse_link(get_lab_folder(name) / WANTED_FILE).touch()
             await asyncio.sleep(LOCK_POLL_S)
         yield read_record(name)
     finally:
-        os.close(folder)
+        os.close(descriptor)
 
 
 @contextlib.asynccontextmanager
@@ -242,8 +249,9 @@ def _read_wanted_at(name: str) -> int | None:
 
 def try_lock(descriptor: int, *, is_shared: bool = False) -> bool:
     """Try to lock a file without blocking, and return whether that succeeded. Closing the file releases the lock."""
+    mode = fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX
     try:
-        fcntl.flock(descriptor, (fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+        fcntl.flock(descriptor, mode | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from console.boundary import caps
@@ -14,7 +15,7 @@ from console.util.safe_output import clean_line
 MAX_REASON_LENGTH = 500
 SIGKILL_EXIT_CODE = 137
 _LEVEL = re.compile(r'(?:^\s*|^\[[^]]{0,40}\] |"level":")\[?(TRACE|DEBUG|INFO|WARN|WARNING|ERROR)[]"]')
-_COMPLAINT = re.compile(r"error|invalid|fail|cannot|can't|unable|not found|denied|illegal|killed", re.IGNORECASE)
+_ERROR_WORDS = re.compile(r"error|invalid|fail|cannot|can't|unable|not found|denied|illegal|killed", re.IGNORECASE)
 _NOTICE = re.compile(r"deprecated configuration|override |note: |<jemalloc>|\s*$")
 # TiKV prints this prefix for any config file that it cannot parse, even one that it did not generate.
 _PREAMBLE = re.compile(r"invalid auto generated configuration file .*?\.toml, err ")
@@ -52,13 +53,18 @@ def explain_end(outputs: Sequence[str]) -> str:
         outputs: The server's log, and its stderr if that is stored separately.
     """
     streams = [_select_last_start(output) for output in outputs]
-    if crash := next(filter(None, map(find_crash_log, streams)), None):
-        return _quote_crash(crash)
-    lines = [line for stream in streams for line in stream if not _NOTICE.match(line)]
+    for stream in streams:
+        if crash := find_crash_log(stream):
+            return _quote_crash(crash)
+
+    lines = [line for line in chain.from_iterable(streams) if not _NOTICE.match(line)]
     printed_lines = [line for line in lines if _read_level(line) is None]
     # Use the first error, because usage text or a list of causes may follow it.
-    if reason := next(filter(_COMPLAINT.search, printed_lines), None) or find_last_error(outputs):
-        return clean_line(reason.strip(), MAX_REASON_LENGTH)
+    for line in printed_lines:
+        if _ERROR_WORDS.search(line):
+            return clean_line(line.strip(), MAX_REASON_LENGTH)
+    if logged_error := find_last_error(outputs):
+        return clean_line(logged_error.strip(), MAX_REASON_LENGTH)
     if printed_lines:
         return clean_line(printed_lines[-1].strip(), MAX_REASON_LENGTH)
     if lines:
@@ -73,7 +79,9 @@ def has_logged_crash(outputs: Sequence[str]) -> bool:
 
 def find_last_error(outputs: Sequence[str]) -> str | None:
     """Return the last ERROR line since the server's most recent start."""
-    errors = [line for output in outputs for line in _select_last_start(output) if _read_level(line) == "ERROR"]
+    errors = []
+    for output in outputs:
+        errors += [line for line in _select_last_start(output) if _read_level(line) == "ERROR"]
     return clean_line(errors[-1], MAX_REASON_LENGTH) if errors else None
 
 
@@ -93,4 +101,7 @@ def _quote_crash(crash: CrashLog) -> str:
     if not crash.message.endswith("…"):
         return crash.message
     start = crash.message.removesuffix("…")
-    return next((line[line.index(start) :] for line in crash.excerpt if start in line), crash.message)
+    for line in crash.excerpt:
+        if start in line:
+            return line[line.index(start) :]
+    return crash.message

@@ -14,6 +14,7 @@ from console.faults.kind import (
     MarkedUndo,
     NoEffectError,
     TargetGoneError,
+    UnmetHostNeed,
     build_undo,
     check_running,
     find_restart,
@@ -91,7 +92,10 @@ HostUndoT = TypeVar("HostUndoT", bound=HostUndo)
 
 
 async def check_need(shell: Shell, need: str) -> Availability:
-    """Check one of `HOST_NEEDS` on a host. Raises PlatformError if the host is unreachable."""
+    """Check one of `HOST_NEEDS` on a host. Raises PlatformError if the host is unreachable.
+
+    Pass the result through `add_host_name` before showing its reason.
+    """
     requirement = HOST_NEEDS[need]
     try:
         await shell.run(f"{requirement.script} || exit 1", as_root=True)
@@ -99,12 +103,12 @@ async def check_need(shell: Shell, need: str) -> Availability:
         if error.retryable or isinstance(error, LoginError):
             raise
         cause = error.cause if isinstance(error, ScriptError) else str(error)
-        reason = f"{shell.title} {requirement.missing}"
+        reason = requirement.missing
         if cause:
             reason += f" ({cause})"
         if "must have a tty" in cause:
-            return Availability(ok=False, reason=reason, remedy="turn off `requiretty` for this user in sudoers")
-        return Availability(ok=False, reason=reason, remedy=requirement.remedy)
+            return UnmetHostNeed(ok=False, reason=reason, remedy="turn off `requiretty` for this user in sudoers")
+        return UnmetHostNeed(ok=False, reason=reason, remedy=requirement.remedy)
     return Availability(ok=True)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from console.faults import process
-from console.faults.kind import FaultKind, InjectionSpec
+from console.faults.kind import FaultKind, InjectionSpec, add_host_name
 from console.faults.lab import Lab, build_tls
 from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS
@@ -208,7 +208,7 @@ async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
     try:
         await shell.run(":")
         for need in HOST_NEEDS:
-            result = await check_need(shell, need)
+            result = add_host_name(await check_need(shell, need), shell.host)
             checks.append(_describe_need(shell, need, result, needs_root))
             if need == "root" and not result.ok:
                 break
