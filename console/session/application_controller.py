@@ -148,13 +148,19 @@ class ApplicationController:
     async def wait_until_ready(self) -> None:
         """Wait until the first probe and the verify command have passed, if there is an app. Raises NotReadyError."""
         self.begin()
-        error = None if self._first_start is None else await asyncio.shield(self._first_start)
+        if self._first_start is None:
+            return
+        error = await asyncio.shield(self._first_start)
+        # An app that failed to start may have become ready since.
         if error is not None and find_unready_refusal(self._resources) is not None:
             raise error
 
     async def require_valid_data(self) -> None:
         """Run the verify command, if there is one, before any fault of a test. Raises NotReadyError."""
-        if self.verifier is not None and (result := await self.verifier.verify()).status is not DataStatus.PASSED:
+        if self.verifier is None:
+            return
+        result = await self.verifier.verify()
+        if result.status is not DataStatus.PASSED:
             raise NotReadyError(f"the verify command fails with no active fault: {result.describe()}", result.output)
 
     def control_verification(self) -> contextlib.AbstractAsyncContextManager[None]:
@@ -185,7 +191,8 @@ class ApplicationController:
         assert self.settings is not None
         await self._stop()
         clock = self._resources.clock
-        application = self._application = self._build_application(self.settings)
+        application = self._build_application(self.settings)
+        self._application = application
         await self._record_start(self.settings)
         pd_endpoints = await self.wait_for_pd_endpoints()
         await self._refuse_damaged_lab()
@@ -194,19 +201,29 @@ class ApplicationController:
             await application.start(pd_endpoints, self._get_sql_endpoint())
         except ProgramError as failure:
             raise NotReadyError(str(failure)) from failure
+
         began = clock.now()
         self._prober = Prober(application, self._logs.probes, self.settings.within, clock, self._feed)
         self._tasks.start(_PROBES_TASK, self._prober.run())
+        await self._wait_for_first_pass(application, self.settings.startup_timeout, began)
+
+    async def _wait_for_first_pass(self, application: Application, timeout_s: float, began: float) -> None:
+        """Wait until a probe passes in the app that started at `began`. Raises NotReadyError."""
 
         def find_phase() -> ApplicationPhase:
-            return ApplicationPhase.STARTING if self._state is None or self._state.t <= began else self._state.phase
+            state = self._state
+            if state is None or state.t <= began:  # An older state describes the previous process.
+                return ApplicationPhase.STARTING
+            return state.phase
 
-        timeout_s = clock.to_real_seconds(self.settings.startup_timeout)
-        await self._changes.wait_until(lambda: find_phase() is not ApplicationPhase.STARTING, timeout_s)
-        if find_phase() is not ApplicationPhase.RUNNING:
-            timeout = f"the {self.settings.startup_timeout:g}s startup timeout"
-            error = await self.explain_failure(f"no probe passed within {timeout}")
-            raise NotReadyError("; ".join(filter(None, (error.reason, application.find_start_hint()))), error.output)
+        real_timeout_s = self._resources.clock.to_real_seconds(timeout_s)
+        await self._changes.wait_until(lambda: find_phase() is not ApplicationPhase.STARTING, real_timeout_s)
+        if find_phase() is ApplicationPhase.RUNNING:
+            return
+
+        error = await self.explain_failure(f"no probe passed within the {timeout_s:g}s startup timeout")
+        reason = "; ".join(filter(None, (error.reason, application.find_start_hint())))
+        raise NotReadyError(reason, error.output)
 
     def _get_sql_endpoint(self) -> str:
         return "" if self.sql_probe is None else self.sql_probe.endpoint
@@ -237,9 +254,13 @@ class ApplicationController:
         """Build a NotReadyError with a likely cause. `what` describes the failure if the app has not exited."""
         state = self._state
         error = elide_middle(self.last_probe_error, MAX_QUOTED_ERROR_LENGTH)
-        reason = f"{what} ({error})" if state is not None and state.error else what
         if state is not None and state.end:
             reason = f"it exited with {state.end}"
+        elif state is not None and state.error:
+            reason = f"{what} ({error})"
+        else:
+            reason = what
+
         if address := await self._find_unreachable_address():
             remedy = "run the app in the cluster's network, or use a scratch lab on Linux"
             reason = f"this host cannot reach the stores at their advertised addresses ({address}); {remedy} ({reason})"
@@ -274,7 +295,10 @@ class ApplicationController:
             await asyncio.wait({self._first_start})
         await self._tasks.stop(_VERIFY_TASK)
         await self._tasks.stop(_SQL_TASK)
-        await asyncio.gather(self._stop(), *(() if self.verifier is None else (self.verifier.close(),)))
+        shutdowns = [self._stop()]
+        if self.verifier is not None:
+            shutdowns.append(self.verifier.close())
+        await asyncio.gather(*shutdowns)
 
     async def _stop(self) -> None:
         await self._tasks.stop(_PROBES_TASK)
@@ -320,8 +344,9 @@ class ApplicationController:
 
     def _list_pd_endpoints(self) -> list[str]:
         """Return the `host:port` at which the console reaches each PD member."""
-        addresses = (join_address(*split_address(url)) for _, url in sorted(self._sources.directory.pd_urls.items()))
-        return list(filter(_PLAIN_ADDRESS.fullmatch, addresses))
+        urls = self._sources.directory.pd_urls
+        addresses = [join_address(*split_address(urls[member])) for member in sorted(urls)]
+        return [address for address in addresses if _PLAIN_ADDRESS.fullmatch(address)]
 
     async def _find_unreachable_address(self) -> str:
         """Return a store address if no store can be reached from this host, or else an empty string.
@@ -332,7 +357,8 @@ class ApplicationController:
         addresses = [store.pd.address for store in stores if store.pd is not None][:MAX_TRIED_STORES]
         if not addresses or not self.can_restart or self._resources.embedded:
             return ""
-        return "" if any(await asyncio.gather(*map(_is_routable, addresses))) else addresses[0]
+        are_routable = await asyncio.gather(*(_is_routable(address) for address in addresses))
+        return "" if any(are_routable) else addresses[0]
 
 
 def _quote(boundary: bytes) -> str:

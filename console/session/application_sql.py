@@ -23,10 +23,13 @@ async def build_sql_probe(lab: Lab | None, application: ApplicationSettings, sql
     from console.application.interface import asks_for_pd, asks_for_sql
 
     is_required = asks_for_sql(application)
-    if not is_required and (lab is None or asks_for_pd(application)):
-        return None
     if lab is None:
-        raise PlatformError("{sql} requires a cluster on which the console can inject faults")
+        if is_required:
+            raise PlatformError("{sql} requires a cluster on which the console can inject faults")
+        return None
+    if not is_required and asks_for_pd(application):
+        return None
+
     address = await find_sql_address(lab, sql)
     servers = [each for each in await lab.list_reachable() if each.role is Role.TIDB]
     if not is_required and not servers:

@@ -163,7 +163,8 @@ class DataVerifier:
         quiet_since = clock.now()
         while True:
             await clock.sleep(POLL_S)
-            if self._runners or (actor is not None and actor.live):
+            has_active_fault = actor is not None and bool(actor.live)
+            if self._runners or has_active_fault:
                 await self._tasks.stop(_AUTOMATIC_TASK)
             elif _AUTOMATIC_TASK not in self._tasks and self.is_due:
                 if clock.now() - quiet_since < QUIET_S or not self._is_app_serving():

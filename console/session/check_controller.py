@@ -135,7 +135,8 @@ class CheckController(ClientController[CheckState]):
                 self._emit(Noted(now, "check", state.describe_unled(), "warn"))
             self._has_begun.set()
         elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
-            self._emit(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
+            setting = "on" if state.stale_reads else "off"
+            self._emit(Noted(now, "check", f"stale reads are {setting}", "act"))
         if not state.is_running:
             text = "; ".join(filter(None, (format_counts(state.analysis), state.analysis.reason, state.error)))
             is_good = state.analysis.verdict is Verdict.VALID and not state.error

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct, field
 
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster
 from console.model.diagnosis import Ambiguity
 from console.model.view import ComponentDetails
 from console.observe import probe
@@ -21,6 +21,7 @@ from .diagnosis_policy import MAX_RECENT_INCIDENTS
 DEADLINE_S = 1.0
 PORT_REQUESTS = 4
 DetailsReader = Callable[[str], Awaitable[ComponentDetails]]
+# The key of each total time, mapped to the key of its count and the label of their quotient.
 _SHOWN_MEANS = {
     "append_s": ("append_n", "append"),
     "commit_s": ("commit_n", "commit"),
@@ -71,9 +72,10 @@ async def _read_state(name: str, details: DetailsReader) -> str:
 
 async def _read_log(name: str, details: DetailsReader) -> str:
     instance_details = await details(name)
-    return instance_details.error or (
-        " | ".join(line[:120] for line in instance_details.log[-3:]) or "its log is empty"
-    )
+    if instance_details.error:
+        return instance_details.error
+    last_lines = [line[:120] for line in instance_details.log[-3:]]
+    return " | ".join(last_lines) or "its log is empty"
 
 
 async def _probe_port(name: str, directory: ComponentAddresses) -> str:
@@ -82,13 +84,13 @@ async def _probe_port(name: str, directory: ComponentAddresses) -> str:
     url = directory.list_urls(role).get(name)
     if url is None:
         return f"no known address for {name}"
-    answers = []
+    outcomes = []
     for _ in range(PORT_REQUESTS):
-        answer = await probe.get(url, role.traits.path, DEADLINE_S, directory.tls)
-        outcome = f"HTTP {answer['status']}" if "status" in answer else str(answer["error"])
-        answers.append(f"{outcome} in {answer['rtt_ms']:.1f}ms")
+        response = await probe.get(url, role.traits.path, DEADLINE_S, directory.tls)
+        outcome = f"HTTP {response['status']}" if "status" in response else str(response["error"])
+        outcomes.append(f"{outcome} in {response['rtt_ms']:.1f}ms")
         await asyncio.sleep(0.1)
-    return f"{name}: {', '.join(answers)}"
+    return f"{name}: {', '.join(outcomes)}"
 
 
 def _describe_metrics(name: str, cluster: Cluster) -> str:
@@ -96,36 +98,41 @@ def _describe_metrics(name: str, cluster: Cluster) -> str:
     if store is None or store.metrics is None or not store.metrics.rates:
         return f"no metrics available for {name}"
     rates = store.metrics.rates
-    means = [
-        f"{label} {rates[total] / rates[count] * 1000:.1f}ms"
-        for total, (count, label) in _SHOWN_MEANS.items()
-        if total in rates and rates.get(count, 0.0) > 0
-    ]
-    links = [f"{k.removeprefix('net_n/')} {v:.0f}/s" for k, v in sorted(rates.items()) if k.startswith("net_n/")]
-    failure_text = f"PD failures {rates.get('pd_failures', 0.0):.1f}/s"
-    return (
-        f"{name} {cluster.t - store.metrics.at:.0f}s ago: {', '.join([*means, failure_text])}; links {', '.join(links)}"
-    )
+
+    measures = []
+    for total_key, (count_key, label) in _SHOWN_MEANS.items():
+        if total_key in rates and rates.get(count_key, 0.0) > 0:
+            mean_ms = rates[total_key] / rates[count_key] * 1000
+            measures.append(f"{label} {mean_ms:.1f}ms")
+    measures.append(f"PD failures {rates.get('pd_failures', 0.0):.1f}/s")
+
+    links = []
+    for key, rate in sorted(rates.items()):
+        if key.startswith("net_n/"):
+            links.append(f"{key.removeprefix('net_n/')} {rate:.0f}/s")
+
+    age_s = cluster.t - store.metrics.at
+    return f"{name} {age_s:.0f}s ago: {', '.join(measures)}; links {', '.join(links)}"
 
 
 def _describe_pd(cluster: Cluster) -> str:
-    answering_members = [name for name in cluster.members if _is_answering(cluster.get_port_probe(name))]
+    responding = sorted(name for name in cluster.members if cluster.get_port_probe(name).reach.answered)
     schedulers = ", ".join(cluster.schedulers) or "none known"
-    return (
-        f"PD leader {cluster.leader or 'none'}; responding {', '.join(sorted(answering_members))}; schedulers "
-        f"{schedulers}"
-    )
+    return f"PD leader {cluster.leader or 'none'}; responding {', '.join(responding)}; schedulers {schedulers}"
 
 
-def _is_answering(seen: Probe) -> bool:
-    return seen.reach.answered
+class _PendingAmbiguity(NamedTuple):
+    """An untested ambiguity. Its timer restarts whenever the competing hypotheses change."""
+
+    hypotheses: frozenset[str]
+    since: float
 
 
 class DecidingTestRunner(Struct):
     """Tracks which deciding tests are due and stores their results."""
 
     results: dict[str, str] = field(default_factory=dict)  # one-line result by incident ID
-    _since: dict[str, tuple[frozenset[str], float]] = field(default_factory=dict)
+    _pending: dict[str, _PendingAmbiguity] = field(default_factory=dict)  # by incident ID
 
     def find_due(
         self, diagnosed: Iterable[DiagnosedIncident], now: float, *, blind: bool
@@ -134,30 +141,29 @@ class DecidingTestRunner(Struct):
 
         An ambiguity is due once it has lasted `MIN_AMBIGUITY_S` in an open incident that has not been tested.
         """
-        for j in diagnosed:
-            ambiguity = j.diagnosis.ambiguity
-            if (
-                ambiguity is None
-                or not ambiguity.probe
-                or j.incident.ended is not None
-                or j.incident.id in self.results
-            ):
-                self._since.pop(j.incident.id, None)
+        for each in diagnosed:
+            incident_id = each.incident.id
+            ambiguity = each.diagnosis.ambiguity
+            is_finished = each.incident.ended is not None or incident_id in self.results
+            if is_finished or ambiguity is None or not ambiguity.probe:
+                self._pending.pop(incident_id, None)
                 continue
             if blind and ambiguity.probe in ENGINE_PROBES:
                 continue
-            between = frozenset(ambiguity.between)
-            previous = self._since.get(j.incident.id)
-            if previous is None or previous[0] != between:
-                self._since[j.incident.id] = (between, now)
-            elif now - previous[1] >= MIN_AMBIGUITY_S:
-                self.record_result(j.incident.id, "looking")
-                return j.incident.id, ambiguity
+
+            hypotheses = frozenset(ambiguity.between)
+            pending = self._pending.get(incident_id)
+            if pending is None or pending.hypotheses != hypotheses:
+                self._pending[incident_id] = _PendingAmbiguity(hypotheses, since=now)
+            elif now - pending.since >= MIN_AMBIGUITY_S:
+                self.record_result(incident_id, "looking")  # a placeholder, so that the test starts only once
+                return incident_id, ambiguity
         return None
 
     def record_result(self, incident: str, result: str) -> None:
         """Store the result of a test."""
-        self.results = {**dict(list(self.results.items())[-MAX_RESULTS:]), incident: result}
+        recent = dict(list(self.results.items())[-MAX_RESULTS:])
+        self.results = {**recent, incident: result}  # Views hold the old dictionary, so it must not change.
 
 
 class DecidingTests:
@@ -176,23 +182,24 @@ class DecidingTests:
         self._details = details
         self._changed = changed
         self._start_task = start_task
-        self._ambiguities = DecidingTestRunner()
+        self._runner = DecidingTestRunner()
 
     @property
     def results(self) -> dict[str, str]:
         """The one-line results, by incident ID."""
-        return self._ambiguities.results
+        return self._runner.results
 
     def start_due_test(self, now: float) -> None:
         """Start a test for the next ambiguity that has lasted long enough, if any."""
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
-        due = self._ambiguities.find_due(recent, now, blind=self._pipeline.detection.blind)
+        due = self._runner.find_due(recent, now, blind=self._pipeline.detection.blind)
         if due is not None:
-            self._start_task(f"deciding test {due[0]}", self.run_test(*due))
+            incident, ambiguity = due
+            self._start_task(f"deciding test {incident}", self.run_test(incident, ambiguity))
 
     async def run_test(self, incident: str, ambiguity: Ambiguity) -> str:
         """Run one test, store its result for the incident, and return the summary."""
         result = await run_deciding_test(ambiguity, self._pipeline.cluster, self._directory, self._details)
-        self._ambiguities.record_result(incident, result.finding or result.summary)
+        self._runner.record_result(incident, result.finding or result.summary)
         self._changed()
         return result.summary

@@ -56,7 +56,7 @@ class ModelTools:
             path = str(arguments.get("path")).lower()
             if path not in PD_PATHS:
                 return f"no such path; there are {', '.join(PD_PATHS)}"
-            return await self._request_pd(str(path))
+            return await self._request_pd(path)
         if name == "region_check":
             region = arguments.get("region")
             if not isinstance(region, int):
@@ -67,22 +67,27 @@ class ModelTools:
         return f"no such tool: {clean_line(name, 40)}"
 
     async def _request_pd(self, path: str) -> str:
-        answer = await self._pd.request_any("GET", f"/{path}")
-        reply = f"{answer.member} answered {answer.status}: {_format_body(answer)}" if answer.status else answer.failure
+        response = await self._pd.request_any("GET", f"/{path}")
+        if response.status:
+            reply = f"{response.member} answered {response.status}: {_format_body(response)}"
+        else:
+            reply = response.failure
         return clean_line(" ".join(reply.split()), MAX_ANSWER_LENGTH)
 
     async def _read_log_tail(self, component: str, lines: object) -> str:
         if component not in self._directory.instances:
             return f"no such component; there are {', '.join(sorted(self._directory.instances))}"
-        line_count = min(MAX_LOG_LINES, max(1, lines)) if isinstance(lines, int) else MAX_LOG_LINES
+        line_count = MAX_LOG_LINES
+        if isinstance(lines, int):
+            line_count = min(MAX_LOG_LINES, max(1, lines))
         details = await self._details(component)
         if details.error:
             return clean_line(details.error, 300)
         return "\n".join(clean_line(line, 200) for line in details.log[-line_count:]) or "its log is empty"
 
 
-def _format_body(answer: PdResponse) -> str:
-    return json.dumps(answer.body) if answer.ok else answer.text
+def _format_body(response: PdResponse) -> str:
+    return json.dumps(response.body) if response.ok else response.text
 
 
 class Diagnoser:
@@ -150,12 +155,17 @@ class Diagnoser:
 
     def find_run(self, incident: str) -> DiagnosisRun | None:
         """Return the newest run about an incident."""
-        return next((run for run in (self._run, *self.earlier) if run is not None and run.incident == incident), None)
+        for run in (self._run, *self.earlier):
+            if run is not None and run.incident == incident:
+                return run
+        return None
 
     def set_score(self, incident: str, score: DiagnosisScore) -> None:
         """Attach a score against the injected fault to an incident's newest answer."""
         newest = self.find_run(incident)
-        self._earlier = [replace(run, score=score) if run is newest else run for run in self._earlier]
+        for index, run in enumerate(self._earlier):
+            if run is newest:
+                self._earlier[index] = replace(run, score=score)
         if self._run is not None and self._run.incident == incident and self._run.score != score:
             self._set_run(replace(self._run, score=score))
 
@@ -197,8 +207,8 @@ class Diagnoser:
         try:
             async for chunk in chunks:
                 self._add_chunk(chunk)
-        except DiagnosisError as failed:
-            self._end_run(DiagnosisStatus.FAILED, clean_line(failed, 300))
+        except DiagnosisError as error:
+            self._end_run(DiagnosisStatus.FAILED, clean_line(error, 300))
         except Exception as error:  # a malformed response must not crash the session
             LOG.exception("diagnosis")
             self._end_run(DiagnosisStatus.FAILED, clean_line(f"invalid response: {type(error).__name__}: {error}", 300))
@@ -211,18 +221,17 @@ class Diagnoser:
         if run is None or run.status is not DiagnosisStatus.STREAMING:
             return
         now = self._clock()
+        first_text_at = now if run.first_text is None else run.first_text
         if isinstance(chunk, NarrativeText):
-            first = run.first_text if run.first_text is not None else now
-            self._set_run(replace(run, text=run.text + chunk.text, first_text=first))
+            self._set_run(replace(run, text=run.text + chunk.text, first_text=first_text_at))
         elif isinstance(chunk, TokenUsage):
             cost = estimate_cost(run.author, chunk)
             self._set_run(replace(run, tokens_in=chunk.tokens_in, tokens_out=chunk.tokens_out, cost_usd=cost))
         elif isinstance(chunk, ToolCall):
             self._set_run(replace(run, text=f"{run.text}{clean_line(chunk.line, 200)}\n"))
         elif isinstance(chunk, DiagnosisAnswer):
-            note = "; ".join(n for n in (run.note, chunk.note) if n)
-            first = run.first_text if run.first_text is not None else now
-            finished_run = replace(run, diagnosis=chunk.diagnosis, note=note, first_text=first, finished=now)
+            note = "; ".join(filter(None, (run.note, chunk.note)))
+            finished_run = replace(run, diagnosis=chunk.diagnosis, note=note, first_text=first_text_at, finished=now)
             self._set_run(replace(finished_run, status=DiagnosisStatus.DONE))
 
     def _end_run(self, status: DiagnosisStatus, error: str) -> None:
@@ -233,7 +242,7 @@ class Diagnoser:
 def save_looks(folder: Path, incident: str, looks: Sequence[ToolCall]) -> Path:
     """Save the model's tool calls to a private file next to its prompt."""
     path = refuse_link(folder / f"prompt-{incident}-looks.json")
-    rows = [{"tool": look.tool, "asked": look.asked, "said": look.message} for look in looks]
+    rows = [{"tool": call.tool, "asked": call.asked, "said": call.message} for call in looks]
     path.write_bytes(msgspec.json.format(msgspec.json.encode(rows)))
     path.chmod(0o600)
     return path
@@ -250,10 +259,11 @@ def save_prompt(folder: Path, incident: str, request: dict[str, object], bundle:
 
 def read_last_prompt(home: Path) -> object:
     """Return the newest saved model request. Raises OSError, or ValueError if it is missing or corrupt."""
-    saved_prompts = [p for p in (home / PROMPTS_FOLDER).glob("*/prompt-*.json") if not p.stem.endswith("-looks")]
+    files = (home / PROMPTS_FOLDER).glob("*/prompt-*.json")
+    saved_prompts = [file for file in files if not file.stem.endswith("-looks")]  # `save_looks` writes the others
     if not saved_prompts:
         raise ValueError(f"no saved model request in {home / PROMPTS_FOLDER}; rule-based diagnosis sends none")
-    path = max(saved_prompts, key=lambda p: p.stat().st_mtime)
+    path = max(saved_prompts, key=lambda file: file.stat().st_mtime)
     try:
         return json_text.decode_json(text_file.read_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)
     except ValueError as error:

@@ -62,14 +62,12 @@ class DiagnosisPolicy:
         self._details = details
         self._prompts = prompts
         self._model = ModelClient(build_model_settings(settings))
-        self._look = look if self._model.settings.looks else None
-        self._note = (
-            "diagnose.looks does not apply to a local model"
-            if settings.looks and not self._model.settings.looks
-            else ""
-        )
-        self._answered: set[str] = set()
-        self._calm = BaselineHistory()
+        self._run_tool = look if self._model.settings.looks else None
+        self._note = ""
+        if settings.looks and not self._model.settings.looks:
+            self._note = "diagnose.looks does not apply to a local model"
+        self._answered: set[str] = set()  # IDs of the incidents that are no longer new
+        self._baseline = BaselineHistory()
         self.max_answer_s = self._model.settings.whole_s
 
     def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
@@ -81,37 +79,46 @@ class DiagnosisPolicy:
         for diagnosed in recent:
             if diagnosed.incident.id in self._answered:
                 self._diagnoser.revise_answer(diagnosed)
-        if self._model.settings.is_available and all(j.incident.ended is not None for j in recent):
-            self._calm.add_sample(self._pipeline.cluster)
-        run = self._diagnoser.run
-        shown_incident = next(
-            (j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None
-        )
-        settled_incidents = [
-            j for j in recent if now - j.incident.opened >= SETTLE_S and can_displace(j, shown_incident)
-        ]
-        new = [j for j in settled_incidents if j.incident.id not in self._answered]
-        if self._auto == "off" or (self._is_model_answering() and not any(map(self._is_more_urgent, new))):
+        if self._model.settings.is_available and all(each.incident.ended is not None for each in recent):
+            self._baseline.add_sample(self._pipeline.cluster)
+
+        shown_incident = self._find_shown_incident()
+        settled = [each for each in recent if now - each.incident.opened >= SETTLE_S]
+        candidates = [each for each in settled if can_displace(each, shown_incident)]
+        new = [each for each in candidates if each.incident.id not in self._answered]
+        if self._auto == "off":
             return []
-        self._answered |= {j.incident.id for j in new}
-        worst = max(reversed(settled_incidents), key=rank_incident, default=None)
-        if worst is not None and (worst in new or self._is_more_urgent(worst)):
-            first = worst in new
-            if first and self._auto == "model" and self._model.settings.is_available:
-                self._ask_model(worst)
-            else:
-                self._diagnoser.answer_by_rules(worst)
+        if self._is_model_answering() and not any(self._is_more_urgent(each) for each in new):
+            return []
+        self._answered |= {each.incident.id for each in new}
+        if not candidates:
+            return new
+
+        worst = max(reversed(candidates), key=rank_incident)  # The newest incident wins a tie.
+        is_new = worst in new
+        if is_new and self._auto == "model" and self._model.settings.is_available:
+            self._ask_model(worst)
+        elif is_new or self._is_more_urgent(worst):
+            self._diagnoser.answer_by_rules(worst)
         return new
+
+    def _find_incident(self, incident_id: str) -> DiagnosedIncident | None:
+        for diagnosed in self._pipeline.diagnosed:
+            if diagnosed.incident.id == incident_id:
+                return diagnosed
+        return None
+
+    def _find_shown_incident(self) -> DiagnosedIncident | None:
+        """Return the incident whose diagnosis is on screen."""
+        run = self._diagnoser.run
+        return None if run is None else self._find_incident(run.incident)
 
     def _is_more_urgent(self, worst: DiagnosedIncident) -> bool:
         """Return whether an incident should replace the displayed one, because only its cause is still active.
 
         An answer that the user requested stays on screen until this is true.
         """
-        run = self._diagnoser.run
-        shown_incident = next(
-            (j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None
-        )
+        shown_incident = self._find_shown_incident()
         is_over = shown_incident is None or shown_incident.incident.cause_ended is not None
         return is_over and worst is not shown_incident and worst.incident.cause_ended is None
 
@@ -127,19 +134,20 @@ class DiagnosisPolicy:
         """
         if not self._pipeline.diagnosed:
             return "no incident to diagnose"
-        diagnosed_incident = next((j for j in self._pipeline.diagnosed if j.incident.id == incident), None)
-        if diagnosed_incident is None:
+        diagnosed = self._find_incident(incident)
+        if diagnosed is None:
             if incident:
-                known_ids = ", ".join(j.incident.id for j in self._pipeline.diagnosed[-8:])
+                known_ids = ", ".join(each.incident.id for each in self._pipeline.diagnosed[-8:])
                 return f"unknown incident {clean_line(incident, 40)} (available: {known_ids})"
-            open_incidents = [j for j in self._pipeline.diagnosed if j.incident.ended is None]
-            diagnosed_incident = (open_incidents or list(self._pipeline.diagnosed))[-1]
-        self._answered.add(diagnosed_incident.incident.id)
+            open_incidents = [each for each in self._pipeline.diagnosed if each.incident.ended is None]
+            diagnosed = open_incidents[-1] if open_incidents else self._pipeline.diagnosed[-1]
+
+        self._answered.add(diagnosed.incident.id)
         if self._model.settings.is_available:
-            self._ask_model(diagnosed_incident)
-            return f"asking {self._model.settings.model} about {diagnosed_incident.incident.component}"
-        self._diagnoser.answer_by_rules(diagnosed_incident, f"rule-based: {NO_MODEL_REASON}")
-        return f"rule-based diagnosis of {diagnosed_incident.incident.component} (no model set)"
+            self._ask_model(diagnosed)
+            return f"asking {self._model.settings.model} about {diagnosed.incident.component}"
+        self._diagnoser.answer_by_rules(diagnosed, f"rule-based: {NO_MODEL_REASON}")
+        return f"rule-based diagnosis of {diagnosed.incident.component} (no model set)"
 
     def find_ambiguity(self) -> tuple[str, Ambiguity] | None:
         """Return (incident ID, ambiguity) for the displayed or newest incident, or None.
@@ -148,15 +156,15 @@ class DiagnosisPolicy:
         """
         if not self._pipeline.diagnosed:
             return None
+        shown_incident = self._find_shown_incident()
+        diagnosed = shown_incident or self._pipeline.diagnosed[-1]
+        ambiguity = diagnosed.diagnosis.ambiguity
+
         run = self._diagnoser.run
-        shown_incident = next(
-            (j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None
-        )
-        rules = shown_incident or self._pipeline.diagnosed[-1]
-        ambiguity = rules.diagnosis.ambiguity
-        if run is not None and run.author != RULES_AUTHOR and shown_incident is not None and run.diagnosis is not None:
-            ambiguity = compare_diagnoses(rules.diagnosis, run.diagnosis) or ambiguity
-        return None if ambiguity is None else (rules.incident.id, ambiguity)
+        model_diagnosis = run.diagnosis if run is not None and run.author != RULES_AUTHOR else None
+        if shown_incident is not None and model_diagnosis is not None:
+            ambiguity = compare_diagnoses(diagnosed.diagnosis, model_diagnosis) or ambiguity
+        return None if ambiguity is None else (diagnosed.incident.id, ambiguity)
 
     def _ask_model(self, diagnosed: DiagnosedIncident) -> None:
         with use_correlation_id():
@@ -165,24 +173,30 @@ class DiagnosisPolicy:
             )
 
     async def _stream_model_answer(self, diagnosed: DiagnosedIncident) -> AsyncIterator[Chunk]:
-        before = await self._earlier(diagnosed) if self._earlier is not None else ()
+        tickets = await self._earlier(diagnosed) if self._earlier is not None else ()
         changes = await self._changes(diagnosed) if self._changes is not None else ()
         logs = await self._read_log_tails(diagnosed)
         bundle = build_bundle(
-            diagnosed.incident, self._pipeline.cluster, logs, earlier_tickets=before, changes=changes, calm=self._calm
+            diagnosed.incident,
+            self._pipeline.cluster,
+            logs,
+            earlier_tickets=tickets,
+            changes=changes,
+            calm=self._baseline,
         )
         request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
         await self._save(save_prompt, diagnosed.incident.id, request, bundle)
         if self._audit is not None:
             model = self._model.settings.model
             await self._audit("model", incident=diagnosed.incident.id, model=model, tokens=bundle.tokens)
-        looks: list[ToolCall] = []
-        async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._look):
+
+        tool_calls: list[ToolCall] = []
+        async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._run_tool):
             if isinstance(chunk, ToolCall):
-                looks.append(chunk)
+                tool_calls.append(chunk)
             yield chunk
-        if looks:
-            await self._save(save_looks, diagnosed.incident.id, looks)
+        if tool_calls:
+            await self._save(save_looks, diagnosed.incident.id, tool_calls)
 
     async def _save(self, save: Callable[..., Path], *parts: object) -> None:
         try:

@@ -11,6 +11,7 @@ from functools import partial
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.lab import Lab, build_tls
+from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import (
@@ -223,6 +224,9 @@ async def _open_simulated(options: Options, why: str) -> Session:
     async def call_world(action: Callable[[World], None]) -> None:
         await asyncio.to_thread(server.call, action)
 
+    async def tune_stores(raft: RaftSettings) -> None:
+        await call_world(lambda world: world.tune_stores(raft))
+
     try:
         lab = platform.open_simulated(lab_id, address, addresses.project)
     except OpenError:
@@ -234,7 +238,7 @@ async def _open_simulated(options: Options, why: str) -> Session:
     settings = remove_cluster_settings(options.settings)  # the simulator has its own ports and no TLS
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     session.resources.simulate_application = partial(SimulatedApplication, call_world)
-    session.resources.tune_simulator = lambda raft: call_world(lambda world: world.tune_stores(raft))
+    session.resources.tune_simulator = tune_stores
     if why:
         session.why_simulated = why
         session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {why}", "warn"))

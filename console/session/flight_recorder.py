@@ -48,8 +48,9 @@ def remove_old_records(folder: Path, settings: RecordSettings, needed: Collectio
         is_surplus = settings.keep is not None and number > settings.keep
         is_old = time.time() - changed > settings.days * DAY_S
         is_too_much = kept_bytes > settings.total_megabytes * 1_000_000
+        exceeds_limit = is_surplus or is_old or is_too_much
         is_needed = str(first).removesuffix(PACKED_SUFFIX) in needed
-        if (is_surplus or is_old or is_too_much) and not is_needed and not is_in_use(first):
+        if exceeds_limit and not is_needed and not is_in_use(first):
             kept_bytes -= size
             for part in parts:
                 part.unlink(missing_ok=True)

@@ -1,4 +1,8 @@
-"""Injects a secret fault, and hides diagnoses from participants."""
+"""Injects a secret fault, and hides diagnoses from participants.
+
+`game-master` is the fault type for drills. It injects a random fault whose type and target are masked in the UI until
+the fault is reverted.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,16 @@ GAME_MASTER = "game-master"
 MAX_TRIES = 5
 RANDOM_SELECTOR = "random"
 # These faults show only in PD's configuration or after another event, so participants would see no symptoms.
-_UNPLAYABLE_FAULTS = frozenset((*PD_WIDE_FAULTS, FaultWord.STORE_LIMIT, FaultWord.DNS))
+_SYMPTOMLESS_FAULTS = frozenset((*PD_WIDE_FAULTS, FaultWord.STORE_LIMIT, FaultWord.DNS))
+# These refusals are specific to the chosen fault or target, so another choice may succeed.
+_RETRYABLE_REFUSALS = (
+    RefusalCode.NO_TARGET,
+    RefusalCode.WRONG_TARGET,
+    RefusalCode.NOT_HERE,
+    RefusalCode.UNAVAILABLE,
+    RefusalCode.QUORUM,
+    RefusalCode.NOT_APPLIED,
+)
 GAME_MASTER_SPEC = Fault(
     kind=GAME_MASTER,
     family="composite",
@@ -33,8 +46,8 @@ GAME_MASTER_SPEC = Fault(
 
 
 def remove_opinion(view: View) -> View:
-    """Return the view with all measurements, but without incidents, diagnoses and marks."""
-    visible_events = tuple(e for e in view.timeline if e.source not in HIDDEN_SOURCES)
+    """Return the view with all measurements, but without incidents, diagnoses, test results and chart marks."""
+    visible_events = tuple(event for event in view.timeline if event.source not in HIDDEN_SOURCES)
     return replace(
         view,
         incidents=(),
@@ -50,12 +63,16 @@ def remove_opinion(view: View) -> View:
 
 
 class GameMaster:
-    """Chooses random faults from a seed, and tracks which injections are still secret."""
+    """Chooses random faults from a seed, and tracks which injections are still secret.
+
+    The UI can display a new injection before the inject call returns its ID. While that call runs, every injection that
+    did not exist before it is therefore treated as secret.
+    """
 
     def __init__(self, seed: int | None) -> None:
         self._rng = random.Random(seed)
         self._secret_ids: set[str] = set()
-        self._known_ids: frozenset[str] | None = None  # during a secret injection, the IDs that predate it
+        self._earlier_ids: frozenset[str] | None = None  # None unless a secret fault is being injected
 
     async def inject_secret_fault(
         self,
@@ -69,15 +86,16 @@ class GameMaster:
         Args:
             earlier_ids: The IDs of all existing injections.
         """
-        self._known_ids = frozenset(earlier_ids)
-        earlier_secrets = set(self._secret_ids)
-        result: tuple[Injection, ...] | Refusal = Refusal(RefusalCode.UNAVAILABLE, "no injection was attempted")
+        self._earlier_ids = frozenset(earlier_ids)
+        secret_ids = set(self._secret_ids)
         try:
             result = await self._try_faults(request, faults, inject)
+            if not isinstance(result, Refusal):
+                secret_ids.update(injection.id for injection in result)
+            return result
         finally:
-            self._known_ids = None
-            self._secret_ids = earlier_secrets | (set() if isinstance(result, Refusal) else {i.id for i in result})
-        return result
+            self._earlier_ids = None
+            self._secret_ids = secret_ids  # This drops the IDs that `mask_secret` added for failed attempts.
 
     async def _try_faults(
         self,
@@ -85,25 +103,19 @@ class GameMaster:
         faults: Sequence[FaultEntry],
         inject: Callable[[InjectionRequest], Awaitable[tuple[Injection, ...] | Refusal]],
     ) -> tuple[Injection, ...] | Refusal:
-        playable = [e.fault for e in faults if _is_playable(e)]
-        if not playable:
+        candidates = [entry.fault for entry in faults if _is_suitable(entry)]
+        if not candidates:
             return Refusal(RefusalCode.UNAVAILABLE, "no suitable fault is available")
+
+        duration = request.duration_s if request.duration_s is not None else GAME_MASTER_SPEC.default_duration_s
         refusal = Refusal(RefusalCode.UNAVAILABLE, "no fault could be injected")
-        for fault in self._rng.sample(playable, min(MAX_TRIES, len(playable))):
-            duration = request.duration_s if request.duration_s is not None else GAME_MASTER_SPEC.default_duration_s
+        for fault in self._rng.sample(candidates, min(MAX_TRIES, len(candidates))):
             selector = _choose_selector(fault) if request.selector == RANDOM_SELECTOR else request.selector
             result = await inject(replace(request, kind=fault.kind, selector=selector, params={}, duration_s=duration))
             if not isinstance(result, Refusal):
                 return result
             refusal = result
-            if result.code not in (
-                RefusalCode.NO_TARGET,
-                RefusalCode.WRONG_TARGET,
-                RefusalCode.NOT_HERE,
-                RefusalCode.UNAVAILABLE,
-                RefusalCode.QUORUM,
-                RefusalCode.NOT_APPLIED,
-            ):
+            if result.code not in _RETRYABLE_REFUSALS:
                 break
         return refusal
 
@@ -116,11 +128,11 @@ class GameMaster:
     @property
     def keeps_secret(self) -> bool:
         """Whether a secret injection is active or in progress."""
-        return bool(self._secret_ids) or self._known_ids is not None
+        return bool(self._secret_ids) or self._earlier_ids is not None
 
     def mask_secret(self, injection: Injection) -> Injection:
         """Return an injection for display, hiding its type, targets and details if it is secret."""
-        if self._known_ids is not None and injection.id not in self._known_ids:
+        if self._earlier_ids is not None and injection.id not in self._earlier_ids:
             self._secret_ids.add(injection.id)
         if injection.id not in self._secret_ids:
             return injection
@@ -133,12 +145,16 @@ def hide_injection(injection: Injection) -> Injection:
     return replace(injection, kind=HIDDEN_NAME, targets=masked_targets, params={}, undo={}, note="", verified=())
 
 
-def _is_playable(entry: FaultEntry) -> bool:
+def _is_suitable(entry: FaultEntry) -> bool:
     """Return whether a fault is available, lasts until reverted, has visible effects and needs no extra permission."""
     fault = entry.fault
-    plain = fault.kind in FAULTS and not (fault.momentary or fault.majority or fault.one_by_one)
-    quiet = entry.fault.kind in _UNPLAYABLE_FAULTS or is_usually_invisible(entry.fault.kind)
-    return plain and not quiet and entry.availability.ok and entry.availability.known
+    if fault.kind not in FAULTS:
+        return False
+    if fault.momentary or fault.majority or fault.one_by_one:
+        return False
+    if fault.kind in _SYMPTOMLESS_FAULTS or is_usually_invisible(fault.kind):
+        return False
+    return entry.availability.ok and entry.availability.known
 
 
 def _choose_selector(fault: Fault) -> str:
@@ -146,5 +162,7 @@ def _choose_selector(fault: Fault) -> str:
     if fault.removes_target:
         return RANDOM_SELECTOR
     if Role.STORE in fault.targets:
-        return "n-1"
-    return "pd-leader" if Role.PD in fault.targets else RANDOM_SELECTOR
+        return "n-1"  # one random store
+    if Role.PD in fault.targets:
+        return "pd-leader"
+    return RANDOM_SELECTOR

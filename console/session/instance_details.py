@@ -11,7 +11,7 @@ import msgspec
 
 from console.boundary.shapes import read_list
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.cluster import Cluster, InstanceStats
+from console.model.cluster import Cluster, Instance, InstanceStats
 from console.model.platform import PlatformError
 from console.model.view import ComponentDetails, UsageSeries
 from console.observe.instance_facts import InstanceFacts
@@ -19,12 +19,13 @@ from console.observe.instance_source import InstanceReader
 from console.util.safe_output import clean_block, clean_line, clean_lines, clean_structure
 
 MAX_SAMPLES = 60  # samples per instance: two minutes
+# The name and unit of each measure, and a function that reads it from a sample.
 USAGE_MEASURES: tuple[tuple[str, str, Callable[[InstanceStats], float | None]], ...] = (
-    ("cpu", "%", lambda s: s.cpu_pct),
-    ("memory", "bytes", lambda s: float(s.mem)),
-    ("written", "bytes/s", lambda s: s.written_rate),
-    ("received", "bytes/s", lambda s: s.rx_rate),
-    ("sent", "bytes/s", lambda s: s.tx_rate),
+    ("cpu", "%", lambda stats: stats.cpu_pct),
+    ("memory", "bytes", lambda stats: float(stats.mem)),
+    ("written", "bytes/s", lambda stats: stats.written_rate),
+    ("received", "bytes/s", lambda stats: stats.rx_rate),
+    ("sent", "bytes/s", lambda stats: stats.tx_rate),
 )
 
 LOG_LINES = 200
@@ -39,7 +40,7 @@ class UsageHistory:
 
     def add_sample(self, cluster: Cluster, name: str) -> None:
         """Add the newest sample of the instance with this name, if there is one."""
-        instance = next((c for c in cluster.instances.values() if c.name == name), None)
+        instance = _find_instance(cluster, name)
         if instance is None or instance.stats is None:
             self._samples.pop(name, None)
             return
@@ -50,35 +51,46 @@ class UsageHistory:
     def list_series(self, name: str) -> tuple[UsageSeries, ...]:
         """Return each measure that has values, oldest sample first."""
         samples = self._samples.get(name, ())
-        measures = ((name, unit, tuple(of(s) for s in samples)) for name, unit, of in USAGE_MEASURES)
-        return tuple(
-            UsageSeries(name, unit, values) for name, unit, values in measures if any(v is not None for v in values)
-        )
+        series = []
+        for measure, unit, read_value in USAGE_MEASURES:
+            values = tuple(read_value(sample) for sample in samples)
+            if any(value is not None for value in values):
+                series.append(UsageSeries(measure, unit, values))
+        return tuple(series)
+
+
+def _find_instance(cluster: Cluster, name: str) -> Instance | None:
+    for instance in cluster.instances.values():
+        if instance.name == name:
+            return instance
+    return None
 
 
 def build_rows(instance: InstanceFacts) -> tuple[tuple[str, str], ...]:
     """Return (label, value) rows in display order."""
-    limits = ", ".join(f"{k} {v}" for k, v in instance.limits.items() if v) or "none"
-    networks = "; ".join(
-        f"{name} {n.get('IPAddress') or '-'} ({', '.join(map(str, read_list(n.get('Aliases')))) or 'no alias'})"
-        for name, n in instance.networks.items()
-    )
-    shown_rows = (
+    networks = [_describe_network(name, network) for name, network in instance.networks.items()]
+    ports = [f"{port} at {host}:{number}" for port, (host, number) in instance.published.items()]
+    limits = [f"{name} {value}" for name, value in instance.limits.items() if value]
+    labels = [f"{key}={value}" for key, value in instance.labels.items() if key.startswith("chaos-console") and value]
+    rows = (
         ("container", instance.name),
         ("id", instance.id[:12]),
         ("image", instance.image),
         ("state", instance.state_text),
         ("started", instance.started_at[:19]),
         ("restarts", f"{instance.restart_count} (policy {instance.restart_policy or 'no'})"),
-        ("networks", networks or "none"),
-        ("ports", ", ".join(f"{p} at {h}:{n}" for p, (h, n) in instance.published.items()) or "none published"),
-        ("limits", limits),
-        (
-            "labels",
-            ", ".join(f"{k}={v}" for k, v in instance.labels.items() if k.startswith("chaos-console") and v) or "none",
-        ),
+        ("networks", "; ".join(networks) or "none"),
+        ("ports", ", ".join(ports) or "none published"),
+        ("limits", ", ".join(limits) or "none"),
+        ("labels", ", ".join(labels) or "none"),
     )
-    return tuple((k, clean_line(v, 400)) for k, v in shown_rows)
+    return tuple((label, clean_line(value, 400)) for label, value in rows)
+
+
+def _describe_network(name: str, network: Mapping[str, Any]) -> str:
+    address = network.get("IPAddress") or "-"
+    aliases = ", ".join(map(str, read_list(network.get("Aliases")))) or "no alias"
+    return f"{name} {address} ({aliases})"
 
 
 def format_inspection(inspected: Mapping[str, Any]) -> str:
@@ -89,8 +101,10 @@ def format_inspection(inspected: Mapping[str, Any]) -> str:
 
 def _drop_environment(value: Any) -> Any:
     if isinstance(value, dict):
-        return {k: _drop_environment(v) for k, v in value.items() if k not in ("Env", "env")}
-    return [_drop_environment(v) for v in value] if isinstance(value, list) else value
+        return {key: _drop_environment(item) for key, item in value.items() if key not in ("Env", "env")}
+    if isinstance(value, list):
+        return [_drop_environment(item) for item in value]
+    return value
 
 
 class ComponentInspector:
@@ -110,14 +124,14 @@ class ComponentInspector:
         if self._instances is None:
             return {}
         reader = self._instances
-        ids = {name: c.id for name, c in self._pipeline.cluster.instances.items() if c.id}
-        listed_ids = list(ids)[:MAX_LOGS]
+        ids = {name: instance.id for name, instance in self._pipeline.cluster.instances.items() if instance.id}
+        names = list(ids)[:MAX_LOGS]
         logs = await asyncio.gather(
-            *(reader.read_log_tail(ids[name], LOG_LINES) for name in listed_ids), return_exceptions=True
+            *(reader.read_log_tail(ids[name], LOG_LINES) for name in names), return_exceptions=True
         )
         return {
             name: clean_lines(log.splitlines()[-LOG_LINES:], 500)
-            for name, log in zip(listed_ids, logs, strict=True)
+            for name, log in zip(names, logs, strict=True)
             if isinstance(log, str)
         }
 

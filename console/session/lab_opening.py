@@ -81,9 +81,11 @@ async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
     with contextlib.suppress(StorageError):  # The guard reports an unwritable journal.
         await close_ended_simulations(db)
         await remember_lab(db, lab.id, lab.address, lab.project)
+
+    owner = DETACHED_OWNER if options.detached else f"console {uuid.uuid4().hex[:12]}"
     policy = Policy(
         who=describe_operator(),
-        owner=DETACHED_OWNER if options.detached else f"console {uuid.uuid4().hex[:12]}",
+        owner=owner,
         limit=options.settings.safety.limit,
         reverts_only_own=options.own,
         read_only="started with --read-only" if options.read_only else "",

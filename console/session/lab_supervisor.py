@@ -124,16 +124,20 @@ class LabSupervisor:
         lab = self._actor.lab
         live = self._actor.live
         platform = get_platform(lab)
-        targets = {t.container_id for i in live for t in i.targets}
+        live_ids = {injection.id for injection in live}
+        targets = set[str]()
+        for injection in live:
+            targets.update(target.container_id for target in injection.targets)
+
         try:
-            swept = await platform.sweep(lab, {i.id for i in live}, targets)
-            unusual = await platform.find_drift(lab) if await list_unacknowledged_damages(self._db) else []
+            swept = await platform.sweep(lab, live_ids, targets)
+            drift = await platform.find_drift(lab) if await list_unacknowledged_damages(self._db) else []
         except PlatformError as error:
             text = f"failed to scan for leftover faults: {error}"
             session.emit(Noted(session.now(), "console", text, "warn"))
             return
         self._report_sweep(session, swept)
-        for message in unusual:
+        for message in drift:
             text = f"{message}: either not a fault, or one missing from the corrupt journal"
             session.emit(Noted(session.now(), "console", text, "warn"))
 

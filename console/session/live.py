@@ -152,7 +152,7 @@ class Session(SessionParts):
     def set_own_reads(self, is_wanted: bool) -> str:
         """Start or stop the read probes, and return a one-line reply."""
         self.reading.set_wanted(is_wanted)
-        reply = f"read probes {'on' if is_wanted else 'off'}"
+        reply = "read probes on" if is_wanted else "read probes off"
         self.note(reply)
         return reply
 

@@ -67,13 +67,13 @@ class AuditReader:
             raise UnavailableError(str(error)) from error
         return tuple(
             AuditEntry(
-                r.seq,
-                r.at_wall,
-                clean_line(r.actor, 100),
-                clean_line(r.action, 40),
-                clean_line(_describe_row(r.action, parse_data(r)), 600),
+                row.seq,
+                row.at_wall,
+                clean_line(row.actor, 100),
+                clean_line(row.action, 40),
+                clean_line(_describe_row(row.action, parse_data(row)), 600),
             )
-            for r in reversed(rows)
+            for row in reversed(rows)
         )
 
     async def read_row(self, seq: int) -> tuple[str, ...]:
@@ -84,16 +84,18 @@ class AuditReader:
             rows = await audit.read_rows(self._db)
         except StorageError as error:
             return (str(error),)
-        row = next((r for r in rows if r.seq == seq), None)
-        if row is None:
+        matching_rows = [row for row in rows if row.seq == seq]
+        if not matching_rows:
             return ("this row no longer exists",)
+        row = matching_rows[0]
+
         head = f"{format_utc_second(row.at_wall)}Z  {row.action}  by {row.actor}"
         lines = [head, *json.dumps(parse_data(row), indent=2).split("\n")]
-        with_it = [
-            f"{r.seq}  {format_utc_second(r.at_wall)}Z  {r.action}: {format_brief(r)}" for r in find_related(row, rows)
-        ]
-        if with_it:
-            lines = [*lines, "", "rows of the same request:", *with_it]
+        related_rows = find_related(row, rows)
+        if related_rows:
+            lines += ["", "rows of the same request:"]
+        for other in related_rows:
+            lines.append(f"{other.seq}  {format_utc_second(other.at_wall)}Z  {other.action}: {format_brief(other)}")
         return clean_lines(lines, 600)
 
     async def verify_chain(self) -> tuple[str, bool]:
@@ -108,11 +110,19 @@ class AuditReader:
 
 def _describe_row(action: str, data: Mapping[str, Any]) -> str:
     """Describe a row, such as `injected kill on tikv1`. Actions without a template list their fields."""
-    shown_fields = {k: ", ".join(map(str, v)) if isinstance(v, list) else v for k, v in data.items()}
-    with contextlib.suppress(KeyError):
-        return _SENTENCE_BY_ACTION[action].format_map(shown_fields)
-    shown_fields = {k: v for k, v in shown_fields.items() if k not in _UNLISTED_FIELDS}
-    return " · ".join(f"{k} {v}" for k, v in shown_fields.items() if v not in ("", None) and not isinstance(v, dict))
+    fields = dict(data)
+    for name, value in data.items():
+        if isinstance(value, list):
+            fields[name] = ", ".join(map(str, value))
+    with contextlib.suppress(KeyError):  # The action has no template, or the row lacks one of its fields.
+        return _SENTENCE_BY_ACTION[action].format_map(fields)
+
+    parts = []
+    for name, value in fields.items():
+        if name in _UNLISTED_FIELDS or value in ("", None) or isinstance(value, dict):
+            continue
+        parts.append(f"{name} {value}")
+    return " · ".join(parts)
 
 
 class KpiReader:
@@ -134,9 +144,8 @@ class KpiReader:
 
         now = time.time()
         try:
-            return tuple(
-                (await load_period_figures(self._db, now - days * DAY_S, now, self._mode)).list_trends(TREND_PARTS)
-            )
+            figures = await load_period_figures(self._db, now - days * DAY_S, now, self._mode)
+            return tuple(figures.list_trends(TREND_PARTS))
         except StorageError as error:
             raise UnavailableError(str(error)) from error
 

@@ -198,13 +198,19 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
         if known.project in reverts.unreachable_projects:
             continue  # this engine is already reported
         live = await Journal(db, known.id).list_live()
+        live_ids = {injection.id for injection in live}
+        targets = set[str]()
+        for injection in live:
+            targets.update(target.container_id for target in injection.targets)
+
         try:
             async with _open_lab(db, known, _load_settings(reverts)) as lab:
-                targets = {t.container_id for i in live for t in i.targets}
                 platform = get_platform(lab)
-                messages = describe_sweep(await platform.sweep(lab, {i.id for i in live}, targets))
-                for message, failed in (*messages, *await remove_abandoned_keys(lab, db, _load_settings(reverts))):
-                    (reverts.failed if failed else reverts.swept).append(f"{known.project}: {message}")
+                sweep_messages = describe_sweep(await platform.sweep(lab, live_ids, targets))
+                key_messages = await remove_abandoned_keys(lab, db, _load_settings(reverts))
+                for message, failed in (*sweep_messages, *key_messages):
+                    report_lines = reverts.failed if failed else reverts.swept
+                    report_lines.append(f"{known.project}: {message}")
                 if has_damages:
                     reverts.damages += [f"{known.project}: {text}" for text in await platform.find_drift(lab)]
         except (PlatformError, TlsError) as error:

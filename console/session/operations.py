@@ -6,13 +6,13 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
-from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
+from console.faults.injection_planner import build_refused_preview
+from console.faults.own_load import OWN_LOAD_KINDS
 from console.faults.platform import get_platform
 from console.faults.revert_procedure import describe_early_end, find_worst_outcome
 from console.faults.revert_scheduler import describe_expiry
 from console.model import abort_conditions
 from console.model.cluster import Cluster
-from console.model.component import Role
 from console.model.diagnosis import RULES_AUTHOR
 from console.model.fault import (
     ASKED_FOR,
@@ -27,7 +27,7 @@ from console.model.fault import (
     select_fault,
 )
 from console.model.health.component_health import is_load_running
-from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState, is_load_run
+from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
@@ -55,6 +55,7 @@ from .load_tool_controller import LoadToolController
 from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .verdict import score_diagnosis
+from .workload_switch import WorkloadSwitch
 
 REVERTING_STATE = InjectionState.REVERTING
 # The timeline text and revert reason for a revert that must be repeated.
@@ -118,10 +119,8 @@ class Operations:
         if self.actor is not None:
             availability = await self.actor.list_availability()
             entries = [FaultEntry(fault, availability[fault.kind]) for fault in self.actor.faults]
-            self.faults = (
-                *entries,
-                FaultEntry(game_master.GAME_MASTER_SPEC, Availability(any(e.availability.ok for e in entries))),
-            )
+            is_any_available = any(entry.availability.ok for entry in entries)
+            self.faults = (*entries, FaultEntry(game_master.GAME_MASTER_SPEC, Availability(ok=is_any_available)))
             self._changed()
 
     # -- injecting --------------------------------------------------------------------------------------------------
@@ -129,12 +128,12 @@ class Operations:
     async def preview(self, request: InjectionRequest) -> Preview:
         """Return an injection's expected effects, without changing the cluster."""
         if self.actor is None:
-            return _build_refused_preview(request.kind, Refusal(RefusalCode.READ_ONLY, self._resources.no_actor_reason))
+            return build_refused_preview(request.kind, Refusal(RefusalCode.READ_ONLY, self._resources.no_actor_reason))
         if refusal := find_unready_refusal(self._resources):
-            return _build_refused_preview(request.kind, refusal)
+            return build_refused_preview(request.kind, refusal)
         if request.kind == game_master.GAME_MASTER:
             spec = game_master.GAME_MASTER_SPEC
-            seconds = request.duration_s or game_master.GAME_MASTER_SPEC.default_duration_s
+            seconds = request.duration_s or spec.default_duration_s
             return Preview(
                 kind=spec.kind,
                 targets=(),
@@ -149,9 +148,9 @@ class Operations:
                 abort_conditions.parse_condition(condition)
             return await self.actor.preview(request, self._read_cluster)
         except abort_conditions.AbortError as error:
-            return _build_refused_preview(request.kind, Refusal(RefusalCode.BAD_ABORT, str(error)))
+            return build_refused_preview(request.kind, Refusal(RefusalCode.BAD_ABORT, str(error)))
         except PlatformError as error:
-            return _build_refused_preview(request.kind, Refusal(RefusalCode.CANNOT_CHECK, str(error)))
+            return build_refused_preview(request.kind, Refusal(RefusalCode.CANNOT_CHECK, str(error)))
 
     @correlate_call
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
@@ -162,37 +161,50 @@ class Operations:
         if refusal := find_unready_refusal(self._resources):
             return await self._record_refusal(request, refusal)
         try:
-            always = self._resources.settings.safety.abort_if
-            watch = abort_conditions.start_watch(request.abort_if, self._cluster, always)
+            default_conditions = self._resources.settings.safety.abort_if
+            watch = abort_conditions.start_watch(request.abort_if, self._cluster, default_conditions)
         except abort_conditions.AbortError as error:
             return await self._record_refusal(request, Refusal(RefusalCode.BAD_ABORT, str(error)))
+
         if request.kind == game_master.GAME_MASTER:
             await self.check_availability()  # a new session has not checked availability yet
-            earlier_ids = {i.id for i in self.actor.injections}
+            earlier_ids = {each.id for each in self.actor.injections}
             result = await self.master.inject_secret_fault(request, self.faults, earlier_ids, self._inject_by_actor)
         else:
             result = await self._inject_by_actor(request)
+
         if isinstance(result, Refusal):
-            tried_at = asked_at if result.code == RefusalCode.NOT_APPLIED else None
-            begun = (i for i in self.actor.injections if i.called is not None and i.called >= asked_at)
-            attempts = [i for i in begun if i.id not in self._correlation_ids] if tried_at is not None else []
-            self._emit(
-                Refused(
-                    t=self._now(),
-                    kind=request.kind,
-                    selector=request.selector,
-                    refusal=result,
-                    tried=tried_at,
-                    attempts=attempts,
-                )
-            )
-        else:
-            for injection in result:
-                self._report_injection(injection, asked_at)
-                self._correlation_ids[injection.id] = get_correlation_id()
-                self._watches[injection.id] = watch
+            self._report_refusal(request, result, asked_at)
+            self._changed()
+            return result
+        for injection in result:
+            self._report_injection(injection, asked_at)
+            self._correlation_ids[injection.id] = get_correlation_id()
+            self._watches[injection.id] = watch
         self._changed()
-        return result if isinstance(result, Refusal) else tuple(self.master.mask_secret(i) for i in result)
+        return tuple(self.master.mask_secret(injection) for injection in result)
+
+    def _report_refusal(self, request: InjectionRequest, refusal: Refusal, asked_at: float) -> None:
+        """Emit a refusal. If the fault was attempted but had no effect, include the attempted injections."""
+        assert self.actor is not None
+        tried_at = None
+        attempts = []
+        if refusal.code == RefusalCode.NOT_APPLIED:
+            tried_at = asked_at
+            for injection in self.actor.injections:
+                is_recent = injection.called is not None and injection.called >= asked_at
+                if is_recent and injection.id not in self._correlation_ids:  # Only successful injections have one.
+                    attempts.append(injection)
+        self._emit(
+            Refused(
+                t=self._now(),
+                kind=request.kind,
+                selector=request.selector,
+                refusal=refusal,
+                tried=tried_at,
+                attempts=attempts,
+            )
+        )
 
     async def _record_refusal(self, request: InjectionRequest, refusal: Refusal) -> Refusal:
         assert self.actor is not None
@@ -219,9 +231,12 @@ class Operations:
             (began,) = self._to_past_times(now, after.began_wall)
             self._emit(Injected(now, began, after, after, elsewhere=True))
             return
-        if before is None or before.state.undone or not (after.state.undone or after.state is REVERTING_STATE):
+        has_revert_begun = after.state.undone or after.state is REVERTING_STATE
+        if before is None or before.state.undone or not has_revert_begun:
             return
-        began = verified = now
+
+        began = now
+        verified = now
         if revert is not None:
             began, verified = self._to_past_times(now, revert.began_wall, revert.ended_wall)
         if before.state is not REVERTING_STATE:
@@ -248,7 +263,8 @@ class Operations:
         fault = select_fault(self.actor.live, injection)
         results = await self.revert_injections([each.id for each in fault] or [injection])
         worst_outcome = find_worst_outcome(results)
-        worst = next(result for result in results if result.outcome is worst_outcome)
+        worst_results = [result for result in results if result.outcome is worst_outcome]
+        worst = worst_results[0]
         if worst.outcome is Outcome.COMPLETE and len(fault) > 1:
             return replace(worst, component=fault[0].domain)
         return worst
@@ -261,8 +277,11 @@ class Operations:
         """
         if self.actor is None:
             return ()
-        self._emit(RevertBegun(self._now(), [i for i in self.actor.live if i.id in ids], reason))
-        with use_correlation_id(get_correlation_id() or self._correlation_ids.get(next(iter(ids), ""), "")):
+        self._emit(RevertBegun(self._now(), [each for each in self.actor.live if each.id in ids], reason))
+        correlation_id = get_correlation_id()
+        if not correlation_id and ids:
+            correlation_id = self._correlation_ids.get(ids[0], "")
+        with use_correlation_id(correlation_id):
             return await self.actor.revert_injections(ids, reason, self._report_result, self._report_removal)
 
     @correlate_call
@@ -283,7 +302,7 @@ class Operations:
             reason, disarm=disarm, progress=self._report_result, on_undone=self._report_removal
         )
         if disarm and was_armed:
-            self._emit(Noted(self._now(), "operator", f"disarmed: {reason}", "act"))
+            self._note_action(f"disarmed: {reason}")
         if self.progress is not None:
             self.progress = replace(self.progress, finished=True)
         self._changed()
@@ -298,32 +317,39 @@ class Operations:
 
     def _collect_expired(self) -> list[Coroutine[Any, Any, object]]:
         """Return the reverts of injections that have expired or ended early."""
-        due = self.actor.list_due() if self.actor is not None else []
-        if self.actor is None or not due:
+        if self.actor is None:
             return []
         ids_by_reason: dict[str, list[str]] = {}
         notes = []
-        for injection in due:
+        for injection in self.actor.list_due():
             text, reason = _DUE_WORDING.get(injection.state, ("expired", describe_expiry(injection)))
+            place = injection.place
             if early_end := self.actor.get_early_end(injection.id):
                 text = f"ended early: {early_end}"
                 reason = describe_early_end(early_end)
-            notes.append(f"{injection.kind} on {injection.component if early_end else injection.place} {text}")
+                place = injection.component
+            notes.append(f"{injection.kind} on {place} {text}")
             ids_by_reason.setdefault(reason, []).append(injection.id)
-        for note in dict.fromkeys(notes):
+        for note in dict.fromkeys(notes):  # The injections of a host or zone fault share one note.
             self._emit(Noted(self._now(), "console", note))
         return [self.revert_injections(ids, reason) for reason, ids in ids_by_reason.items()]
 
     def _collect_aborted(self) -> list[Coroutine[Any, Any, None]]:
         """Return the reverts of injections whose abort condition is met."""
-        live = {i.id: i for i in self.actor.live} if self.actor is not None and self._watches else {}
-        self._watches = {k: w for k, w in self._watches.items() if k in live and live[k].state is not REVERTING_STATE}
+        if self.actor is None or not self._watches:
+            return []
+        active = {each.id: each for each in self.actor.live if each.state is not REVERTING_STATE}
         reverts = []
         for injection_id, watch in list(self._watches.items()):
-            self._watches[injection_id], tripped = watch.check_cluster(self._cluster)
-            if tripped is not None:
+            if injection_id not in active:
                 del self._watches[injection_id]
-                reverts.append(self._abort_injection(live[injection_id], tripped))
+                continue
+            updated_watch, tripped = watch.check_cluster(self._cluster)
+            if tripped is None:
+                self._watches[injection_id] = updated_watch
+            else:
+                del self._watches[injection_id]
+                reverts.append(self._abort_injection(active[injection_id], tripped))
         return reverts
 
     async def _abort_injection(self, injection: Injection, tripped: abort_conditions.TrippedCondition) -> None:
@@ -358,7 +384,8 @@ class Operations:
         # The record may still hold the masked injections of a hidden fault.
         known = {injection.id: injection for injection in self.actor.injections}
         injections = [known.get(injection.id, injection) for injection in record.injections]
-        for run in (self._diagnoser.find_run(each.incident.id) for each in record.incidents):
+        for recorded in record.incidents:
+            run = self._diagnoser.find_run(recorded.incident.id)
             if run is None:
                 continue
             diagnosis = record.diagnosis if run.author == RULES_AUTHOR else run.diagnosis
@@ -374,7 +401,7 @@ class Operations:
             return Refusal(RefusalCode.READ_ONLY, self._resources.no_actor_reason)
         refusal = await self.actor.arm(reason)
         if refusal is None:
-            self._emit(Noted(self._now(), "operator", f"armed: {reason}", "act"))
+            self._note_action(f"armed: {reason}")
             self.progress = None
         self._changed()
         return refusal
@@ -394,8 +421,8 @@ class Operations:
         except StorageError as error:
             return False, f"cannot leave faults active: failed to write the journal: {error}"
         self.detached = True
-        live_text = ", ".join(f"{i.kind} on {i.component}" for i in self.actor.live)
-        seconds = max(i.expires_wall for i in self.actor.live) - time.time()
+        live_text = ", ".join(f"{each.kind} on {each.component}" for each in self.actor.live)
+        seconds = max(each.expires_wall for each in self.actor.live) - time.time()
         return (
             True,
             f"still active: {live_text}; auto-revert within {seconds:.0f}s, or run `chaos-console revert`",
@@ -416,60 +443,11 @@ class Operations:
         """
         if self.actor is None:
             return self._resources.no_actor_reason
-        if self._load_tool is not None:
-            return await self._set_load_tool(self._load_tool, on=on, request=request)
-        try:
-            generators = [c.service for c in await self.actor.lab.list_instances() if c.role is Role.LOAD]
-            if not generators:
-                message = await self._set_own_load(on, request or LoadRequest())
-            elif request is None:
-                message = await self.actor.set_load(on)
-            else:
-                message = f"this project has its own load generator, {generators[0]}; `y` starts and stops it"
-        except PlatformError as error:
-            message = str(error)
-        self._emit(Noted(self._now(), "operator", message, "act"))
-        self._changed()
-        return message
+        switch = WorkloadSwitch(self.actor, self._own_load, self._load_tool, self._note_action, self._changed)
+        return await switch.set_load(on, request)
 
-    async def _set_load_tool(self, tool: LoadToolController, *, on: bool, request: LoadRequest | None) -> str:
-        assert self.actor is not None
-        name = tool.command.name
-        if request is not None:
-            return f"this session's workload is {name} (--load); `y` starts and stops it"
-        if on:
-            try:
-                await tool.start()
-            except RefusedError as error:
-                return str(error)
-            return f"load on: {name}"
-        if not tool.is_on:
-            return "no workload is running"
-        await tool.stop()
-        await self.actor.record_action("load", on=False)
-        self._emit(Noted(self._now(), "operator", f"load off: {name}", "act"))
-        return f"load off: {name}"
-
-    async def _set_own_load(self, on: bool, request: LoadRequest) -> str:
-        assert self.actor is not None
-        load = self._own_load
-        if load.is_running and any(is_load_run(t.container_id) for i in self.actor.live for t in i.targets):
-            return "the workload has an active fault; revert it first"
-        if on:
-            try:
-                return f"load on: {await load.start(request)}"
-            except RefusedError as error:
-                return f"workload not started: {error}"
-        if not load.is_running:
-            heartbeat = read_own_load(self.actor.lab)
-            return (
-                "no workload is running"
-                if heartbeat is None
-                else f"the workload belongs to another console (PID {heartbeat.process.pid})"
-            )
-        await self.actor.record_action("load", on=False)
-        await load.stop()
-        return f"load off: {load.state.error if load.state and load.state.error else 'records deleted'}"
+    def _note_action(self, text: str) -> None:
+        self._emit(Noted(self._now(), "operator", text, "act"))
 
     def _offer_load_faults(self, state: OwnLoadState) -> None:
         """Enable the client faults while the built-in workload runs, on platforms that otherwise lack them."""
@@ -508,9 +486,3 @@ class Operations:
         if experiments is None:
             raise RefusedError("no experiment has run in this session")
         await experiments.confirm_rollback()
-
-
-def _build_refused_preview(kind: str, refusal: Refusal) -> Preview:
-    return Preview(
-        kind=kind, targets=(), mechanism="", signature="", quorum="", expires_s=0.0, undo="", refusal=refusal
-    )

@@ -50,6 +50,7 @@ class Options(Struct, frozen=True):
     def wanted_address(self) -> str:
         """The explicit address, or the configured Kubernetes namespace if no option selects a cluster."""
         kube = self.settings.kube
-        if self.address or self.project or self.sim or not kube.namespace:
+        is_cluster_selected = self.address or self.project or self.sim
+        if is_cluster_selected or not kube.namespace:
             return self.address
         return format_kube_address(kube.context, kube.namespace, kube.cluster)

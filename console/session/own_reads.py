@@ -137,10 +137,12 @@ class ReadingSupervisor:
         from console.faults.server_endpoint import open_store_endpoint
         from console.tikv.grpc_channel import Endpoint
 
-        stores = self._resources.pipeline.cluster.stores.values()
-        store = next((store for store in stores if store.pd is not None and store.pd.id == store_id), None)
-        if store is None or store.pd is None:
+        for store in self._resources.pipeline.cluster.stores.values():
+            if store.pd is not None and store.pd.id == store_id:
+                break
+        else:
             raise PlatformError(f"PD lists no store {store_id}")
+
         instance = self._sources.directory.instances.get(store.name)
         if (actor := self._resources.actor) is not None:
             instance = instance or await actor.lab.find_added_store(store.pd.address)

@@ -151,7 +151,9 @@ class SessionParts:
     def list_shown_injections(self) -> tuple[Injection, ...]:
         """Return the injections, with secret ones masked."""
         actor = self.resources.actor
-        return tuple(self.operations.master.mask_secret(i) for i in actor.injections) if actor else ()
+        if actor is None:
+            return ()
+        return tuple(self.operations.master.mask_secret(injection) for injection in actor.injections)
 
     def update_records(self) -> None:
         """Update the fault records, and the timeline that shows them."""

@@ -32,6 +32,7 @@ STATE_FILE = "services.json"
 DEADLINE_S = 4.0
 PAGERDUTY_URL = "https://events.pagerduty.com/"
 SLACK_URL = "https://slack.com/api/api.test"
+_SMTP_PORT = 25
 _SETUP_HINTS = {
     **dict.fromkeys(("Discord", "PagerDuty", "Slack", "e-mail"), "add a route under [[alerts]]"),
     "GitHub": "set repository under [github]",
@@ -63,35 +64,31 @@ class ServiceChecks:
     async def check_all(self) -> tuple[ServiceStatus, ...]:
         """Return the state of every service, in a fixed order."""
         services = await asyncio.to_thread(self._list_services)
-        statuses = await asyncio.gather(*(asyncio.to_thread(_check_service, a) for a in services))
+        statuses = await asyncio.gather(*(asyncio.to_thread(_check_service, each) for each in services))
         return await asyncio.to_thread(self._add_times, statuses)
 
     def _list_services(self) -> list[_CheckedService]:
-        s = self._settings
-        environ = self._environ
+        settings = self._settings
+        services = settings.services
         routes = self._resolve_routes()
-        discord = s.discord.application or any(r.startswith(("discord:", "https://discord.com/")) for r in routes)
-        slack = s.slack.secret or any(r.startswith(("slack:", "https://hooks.slack.com/")) for r in routes)
-        model = build_model_settings(s.diagnose, environ)
-        vault = environ.get("VAULT_ADDR", "")
+        uses_discord = settings.discord.application or _has_route(routes, "discord:", "https://discord.com/")
+        uses_slack = settings.slack.secret or _has_route(routes, "slack:", "https://hooks.slack.com/")
+        uses_github = settings.github.repository or settings.github.secret
+        model = build_model_settings(settings.diagnose, self._environ)
+        model_service = "local model" if model.is_local else "Anthropic"
+        vault = services.vault or self._environ.get("VAULT_ADDR", "")
         return [
-            self._build_local_service("Prometheus", s.services.prometheus, 9090, "/-/ready"),
-            self._build_local_service("Grafana", s.services.grafana, 3000, "/api/health"),
-            self._build_local_service("Loki", s.services.loki, 3100, "/ready"),
-            self._build_local_service("Traefik", s.services.traefik, 8080, "/ping"),
-            self._build_local_service("Vault", s.services.vault or vault, 8200, "/v1/sys/health"),
-            _CheckedService("Discord", f"{s.discord.api}/gateway" if discord else ""),
-            _CheckedService(
-                "PagerDuty", next((r.partition("@")[2] or PAGERDUTY_URL for r in routes if _is_pagerduty(r)), "")
-            ),
-            _CheckedService("Slack", SLACK_URL if slack else ""),
-            _CheckedService(
-                "e-mail", next((_find_mail_server(r) for r in routes if r.startswith(("mailto:", "mailtos:"))), "")
-            ),
-            _CheckedService("GitHub", f"{s.github.api}/" if s.github.repository or s.github.secret else ""),
-            _CheckedService(
-                "local model" if model.is_local else "Anthropic", model.base_url if model.is_available else ""
-            ),
+            self._build_local_service("Prometheus", services.prometheus, 9090, "/-/ready"),
+            self._build_local_service("Grafana", services.grafana, 3000, "/api/health"),
+            self._build_local_service("Loki", services.loki, 3100, "/ready"),
+            self._build_local_service("Traefik", services.traefik, 8080, "/ping"),
+            self._build_local_service("Vault", vault, 8200, "/v1/sys/health"),
+            _build_optional_service("Discord", f"{settings.discord.api}/gateway", is_used=bool(uses_discord)),
+            _CheckedService("PagerDuty", _find_pagerduty_url(routes)),
+            _build_optional_service("Slack", SLACK_URL, is_used=bool(uses_slack)),
+            _CheckedService("e-mail", _find_mail_server(routes)),
+            _build_optional_service("GitHub", f"{settings.github.api}/", is_used=bool(uses_github)),
+            _build_optional_service(model_service, model.base_url, is_used=model.is_available),
         ]
 
     def _build_local_service(self, name: str, configured: str, port: int, path: str) -> _CheckedService:
@@ -109,27 +106,34 @@ class ServiceChecks:
                 continue
         return routes
 
-    def _add_times(self, found: Sequence[ServiceStatus]) -> tuple[ServiceStatus, ...]:
+    def _add_times(self, statuses: Sequence[ServiceStatus]) -> tuple[ServiceStatus, ...]:
+        """Add how long each configured service has been in its state, and save the states for the next check."""
         path = self._home / STATE_FILE
         now = time.time()
-        try:
-            before = read_mapping(
-                json_text.decode_json(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
-            )
-        except (OSError, ValueError):
-            before = {}
+        stored_states = _read_state(path)
+
         dated_statuses = []
-        for service in found:
-            old = read_mapping(before.get(service.name))
-            since = old.get("since") if old.get("standing") == service.standing.value else now
-            since = since if isinstance(since, (int, float)) else now
-            is_configured = service.standing is not ServiceState.ABSENT
-            dated_statuses.append(
-                replace(service, since_wall=since, for_s=max(0.0, now - since)) if is_configured else service
-            )
-        stored_states = {s.name: {"standing": s.standing.value, "since": s.since_wall} for s in dated_statuses}
-        _write_state(path, json.dumps(stored_states))
+        for status in statuses:
+            if status.standing is ServiceState.ABSENT:
+                dated_statuses.append(status)
+                continue
+            stored = read_mapping(stored_states.get(status.name))
+            since = stored.get("since")
+            if stored.get("standing") != status.standing.value or not isinstance(since, (int, float)):
+                since = now
+            dated_statuses.append(replace(status, since_wall=since, for_s=max(0.0, now - since)))
+
+        states = {each.name: {"standing": each.standing.value, "since": each.since_wall} for each in dated_statuses}
+        _write_state(path, json.dumps(states))
         return tuple(dated_statuses)
+
+
+def _read_state(path: Path) -> Mapping[str, object]:
+    """Return the saved service states by name, or nothing if they cannot be read."""
+    try:
+        return read_mapping(json_text.decode_json(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE))
+    except (OSError, ValueError):
+        return {}
 
 
 def _write_state(path: Path, text: str) -> None:
@@ -142,34 +146,49 @@ def _write_state(path: Path, text: str) -> None:
         return
 
 
-def _is_pagerduty(route: str) -> bool:
-    return route.startswith("pagerduty:") and not route.startswith("pagerduty://")
+def _build_optional_service(name: str, address: str, *, is_used: bool) -> _CheckedService:
+    return _CheckedService(name, address if is_used else "")
 
 
-def _find_mail_server(route: str) -> str:
-    """Return the mail server of a route, as apprise would choose it."""
+def _has_route(routes: Sequence[str], *prefixes: str) -> bool:
+    return any(route.startswith(prefixes) for route in routes)
+
+
+def _find_pagerduty_url(routes: Sequence[str]) -> str:
+    """Return the URL of the first `pagerduty:KEY[@URL]` route, or an empty string."""
+    for route in routes:
+        if route.startswith("pagerduty:") and not route.startswith("pagerduty://"):
+            return route.partition("@")[2] or PAGERDUTY_URL
+    return ""
+
+
+def _find_mail_server(routes: Sequence[str]) -> str:
+    """Return the mail server of the first e-mail route, as apprise would choose it, or an empty string."""
+    mail_routes = [route for route in routes if route.startswith(("mailto:", "mailtos:"))]
+    if not mail_routes:
+        return ""
     import apprise
 
-    service = apprise.Apprise.instantiate(route, suppress_exceptions=True)
+    service = apprise.Apprise.instantiate(mail_routes[0], suppress_exceptions=True)
     host = getattr(service, "smtp_host", "")
     port = getattr(service, "port", None)
-    return f"smtp://{host}:{port or 25}" if host else ""
+    return f"smtp://{host}:{port or _SMTP_PORT}" if host else ""
 
 
-def _check_service(asked: _CheckedService) -> ServiceStatus:
-    if not asked.address:
-        return _build_absent_status(asked.name)
-    problem = (
-        _check_smtp(asked.address) if asked.address.startswith("smtp:") else _check_http(asked.address, asked.guessed)
-    )
-    host = clean_line(urlsplit(asked.address).netloc.rpartition("@")[2], 80)
-    if problem and asked.guessed:
-        return _build_absent_status(asked.name)
-    return ServiceStatus(
-        asked.name,
-        ServiceState.DOWN if problem else ServiceState.UP,
-        detail=f"{host}: {problem}" if problem else host,
-    )
+def _check_service(service: _CheckedService) -> ServiceStatus:
+    if not service.address:
+        return _build_absent_status(service.name)
+    if service.address.startswith("smtp:"):
+        problem = _check_smtp(service.address)
+    else:
+        problem = _check_http(service.address, strict=service.guessed)
+
+    host = clean_line(urlsplit(service.address).netloc.rpartition("@")[2], 80)  # without credentials
+    if not problem:
+        return ServiceStatus(service.name, ServiceState.UP, detail=host)
+    if service.guessed:
+        return _build_absent_status(service.name)
+    return ServiceStatus(service.name, ServiceState.DOWN, detail=f"{host}: {problem}")
 
 
 def _build_absent_status(name: str) -> ServiceStatus:
@@ -186,14 +205,16 @@ def _check_http(url: str, strict: bool) -> str:
     try:
         call_api("GET", url, deadline_s=DEADLINE_S)
     except ApiError as error:
-        return "" if 300 <= error.status < 500 and not strict else clean_line(error, 120)
+        is_responding = 300 <= error.status < 500
+        if strict or not is_responding:
+            return clean_line(error, 120)
     return ""
 
 
 def _check_smtp(address: str) -> str:
     url_parts = urlsplit(address)
     try:
-        with socket.create_connection((url_parts.hostname or "", url_parts.port or 25), DEADLINE_S):
+        with socket.create_connection((url_parts.hostname or "", url_parts.port or _SMTP_PORT), DEADLINE_S):
             return ""
     except OSError as error:
         return clean_line(error.strerror or type(error).__name__, 120)

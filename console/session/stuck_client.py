@@ -35,14 +35,17 @@ class ClientRestarter:
         self._resources = resources
         self._operations = operations
         self._emit = emit
+        # Both are None while there is no fault to follow up on. Only `_ended` is None while a fault is active.
         self._began: float | None = None
         self._ended: float | None = None
 
     def take(self, event: SessionEvent) -> None:
         """Record the start and end times of faults."""
         if isinstance(event, Injected):
-            is_first = self._began is None or (self._ended is not None and event.began - self._ended > MIN_STUCK_S)
-            self._began = event.began if is_first else self._began
+            # Faults in quick succession count as one, because the client had no time to return to its baseline.
+            follows_pause = self._ended is not None and event.began - self._ended > MIN_STUCK_S
+            if self._began is None or follows_pause:
+                self._began = event.began
             self._ended = None
         elif isinstance(event, FaultRemoved):
             self._ended = event.t
@@ -53,13 +56,12 @@ class ClientRestarter:
         pipeline = self._resources.pipeline
         while True:
             await clock.sleep(CHECK_PERIOD_S)
-            actor = self._resources.actor
-            experiments = self._resources.experiments
-            is_measuring = experiments is not None and experiments.run is not None and experiments.run.running
-            if self._began is None or self._ended is None or actor is None or actor.live or is_measuring:
+            if self._began is None or self._ended is None or not self._may_restart():
                 continue
-            if clock.now() - self._ended < (MIN_UNCONNECTED_S if lacks_connection(pipeline.cluster) else MIN_STUCK_S):
+            wait_s = MIN_UNCONNECTED_S if lacks_connection(pipeline.cluster) else MIN_STUCK_S
+            if clock.now() - self._ended < wait_s:
                 continue
+
             if is_client_stuck(pipeline.cluster, self._began, self._ended):
                 text = "clients still stalled after the cluster recovered; restarting the workload"
                 self._emit(Noted(clock.now(), "console", text, "warn"))
@@ -67,28 +69,41 @@ class ClientRestarter:
                 await self._operations.set_load(on=True)
             elif clock.now() - self._ended < WATCHED_S:
                 continue
-            self._began = self._ended = None
+            self._began = None
+            self._ended = None
+
+    def _may_restart(self) -> bool:
+        """Return whether the console controls the cluster, and no fault or experiment is in progress."""
+        actor = self._resources.actor
+        if actor is None or actor.live:
+            return False
+        experiments = self._resources.experiments
+        return experiments is None or experiments.run is None or not experiments.run.running
 
 
 def lacks_connection(cluster: Cluster) -> bool:
     """Return whether the client recently logged that it has no usable connection to a component."""
-    complaints = cluster.workload.complaints.items()
-    return any(
-        kind is ClientErrorKind.NO_CONNECTION and cluster.t - c.at < CHECK_PERIOD_S for (_, kind), c in complaints
-    )
+    for (_, kind), complaint in cluster.workload.complaints.items():
+        if kind is ClientErrorKind.NO_CONNECTION and cluster.t - complaint.at < CHECK_PERIOD_S:
+            return True
+    return False
 
 
 def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
     """Return whether throughput is still near zero after a fault although all components are healthy."""
-    intervals = cluster.workload.intervals
-    before = [i.ops for i in intervals if i.t < began][-BASELINE_INTERVALS:]
-    after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - EVALUATED_S)]
     if cluster.workload.by_application:  # app probe counts say nothing about the load generator
         return False
+
+    intervals = cluster.workload.intervals
+    window_start = max(ended, cluster.t - EVALUATED_S)
+    before = [interval.ops for interval in intervals if interval.t < began][-BASELINE_INTERVALS:]
+    after = [interval.ops for interval in intervals if interval.t - interval.seconds >= window_start]
     if len(before) < MIN_BASELINE_INTERVALS or not after or median(before) <= 0:
         return False
-    if not all(h.well for role in SERVER_ROLES for h in evaluate_components(cluster, role)):
-        return False
+    for role in SERVER_ROLES:
+        if not all(health.well for health in evaluate_components(cluster, role)):
+            return False
+
     counters = cluster.workload.counters
     latest = Summary(counters.takes_s, counters.count or 0)
     return fmean(after) < MAX_STUCK_SHARE * limit_to_average(median(before), latest)

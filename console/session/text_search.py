@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cache
 
 from console.faults.platform import load_platform
@@ -19,49 +19,58 @@ from .run_reports import Reports
 SNIPPET_MARGIN = 60  # characters on either side of the first word
 LogReader = Callable[[], Awaitable[Mapping[str, Sequence[str]]]]  # returns log lines by component
 MAX_LOG_LINES = 20  # maximum number of log matches
+_MAX_LINE_LENGTH = 1000
 
 
 @cache
 def load_texts() -> dict[tuple[FoundIn, str], tuple[str, str]]:
     """Return the built-in fault and scenario descriptions as (title, text), keyed by (type, name)."""
-    return dict(_iterate_texts())
-
-
-def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
     from console.sim.scenarios import ScenarioError, load_scenarios  # imported lazily to keep startup fast
 
+    texts = {}
     for name, kind in load_platform().kinds.items():
         spec = kind.spec
         parts = (spec.help, f"How: {spec.mechanism}", f"Looks like: {spec.signature}")
-        yield (FoundIn.FAULT, str(name)), (spec.title, "\n".join(parts))
+        texts[FoundIn.FAULT, str(name)] = (spec.title, "\n".join(parts))
+
     try:
         catalogue = load_scenarios()
     except ScenarioError:
-        return  # `chaos-console catalogue` reports the error
-    for name, s in catalogue.items():
-        signs = [f"{where}: {text}" for where, text in s.signature.items()]
-        look_alikes = [f"Not {other}: {text}" for other, text in s.look_alikes.items()]
-        yield (FoundIn.SCENARIO, name), (s.name, "\n".join((s.action, *signs, *look_alikes)))
+        return texts  # `chaos-console catalogue` reports the error
+    for name, scenario in catalogue.items():
+        symptoms = [f"{where}: {text}" for where, text in scenario.signature.items()]
+        look_alikes = [f"Not {other}: {text}" for other, text in scenario.look_alikes.items()]
+        texts[FoundIn.SCENARIO, name] = (scenario.name, "\n".join((scenario.action, *symptoms, *look_alikes)))
+    return texts
 
 
 def search_manual(question: str) -> list[SearchResult]:
     """Return the built-in texts in which every query word matches the start of a word."""
-    question_words = [w.lower() for w in split_words(question)]
+    question_words = [word.lower() for word in split_words(question)]
     results = []
     for (where, name), (title, text) in load_texts().items():
-        text_words = [w.lower() for w in split_words(f"{name} {title} {text}")]
-        if question_words and all(any(t.startswith(w) for t in text_words) for w in question_words):
+        text_words = [word.lower() for word in split_words(f"{name} {title} {text}")]
+        if question_words and all(_has_prefix(text_words, word) for word in question_words):
             results.append(SearchResult(where, name, title, _cut_snippet(text, question_words[0])))
     return results
+
+
+def _has_prefix(words: Sequence[str], prefix: str) -> bool:
+    return any(word.startswith(prefix) for word in words)
 
 
 def _cut_snippet(text: str, word: str) -> str:
     """Return the text around the first occurrence of the word, or its beginning."""
     flat = " ".join(text.split())
-    at = max(0, flat.lower().find(word))
-    first = max(0, at - SNIPPET_MARGIN)
-    last = at + len(word) + SNIPPET_MARGIN
-    return ("…" if first else "") + flat[first:last] + ("…" if last < len(flat) else "")
+    position = max(0, flat.lower().find(word))
+    start = max(0, position - SNIPPET_MARGIN)
+    end = position + len(word) + SNIPPET_MARGIN
+    snippet = flat[start:end]
+    if start > 0:
+        snippet = "…" + snippet
+    if end < len(flat):
+        snippet += "…"
+    return snippet
 
 
 async def read_no_logs() -> Mapping[str, Sequence[str]]:
@@ -92,8 +101,8 @@ class TextSearch:
             stored_results = await search_texts(self._db, question) if self._db is not None else []
         except StorageError as error:
             raise UnavailableError(str(error)) from error
-        if self._secret and any(f.where is FoundIn.AUDIT for f in stored_results):
-            stored_results = [f for f in stored_results if f.where is not FoundIn.AUDIT]
+        if self._secret and any(result.where is FoundIn.AUDIT for result in stored_results):
+            stored_results = [result for result in stored_results if result.where is not FoundIn.AUDIT]
             stored_results.append(
                 SearchResult(FoundIn.AUDIT, "", "hidden", "hidden while a game master fault is active")
             )
@@ -107,33 +116,38 @@ class TextSearch:
     async def _search_logs(self, question: str) -> list[SearchResult]:
         """Return the log lines that contain all words, newest first."""
         words = question.casefold().split()
-        results: list[SearchResult] = []
-        if words:
-            for component, lines in (await self._read_logs()).items():
-                matching_lines = [text for text in reversed(lines) if all(w in text.casefold() for w in words)]
-                results += [
-                    SearchResult(FoundIn.LOG, component, "its log", text) for text in matching_lines[:MAX_LOG_LINES]
-                ]
+        if not words:
+            return []
+        results = []
+        for component, lines in (await self._read_logs()).items():
+            for line in reversed(lines):
+                folded_line = line.casefold()
+                if all(word in folded_line for word in words):
+                    results.append(SearchResult(FoundIn.LOG, component, "its log", line))
         return results[:MAX_LOG_LINES]
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:
         """Return the full text of a result."""
-
         if found.where is FoundIn.REPORT:
             return await Reports(self._db).read_report(found.name)
         if found.where is FoundIn.LOG:
-            return tuple((await self._read_logs()).get(found.name, ())) or (found.snippet,)
+            logs = await self._read_logs()
+            return tuple(logs.get(found.name, ())) or (found.snippet,)
         if found.where in (FoundIn.TICKET, FoundIn.HISTORY) and self._db is not None:
             return await self._format_ticket(self._db, found.name)
-        format_row = {
-            FoundIn.AUDIT: self._format_audit_row,
-            FoundIn.REPOSITORY: self._format_event,
-            FoundIn.QUESTION: self._format_turn,
-        }.get(found.where)
-        if format_row is not None and found.name and self._db is not None:
-            return await format_row(self._db, int(found.name))
-        known_text = load_texts().get((found.where, found.name))
-        return clean_lines(known_text[1].splitlines(), 1000) if known_text is not None else (found.snippet,)
+        if found.name and self._db is not None:  # For these types, the name is a row number.
+            if found.where is FoundIn.AUDIT:
+                return await self._format_audit_row(self._db, int(found.name))
+            if found.where is FoundIn.REPOSITORY:
+                return await self._format_event(self._db, int(found.name))
+            if found.where is FoundIn.QUESTION:
+                return await self._format_turn(self._db, int(found.name))
+
+        built_in = load_texts().get((found.where, found.name))
+        if built_in is None:
+            return (found.snippet,)
+        _, text = built_in
+        return clean_lines(text.splitlines(), _MAX_LINE_LENGTH)
 
     async def _format_ticket(self, db: Database, name: str) -> tuple[str, ...]:
         try:
@@ -143,9 +157,9 @@ class TextSearch:
             return (str(error),)
         if ticket is None:
             return ("this row no longer exists",)
-        lines = [str(ticket.diagnosis.get("narrative") or "")]
-        past = [f"{format_utc_second(e.at_wall)} {e.label}: {e.text} ({e.who})" for e in entries]
-        return clean_lines([*ticket.evidence, *lines, ticket.injection, *past], 1000)
+        narrative = str(ticket.diagnosis.get("narrative") or "")
+        history = [f"{format_utc_second(each.at_wall)} {each.label}: {each.text} ({each.who})" for each in entries]
+        return clean_lines([*ticket.evidence, narrative, ticket.injection, *history], _MAX_LINE_LENGTH)
 
     async def _format_event(self, db: Database, number: int) -> tuple[str, ...]:
         try:
@@ -155,7 +169,7 @@ class TextSearch:
         if event is None:
             return ("this event no longer exists",)
         return clean_lines(
-            [f"{format_utc_second(event.at_wall)} {event.kind} by {event.who}", event.text, event.url], 1000
+            [f"{format_utc_second(event.at_wall)} {event.kind} by {event.who}", event.text, event.url], _MAX_LINE_LENGTH
         )
 
     async def _format_turn(self, db: Database, number: int) -> tuple[str, ...]:
@@ -166,7 +180,7 @@ class TextSearch:
         if turn is None:
             return ("this question no longer exists",)
         head = f"answered by {turn.author} at {format_utc_second(turn.at_wall)}:"
-        return clean_lines([turn.question, head, *turn.text.splitlines()], 1000)
+        return clean_lines([turn.question, head, *turn.text.splitlines()], _MAX_LINE_LENGTH)
 
     async def _format_audit_row(self, db: Database, number: int) -> tuple[str, ...]:
         try:
@@ -174,4 +188,4 @@ class TextSearch:
             data = json.dumps(json.loads(rows[0]["data"]), indent=2) if rows else "it no longer exists"
         except (StorageError, ValueError) as error:
             data = str(error)
-        return clean_lines(data.splitlines(), 1000)
+        return clean_lines(data.splitlines(), _MAX_LINE_LENGTH)

@@ -11,6 +11,7 @@ import logging
 import os
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -34,7 +35,7 @@ from console.model.session_events import (
 )
 from console.model.ticket import Ticket, format_end, identify_cause
 from console.model.vocabulary import Symptom
-from console.storage import StorageError, tickets
+from console.storage import Database, StorageError, tickets
 from console.storage.fault_times import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease
 from console.util.formatting import format_utc_minute, pluralize
@@ -60,11 +61,17 @@ class _WrittenState(Struct, frozen=True):
     """The state of an incident when its ticket was last written."""
 
     ticket: str
-    seen: int
+    finding_count: int
     severity: str
     fault: str
     ended: bool
     is_over: bool  # whether the cause had ended
+
+
+class _EndedRun(NamedTuple):
+    id: str
+    began_wall: float
+    ended_wall: float
 
 
 class TicketWriter:
@@ -96,9 +103,9 @@ class TicketWriter:
         self._answers: deque[DiagnosisRun] = deque(maxlen=MAX_WAITING_EVENTS)
         self._faults: dict[str, Injection] = {}  # hidden until they are reverted
         self._revealed: deque[Injection] = deque(maxlen=MAX_WAITING_EVENTS)
-        self._runs: deque[tuple[str, float, float]] = deque(maxlen=MAX_WAITING_EVENTS)  # id, began, ended
+        self._runs: deque[_EndedRun] = deque(maxlen=MAX_WAITING_EVENTS)
         self._next_old_check = MIN_HEALTHY_S  # on the session clock
-        self._failing = ""
+        self._write_error = ""  # empty unless the last write failed
 
     # -- sink -------------------------------------------------------------------------------------------------------
 
@@ -114,7 +121,7 @@ class TicketWriter:
             case FaultRemoved(_, injection) if injection.id in self._faults:
                 self._revealed.append(self._faults.pop(injection.id))
             case RunEnded(_, run):
-                self._runs.append((run.id, run.began_wall, run.ended_wall))
+                self._runs.append(_EndedRun(run.id, run.began_wall, run.ended_wall))
             case _:
                 return
         self._wake.set()
@@ -122,24 +129,25 @@ class TicketWriter:
     async def run(self) -> None:
         """Write changes until canceled."""
         while True:
-            diagnosed_incidents = self._diagnosed()
-            # An incident can become confirmed over time, without an event.
-            is_ongoing = any(j.incident.ended is None for j in diagnosed_incidents) or any(
-                not w.ended for w in self._written.values()
-            )
-            pending = (
-                is_ongoing
-                or self._failing
-                or self._now() < MIN_HEALTHY_S
-                or any(map(self._is_unwritten, diagnosed_incidents))
-            )
+            timeout_s = BEAT_S if self._needs_polling() else OLD_CHECK_S
             try:
-                async with asyncio.timeout(BEAT_S if pending else OLD_CHECK_S):
+                async with asyncio.timeout(timeout_s):
                     await self._wake.wait()
             except TimeoutError:
                 pass
             self._wake.clear()
             await self.write_tickets()
+
+    def _needs_polling(self) -> bool:
+        """Return whether a write can become due without an event, as when an incident is confirmed over time."""
+        diagnosed_incidents = self._diagnosed()
+        if any(each.incident.ended is None for each in diagnosed_incidents):
+            return True
+        if any(not written.ended for written in self._written.values()):
+            return True
+        if self._write_error or self._now() < MIN_HEALTHY_S:
+            return True
+        return any(self._is_unwritten(each) for each in diagnosed_incidents)
 
     async def close(self) -> None:
         """Write the remaining changes. For an embedded simulator, also end its open tickets."""
@@ -169,21 +177,23 @@ class TicketWriter:
             return
         try:
             for diagnosed in self._diagnosed():
-                if self._is_unwritten(diagnosed) and (last or self._has_settled(diagnosed)):
+                if not self._is_unwritten(diagnosed):
+                    continue
+                if last or self._has_settled(diagnosed):
                     await self._write_ticket(diagnosed)
             await self._end_merged()
             await self._link_events()
             await self._end_old_tickets()
-            self._failing = ""
+            self._write_error = ""
         except StorageError as error:
-            if not self._failing:
+            if not self._write_error:
                 self._emit(Noted(self._now(), "console", f"failed to write tickets: {error}", "warn"))
-            self._failing = str(error)
+            self._write_error = str(error)
         except Exception as error:  # an unexpected error must not stop later writes
-            if not self._failing:
+            if not self._write_error:
                 LOG.exception("tickets")
                 self._emit(Noted(self._now(), "console", f"tickets: {type(error).__name__}; see the log", "warn"))
-            self._failing = type(error).__name__
+            self._write_error = type(error).__name__
 
     @property
     def _lease_name(self) -> str:
@@ -197,6 +207,7 @@ class TicketWriter:
         return self._resources.clock.wall() - (self._now() - t) / self._resources.clock.speed
 
     def _is_unwritten(self, diagnosed: DiagnosedIncident) -> bool:
+        """Return whether an incident needs a new ticket, or has changed since its ticket was written."""
         incident = diagnosed.incident
         diagnosis = diagnosed.diagnosis
         before = self._written.get(incident.id)
@@ -215,7 +226,7 @@ class TicketWriter:
         incident = diagnosed.incident
         if incident.ended is not None:
             return True
-        if {f.symptom for f in incident.findings if f.alone} == {Symptom.MEMORY_LIMITED}:
+        if {finding.symptom for finding in incident.findings if finding.alone} == {Symptom.MEMORY_LIMITED}:
             return False
         wait_s = SETTLE_S if incident.components else LOCATE_S
         return self._now() - incident.opened >= wait_s
@@ -223,14 +234,12 @@ class TicketWriter:
     def _build_written_state(self, ticket: str, diagnosed: DiagnosedIncident) -> _WrittenState:
         incident = diagnosed.incident
         diagnosis = diagnosed.diagnosis
-        finding_count = len(incident.findings)
-        has_ended = incident.ended is not None
         return _WrittenState(
             ticket=ticket,
-            seen=finding_count,
+            finding_count=len(incident.findings),
             severity=diagnosis.severity,
             fault=diagnosis.fault,
-            ended=has_ended,
+            ended=incident.ended is not None,
             is_over=diagnosis.is_over,
         )
 
@@ -240,6 +249,8 @@ class TicketWriter:
         before = self._written.get(incident.id)
         component, symptom = identify_cause(incident)
         recording = self._resources.recording
+        record_path = str(recording.path) if recording is not None else ""
+        previous_ticket = before.ticket if before is not None else ""
         snapshot = tickets.IncidentSnapshot(
             lab=self.lab,
             project=self._resources.project,
@@ -251,10 +262,11 @@ class TicketWriter:
             now_wall=self._resources.clock.wall(),
             evidence=_list_evidence(incident, self._resources.pipeline.cluster),
             diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis),
-            record=str(recording.path) if recording is not None else "",
-            ticket=before.ticket if before is not None else "",
+            record=record_path,
+            ticket=previous_ticket,
             is_located=bool(incident.components),
         )
+
         if not self._written:
             await acquire_lease(db, self.lab, self._lease_name, self.who, 0.0)  # valid while this process runs
         name = await tickets.record_incident(db, self.who, snapshot)
@@ -272,11 +284,13 @@ class TicketWriter:
 
     async def _end_merged(self) -> None:
         """Close the tickets of incidents that turned out to be part of another one."""
-        present = {j.incident.id for j in self._diagnosed()}
-        for merged_id in [i for i, w in self._written.items() if i not in present and not w.ended]:
+        present = {each.incident.id for each in self._diagnosed()}
+        merged_ids = [key for key, written in self._written.items() if key not in present and not written.ended]
+        for merged_id in merged_ids:
             written_ticket = self._written[merged_id]
             self._written[merged_id] = replace(written_ticket, ended=True)
-            if not any(w.ticket == written_ticket.ticket and not w.ended for w in self._written.values()):
+            open_tickets = {written.ticket for written in self._written.values() if not written.ended}
+            if written_ticket.ticket not in open_tickets:
                 wall = self._resources.clock.wall()
                 await tickets.record_end(
                     self._resources.database, self.who, written_ticket.ticket, wall, "part of another incident"
@@ -285,46 +299,63 @@ class TicketWriter:
     async def _link_events(self) -> None:
         """Add answers, revealed injections and ended runs to the tickets of their incidents."""
         db = self._resources.database
-        unwritten = {
-            j.incident.id for j in self._diagnosed() if self._is_unwritten(j) and j.incident.id not in self._written
-        }
+        unwritten_ids = {each.incident.id for each in self._diagnosed() if self._is_unwritten(each)}
+        # An event for one of these incidents stays queued until a later cycle has opened the ticket.
+        awaiting_ticket = unwritten_ids - self._written.keys()
+        await self._link_answers(db, awaiting_ticket)
+        await self._link_injections(db, awaiting_ticket)
+        await self._link_runs(db)
+
+    async def _link_answers(self, db: Database, awaiting_ticket: set[str]) -> None:
         for run in list(self._answers):
-            if run.incident in unwritten:
-                continue  # its ticket is opened in the next cycle
+            if run.incident in awaiting_ticket:
+                continue
             # Skip automatic rule-based diagnoses. A requested one has a note.
-            is_by_model = run.author != RULES_AUTHOR or bool(run.note)
-            if run.incident in self._written and run.diagnosis is not None and is_by_model:
+            is_automatic = run.author == RULES_AUTHOR and not run.note
+            if run.incident in self._written and run.diagnosis is not None and not is_automatic:
                 data = _build_diagnosis_data(run.author, run.diagnosis)
                 await tickets.record_diagnosis(db, self._written[run.incident].ticket, run.author, data)
             self._answers.remove(run)
+
+    async def _link_injections(self, db: Database, awaiting_ticket: set[str]) -> None:
         for injection in list(self._revealed):
             record = self._find_record(injection.id)
-            incidents = [] if record is None else [each.incident.id for each in record.incidents]
-            if unwritten.intersection(incidents):
+            incident_ids = []
+            if record is not None:
+                incident_ids = [each.incident.id for each in record.incidents]
+            if awaiting_ticket.intersection(incident_ids):
                 continue
+
             actor = self._resources.actor
-            injector = self.who if actor is None or injection.owner == actor.policy.owner else "another process"
+            is_own = actor is None or injection.owner == actor.policy.owner
+            injector = self.who if is_own else "another process"
+            # All injections of a host or zone fault are listed under the ID of the first.
             first_id = record.injection if record is not None and injection.domain else injection.id
             text = f"{injection.kind} on {injection.domain or injection.component} ({first_id})"
-            for ticket in [self._written[each].ticket for each in incidents if each in self._written]:
+            ticket_ids = [self._written[each].ticket for each in incident_ids if each in self._written]
+            for ticket in ticket_ids:
                 await tickets.link_ticket(db, injector, ticket, injection=text)
             self._revealed.remove(injection)
+
+    async def _link_runs(self, db: Database) -> None:
         while self._runs:
-            name, began, ended = self._runs[0]
+            run = self._runs[0]  # It stays queued until all its links are written, so that a failure is retried.
             for diagnosed in self._diagnosed():
-                written_ticket = self._written.get(diagnosed.incident.id)
-                if written_ticket is not None and began <= self._to_wall_time(diagnosed.incident.began) <= ended:
-                    await tickets.link_ticket(db, self.who, written_ticket.ticket, run=name)
+                written = self._written.get(diagnosed.incident.id)
+                if written is None:
+                    continue
+                if run.began_wall <= self._to_wall_time(diagnosed.incident.began) <= run.ended_wall:
+                    await tickets.link_ticket(db, self.who, written.ticket, run=run.id)
             self._runs.popleft()
 
     async def _end_old_tickets(self) -> None:
         """End the open tickets of consoles that have exited, if the cluster is healthy."""
         if self._now() < self._next_old_check:
             return
-        incidents = [j.incident for j in self._diagnosed()]
+        incidents = [each.incident for each in self._diagnosed()]
         # Without an incident, ORANGE only means that there is no load.
         is_healthy = evaluate_level(self._resources.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
-        if not is_healthy or any(i.ended is None and i.sure for i in incidents):
+        if not is_healthy or any(incident.ended is None and incident.sure for incident in incidents):
             return
         db = self._resources.database
         now = self._resources.clock.wall()
@@ -348,20 +379,28 @@ class TicketWriter:
         component, symptom = identify_cause(diagnosed.incident)
         written_ticket = self._written.get(diagnosed.incident.id)
         try:
-            alike = await tickets.find_similar_tickets(self._resources.db, self.lab, component, symptom)
+            similar = await tickets.find_similar_tickets(self._resources.db, self.lab, component, symptom)
         except StorageError:
             return ()
         own_ticket = written_ticket.ticket if written_ticket is not None else ""
-        return tuple(
-            _describe_ticket(t, present=t.id == own_ticket) for t in alike if t.id != own_ticket or t.count > 1
-        )
+        descriptions = []
+        for ticket in similar:
+            if ticket.id != own_ticket:
+                descriptions.append(_describe_ticket(ticket))
+            elif ticket.count > 1:
+                since = format_utc_minute(ticket.first_wall)
+                descriptions.append(f"{ticket.component} {ticket.symptom}: occurrence {ticket.count} since {since}")
+        return tuple(descriptions)
 
 
 def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
     """Return the first findings, and the log excerpt of the first server that crashed."""
-    findings = sorted(incident.findings, key=lambda f: f.seen)[:MAX_EVIDENCE_LINES]
-    lines = [f"{f.seen - incident.began:+.1f}s {name_vantage(f.vantage.value, cluster)}: {f.text}" for f in findings]
-    for crash in list_incident_crashes(incident, cluster)[:1]:
+    lines = []
+    for finding in sorted(incident.findings, key=lambda finding: finding.seen)[:MAX_EVIDENCE_LINES]:
+        source = name_vantage(finding.vantage.value, cluster)
+        lines.append(f"{finding.seen - incident.began:+.1f}s {source}: {finding.text}")
+    if crashes := list_incident_crashes(incident, cluster):
+        crash = crashes[0]
         lines += [f"log of {crash.component}: {line}" for line in crash.log.excerpt]
     return lines
 
@@ -379,13 +418,13 @@ def _build_diagnosis_data(author: str, diagnosis: Diagnosis) -> Mapping[str, obj
     }
 
 
-def _describe_ticket(t: Ticket, *, present: bool) -> str:
-    if present:
-        return f"{t.component} {t.symptom}: occurrence {t.count} since {format_utc_minute(t.first_wall)}"
-    times = f"seen {pluralize(t.count, 'time')}, last {format_utc_minute(t.began_wall)}"
-    duration_text = (
-        "lasts" if t.over_wall is None else f"lasted {max(0.0, t.over_wall - t.began_wall):.0f}s the last time"
-    )
-    return f"{t.component} {t.symptom}: {times}, {duration_text}" + (
-        f"; diagnosed as {t.diagnosis_summary}" if t.diagnosis_summary else ""
-    )
+def _describe_ticket(ticket: Ticket) -> str:
+    times = f"seen {pluralize(ticket.count, 'time')}, last {format_utc_minute(ticket.began_wall)}"
+    if ticket.over_wall is None:
+        duration = "lasts"
+    else:
+        duration = f"lasted {max(0.0, ticket.over_wall - ticket.began_wall):.0f}s the last time"
+    text = f"{ticket.component} {ticket.symptom}: {times}, {duration}"
+    if ticket.diagnosis_summary:
+        text += f"; diagnosed as {ticket.diagnosis_summary}"
+    return text

@@ -66,7 +66,7 @@ class Timeline:
         self._is_outdated = False
         self._is_presented = False
         self._leader: str | None = None
-        self._sources: dict[str, bool] = {}
+        self._sources: dict[str, bool] = {}  # whether each source was available at its last report
         self._pd_members: frozenset[str] = frozenset()
         self._last_actions: dict[str, str] = {}  # last engine action, by component
         self._last_engine_event: EngineEvent | None = None
@@ -95,11 +95,13 @@ class Timeline:
         self._lines_by_record = {}
         events = [event for event in self._log if not self._is_explained(event)]
         for record in self._records[-MAX_RECORDS:]:
-            rendered, earlier = earlier_lines.get(record.key, (None, []))
-            lines = earlier
-            if rendered is not record:
-                lines = [replace(each, text=self._clean(each.text)) for each in list_record_events(record, failures)]
-                lines = _keep_first_wording(lines, earlier)
+            # Records are immutable, so the lines are rebuilt only if the record is a different object.
+            rendered_record, lines = earlier_lines.get(record.key, (None, []))
+            if rendered_record is not record:
+                new_lines = [
+                    replace(each, text=self._clean(each.text)) for each in list_record_events(record, failures)
+                ]
+                lines = _keep_first_wording(new_lines, lines)
             self._lines_by_record[record.key] = (record, lines)
             events += lines
         return tuple(sorted(events, key=lambda event: event.t)[-MAX_EVENTS:])
@@ -114,9 +116,15 @@ class Timeline:
         for record in self._records:
             ended = math.inf if record.running else max(record.ended or record.began, record.healthy or 0.0)
             is_during = record.began - SOURCE_TOLERANCE_S <= event.t <= ended + SOURCE_TOLERANCE_S
-            findings = (finding for each in record.incidents for finding in each.incident.findings)
-            if is_during and any(f.component in self._pd_members or f.symptom is Symptom.LEADER_LOST for f in findings):
+            if is_during and self._affects_pd(record):
                 return True
+        return False
+
+    def _affects_pd(self, record: FaultRecord) -> bool:
+        for each in record.incidents:
+            for finding in each.incident.findings:
+                if finding.component in self._pd_members or finding.symptom is Symptom.LEADER_LOST:
+                    return True
         return False
 
     def add_event(self, t: float, source: str, text: str, tone: str = "info") -> None:
@@ -140,7 +148,8 @@ class Timeline:
         self._lines_by_record.clear()
         self._is_outdated = True
         for event in logged:
-            if (event.source, event.tone) != (SIMULATED_SOURCE, "info"):
+            is_simulator_detail = event.source == SIMULATED_SOURCE and event.tone == "info"
+            if not is_simulator_detail:
                 self._log_event(event)
 
     def observe(self, obs: Observation, cluster: Cluster) -> None:
@@ -159,30 +168,36 @@ class Timeline:
         elif cluster.leader != self._leader:
             before = self._leader
             self._leader = cluster.leader
-            text = f"PD leader is {cluster.leader}" + (f", was {before}" if before else "")
-            self.add_event(obs.t, "pd", text, "warn" if before else "info")
+            if before:
+                self.add_event(obs.t, "pd", f"PD leader is {cluster.leader}, was {before}", "warn")
+            else:
+                self.add_event(obs.t, "pd", f"PD leader is {cluster.leader}")
 
     def _add_engine_event(self, source: str, cluster: Cluster) -> None:
         if not cluster.events or cluster.events[-1] is self._last_engine_event:
             return  # The new event was dropped, as most are in data-plane mode.
-        event = self._last_engine_event = cluster.events[-1]
-        wording = WORDING_BY_ACTION.get(event.action)
-        instance = cluster.instances.get(event.service)
-        ends_with_instance = event.action in ("connect", "disconnect") and (
-            instance is None or instance.state != "running"
-        )
-        if wording is None or ends_with_instance:
+        event = cluster.events[-1]
+        self._last_engine_event = event
+        if event.action not in WORDING_BY_ACTION:
             return
+
+        instance = cluster.instances.get(event.service)
+        is_running = instance is not None and instance.state == "running"
+        if event.action in ("connect", "disconnect") and not is_running:
+            return  # only a consequence of the instance starting or exiting
         if event.action == "kill" and event.signal_name in ("9", "KILL"):
             return  # an exit event follows immediately
         if event.action in _REPEATED_ACTIONS and self._last_actions.get(event.service) == event.action:
             return
         self._last_actions[event.service] = event.action
-        text = wording[0].format(signal=event.signal or "?")
-        code = "" if event.exit_code is None else f" with code {event.exit_code}"
-        host_text = f" on {instance.host}" if instance is not None and instance.host else ""
-        line = f"{event.service} {text}{code}{host_text}"
-        self._log_event(TimelineEvent(event.t, source, line, wording[1], action=event.action))
+
+        template, tone = WORDING_BY_ACTION[event.action]
+        line = f"{event.service} {template.format(signal=event.signal or '?')}"
+        if event.exit_code is not None:
+            line += f" with code {event.exit_code}"
+        if instance is not None and instance.host:
+            line += f" on {instance.host}"
+        self._log_event(TimelineEvent(event.t, source, line, tone, action=event.action))
 
     def _add_application_changes(self, cluster: Cluster, application: ApplicationState) -> None:
         """Log app readiness, verification results, slow recovery, panics and exits."""
@@ -194,15 +209,18 @@ class Timeline:
                 self.add_event(t, "app", f"output: {panic.text}", "warn")
         if application.is_paused and not before.is_paused:
             self.add_event(t, "app", "probes paused for verification", "info")
-        for result in application.verifications[-1:]:
-            if result not in before.verifications[-1:]:
-                self.add_event(
-                    result.t, "app", result.summarize(), "good" if result.status is DataStatus.PASSED else "bad"
-                )
-        if application.phase is not before.phase and application.phase is ApplicationPhase.ENDED:
-            self.add_event(t, "app", f"app exited with {application.end}", "bad")
-        elif application.phase is not before.phase and application.phase is ApplicationPhase.RUNNING:
-            self.add_event(t, "app", "app ready", "good")
+        if application.verifications:
+            result = application.verifications[-1]
+            if not before.verifications or result != before.verifications[-1]:
+                tone = "good" if result.status is DataStatus.PASSED else "bad"
+                self.add_event(result.t, "app", result.summarize(), tone)
+
+        if application.phase is not before.phase:
+            if application.phase is ApplicationPhase.ENDED:
+                self.add_event(t, "app", f"app exited with {application.end}", "bad")
+            elif application.phase is ApplicationPhase.RUNNING:
+                self.add_event(t, "app", "app ready", "good")
+
         lag = describe_lag(cluster) if application.phase is ApplicationPhase.RUNNING else ""
         if lag and not self._is_application_late:
             self.add_event(t, "app", lag, "bad")
@@ -215,13 +233,15 @@ class Timeline:
         failure = tool.failure
         if failure is None:
             if tool.phase is ToolPhase.RUNNING:
-                self.add_event(t, "load", f"{tool.name} {'restarted' if before.is_down else 'started'}", "good")
+                verb = "restarted" if before.is_down else "started"
+                self.add_event(t, "load", f"{tool.name} {verb}", "good")
             elif tool.phase is ToolPhase.FINISHED:
                 self.add_event(t, "load", f"{tool.name} finished; `y` starts it again", "warn")
         elif not before.is_down:
             for line in failure.output:
                 self.add_event(t, "load", f"| {line}")
-            self.add_event(t, "load", failure.summary + ("; restarting it" if tool.is_down else ""), "bad")
+            text = f"{failure.summary}; restarting it" if tool.is_down else failure.summary
+            self.add_event(t, "load", text, "bad")
         elif before.failure is None or before.failure.cause != failure.cause:
             self.add_event(t, "load", f"restart failed: {failure.cause or failure.summary}", "warn")
 
@@ -269,8 +289,11 @@ def _keep_first_wording(lines: Sequence[TimelineEvent], earlier: Sequence[Timeli
     shown = [event for event in earlier if event.source == FINDING_SOURCE]
     kept = list[TimelineEvent]()
     for event in lines:
-        same = next((e for e in shown if (e.t, e.source, e.tone) == (event.t, event.source, event.tone)), None)
-        if same is not None:
-            shown.remove(same)
-        kept.append(same or event)
+        for first_version in shown:
+            if (first_version.t, first_version.source, first_version.tone) == (event.t, event.source, event.tone):
+                shown.remove(first_version)
+                kept.append(first_version)
+                break
+        else:
+            kept.append(event)
     return kept

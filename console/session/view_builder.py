@@ -17,30 +17,37 @@ MAX_START_S = 10.0  # after this time without any data, the session reports that
 def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | None, is_presented: bool) -> View:
     """Build the current view. If `is_presented` is true, private details are hidden from the audience."""
     resources = parts.resources
-    cluster = parts.resources.pipeline.cluster
+    cluster = resources.pipeline.cluster
     actor = resources.actor
-    incidents = tuple(j.incident for j in parts.diagnosed)
+    incidents = tuple(each.incident for each in parts.diagnosed)
+    read_only_reason = resources.no_actor_reason if actor is None else actor.read_only
+    limit = actor.policy.limit if actor else 0
+    journal_error = resources.supervisor.journal_error if resources.supervisor else ""
+    starting = "" if _has_begun(cluster) else "cluster data"
+    record_path = str(resources.recording.path) if resources.recording else ""
+    experiment = resources.experiments.run if resources.experiments else None
+
     view = View(
         seq=parts.changes.version,
         now=parts.now(),
-        wall=parts.resources.clock.wall(),
+        wall=resources.clock.wall(),
         mode=resources.mode,
         why_simulated=why_simulated,
         project=resources.project,
         cluster=cluster,
         level=evaluate_level(cluster, incidents),
-        blind=parts.resources.pipeline.detection.blind,
+        blind=resources.pipeline.detection.blind,
         read_only=actor is None or bool(actor.read_only),
-        read_only_reason=resources.no_actor_reason if actor is None else actor.read_only,
+        read_only_reason=read_only_reason,
         disarmed=_describe_disarming(parts, is_presented=is_presented),
         is_presented=is_presented,
-        journal=resources.supervisor.journal_error if resources.supervisor else "",
+        journal=journal_error,
         unsent_alert=parts.unsent_alerts.message,
         injections=parts.list_shown_injections(),
-        limit=actor.policy.limit if actor else 0,
+        limit=limit,
         faults=parts.operations.faults,
         incidents=incidents,
-        verdicts={j.incident.id: j.diagnosis for j in parts.diagnosed},
+        verdicts={each.incident.id: each.diagnosis for each in parts.diagnosed},
         looks=parts.deciding_tests.results,
         diagnosis=parts.diagnoser.run,
         earlier=parts.diagnoser.earlier,
@@ -48,9 +55,9 @@ def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | No
         revert=parts.operations.progress,
         chapter=chapter,
         load_on=is_load_running(cluster),
-        starting="" if _has_begun(cluster) else "cluster data",
-        record_path=str(resources.recording.path) if resources.recording else "",
-        experiment=resources.experiments.run if resources.experiments else None,
+        starting=starting,
+        record_path=record_path,
+        experiment=experiment,
     )
     return apply_records(view, parts.tracker.records)
 

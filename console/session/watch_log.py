@@ -102,8 +102,12 @@ def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | Non
 
 def _find_slowest_pd_answer(cluster: Cluster) -> float | None:
     """Return the slowest current PD response time in milliseconds. Timeouts count against uptime instead."""
-    probes = (probe for name in cluster.members for probe in cluster.get_probes(name).values())
-    return max((p.rtt_ms for p in probes if p.rtt_ms is not None and not p.misses), default=None)
+    response_times = []
+    for name in cluster.members:
+        for probe in cluster.get_probes(name).values():
+            if probe.rtt_ms is not None and not probe.misses:
+                response_times.append(probe.rtt_ms)
+    return max(response_times, default=None)
 
 
 def _read_sizes(cluster: Cluster) -> dict[str, tuple[float, float]]:

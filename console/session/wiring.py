@@ -108,13 +108,14 @@ def build_session(resources: SessionResources) -> Session:
     repositories = RepositoryFeed(resources, sinks.emit, has_secret)
     unsent_alerts = UnsentAlertFeed(resources, tickets.lab, sinks.emit, has_secret)
     tools = ModelTools(sources.pd, sources.directory, inspector.inspect_component)
-    record = resources.recording
+    recording = resources.recording
+    prompts_subfolder = recording.path.stem if recording is not None else UNRECORDED_FOLDER
     policy = DiagnosisPolicy(
         resources.settings.diagnose,
         pipeline,
         diagnoser,
         inspector.inspect_component,
-        prompts=get_state_dir() / PROMPTS_FOLDER / (record.path.stem if record is not None else UNRECORDED_FOLDER),
+        prompts=get_state_dir() / PROMPTS_FOLDER / prompts_subfolder,
         look=tools.run_tool,
         earlier=ticket_writer.describe_earlier_tickets,
         audit=actor.record_action if actor is not None else None,

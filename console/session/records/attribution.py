@@ -9,6 +9,7 @@ from console.diagnose.pipeline import DiagnosedIncident
 from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault import Injection
+from console.model.fault_record import FaultRecord
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Trait
 
@@ -34,7 +35,7 @@ def list_own_incidents(
             continue
         if not incident.components and _has_later_fault(fault, faults, incident):
             continue
-        if any(_shows_injection(each, injection, fault, is_first=not own) for injection in fault.injections):
+        if any(_is_caused_by(each, injection, fault, is_first=not own) for injection in fault.injections):
             own.append(each)
     return own
 
@@ -44,21 +45,31 @@ def _has_later_fault(fault: InjectedFault, faults: Sequence[InjectedFault], inci
     return any(fault.began < other.began and _can_be_effect(other.began, incident) for other in active)
 
 
-def _shows_injection(
-    diagnosed: DiagnosedIncident, injection: Injection, fault: InjectedFault, *, is_first: bool
-) -> bool:
+def _is_caused_by(diagnosed: DiagnosedIncident, injection: Injection, fault: InjectedFault, *, is_first: bool) -> bool:
+    """Return whether an incident matches an injection in time and place.
+
+    Args:
+        is_first: The fault has no earlier incident.
+    """
     incident = diagnosed.incident
     if injection.called is None:
         return False
-    end = fault.find_end(injection) + (ONSET_TOLERANCE_S if fault.is_momentary else 0.0)
+    end = fault.find_end(injection)
+    if fault.is_momentary:
+        end += ONSET_TOLERANCE_S
     components = list_affected_components(injection)
     is_correct = is_correct_diagnosis(diagnosed.diagnosis.fault, injection.kind)
+
     # An inferred onset can be several seconds early.
     is_found_later = is_correct and not incident.facts and injection.called <= incident.opened
     if not _can_be_effect(injection.called, incident) and not is_found_later:
-        return _has_joined(incident, components or (), injection.called, end)
-    if incident.began > end or (components and incident.components and components.isdisjoint(incident.components)):
+        return _has_new_finding(incident, components or (), injection.called, end)
+
+    if incident.began > end:
         return False
+    if components and incident.components and components.isdisjoint(incident.components):
+        return False
+
     # An injection with no effect must not claim a later failure whose cause the platform reported.
     is_later_fact = bool(incident.facts) and incident.began > injection.called + ONSET_TOLERANCE_S
     is_expected = is_first if injection.is_hidden else is_correct
@@ -69,13 +80,14 @@ def _can_be_effect(called: float, incident: Incident) -> bool:
     return incident.opened >= called - CLOCK_TOLERANCE_S and incident.began >= called - ONSET_TOLERANCE_S
 
 
-def _has_joined(incident: Incident, components: Collection[str], called: float, end: float) -> bool:
+def _has_new_finding(incident: Incident, components: Collection[str], called: float, end: float) -> bool:
     """Return whether an older incident got a new finding on these components while the injection was active."""
     for finding in incident.findings:
         if finding.component not in components:
             continue
         is_new = called - CLOCK_TOLERANCE_S <= finding.seen and called - ONSET_TOLERANCE_S <= finding.onset <= end
-        if is_new or (finding.again is not None and called <= finding.again <= end):
+        has_recurred = finding.again is not None and called <= finding.again <= end
+        if is_new or has_recurred:
             return True
     return False
 
@@ -94,13 +106,40 @@ def is_side_effect(diagnosed: DiagnosedIncident, fault: InjectedFault, own: Sequ
     incident = diagnosed.incident
     if incident.began < fault.began - ONSET_TOLERANCE_S:
         return False
-    ends = (fault.ended, *(each.incident.ended for each in own))
-    recovered = max(math.inf if t is None else t for t in ends)
-    affected = (list_affected_components(injection) or set() for injection in fault.injections)
-    targets = set[str]().union(*affected, *(each.incident.components for each in own))
-    is_on_target = not targets.isdisjoint(incident.components)
+
+    recovered = find_latest_end([fault.ended, *(each.incident.ended for each in own)])
+    is_on_target = not _list_targets(fault, own).isdisjoint(incident.components)
     if is_response(incident):
         return is_on_target and incident.began <= recovered + MAX_RESPONSE_DELAY_S
+    if incident.facts or incident.began > recovered + CLOCK_TOLERANCE_S:
+        return False
+
     diagnosis = diagnosed.diagnosis
     is_vague = diagnosis.fault == FaultWord.UNKNOWN or diagnosis.confidence < SURE_CONFIDENCE
-    return not incident.facts and incident.began <= recovered + CLOCK_TOLERANCE_S and (is_vague or is_on_target)
+    return is_vague or is_on_target
+
+
+def find_latest_end(ends: Sequence[float | None]) -> float:
+    """Return the latest of these end times, or infinity if one is None because it has not been reached."""
+    known_ends = [end for end in ends if end is not None]
+    if len(known_ends) < len(ends):
+        return math.inf
+    return max(known_ends)
+
+
+def list_components(record: FaultRecord) -> set[str]:
+    """Return the components that a record's incidents name, not counting side effects."""
+    components = set[str]()
+    for each in record.incidents:
+        components.update(each.incident.components)
+    return components
+
+
+def _list_targets(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> set[str]:
+    """Return the components that a fault can affect, and those that its incidents name."""
+    targets = set[str]()
+    for injection in fault.injections:
+        targets.update(list_affected_components(injection) or ())
+    for diagnosed in own:
+        targets.update(diagnosed.incident.components)
+    return targets

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.correct_diagnosis import is_usually_invisible
@@ -14,18 +16,26 @@ from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultWord, Symptom
 from console.util.formatting import format_duration, join_words, pluralize
 
+from .attribution import find_latest_end, list_components
 from .injected_fault import MAX_NAMED_TARGETS
 
 FINDING_SOURCE = "detected"
 SAME_EVENT_S = 1.0  # a platform event this close to the detection is the same event
-# For each impact type: the tone of the start event, the start text and the end text.
+
+
+class _ImpactWording(NamedTuple):
+    start_tone: str
+    start_text: str
+    end_text: str  # a template that may use `duration` and `errors`
+
+
 _WORDS_BY_IMPACT_TYPE = {
-    ImpactType.STALLED: ("bad", "stalled", "resumed after {duration}"),
-    ImpactType.BLOCKED: ("bad", "blocked", "resumed after {duration}"),
-    ImpactType.DEGRADED: ("warn", "slowed", "back to baseline throughput"),
-    ImpactType.HIGH_LATENCY: ("warn", "lagging", "back to baseline latency"),
-    ImpactType.FAILING: ("warn", "failing", "succeeding again after {errors}"),
-    ImpactType.NO_TRAFFIC: ("warn", "stopped sending requests", "active again after {duration}"),
+    ImpactType.STALLED: _ImpactWording("bad", "stalled", "resumed after {duration}"),
+    ImpactType.BLOCKED: _ImpactWording("bad", "blocked", "resumed after {duration}"),
+    ImpactType.DEGRADED: _ImpactWording("warn", "slowed", "back to baseline throughput"),
+    ImpactType.HIGH_LATENCY: _ImpactWording("warn", "lagging", "back to baseline latency"),
+    ImpactType.FAILING: _ImpactWording("warn", "failing", "succeeding again after {errors}"),
+    ImpactType.NO_TRAFFIC: _ImpactWording("warn", "stopped sending requests", "active again after {duration}"),
 }
 
 
@@ -35,8 +45,10 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
     Args:
         platform_events: The platform's failure events, which are already on the timeline.
     """
-    is_one_event = bool(record.injections and record.injections[0].domain) and not record.is_momentary
-    for injection in record.injections[:1] if is_one_event else record.injections:
+    injections = record.injections
+    if injections and injections[0].domain and not record.is_momentary:
+        injections = injections[:1]  # A host or zone fault is one event.
+    for injection in injections:
         if injection.called is not None:
             yield TimelineEvent(injection.called, "operator", _describe_injection(injection, record), "act")
     yield from _list_detection_events(record, platform_events)
@@ -54,8 +66,12 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
 
 
 def _describe_injection(injection: Injection, record: FaultRecord) -> str:
-    host_text = f" (host {injection.host})" if injection.host and not injection.domain else ""
-    text = HIDDEN_TITLE if injection.is_hidden else f"{injection.kind} on {injection.place}{host_text}"
+    if injection.is_hidden:
+        text = HIDDEN_TITLE
+    else:
+        text = f"{injection.kind} on {injection.place}"
+        if injection.host and not injection.domain:
+            text += f" (host {injection.host})"
     if injection.expires_wall and not record.is_momentary:
         text += f" for up to {injection.expires_wall - injection.began_wall:.0f}s"
     return f"{text}, by another process" if record.is_external else text
@@ -66,29 +82,35 @@ def _list_detection_events(record: FaultRecord, platform_events: Sequence[Timeli
     detected = record.detected
     if detected is None:
         return
-    findings = [
-        finding
-        for each in record.incidents
-        for finding in each.incident.findings
-        if not finding.is_left_over and not finding.is_aftermath
-    ]
-    is_reported = any(abs(event.t - detected) <= SAME_EVENT_S for event in platform_events)
-    if not is_reported and detected != record.pd_noticed and (first := _find_nearest(findings, detected)):
-        is_in_impact = first.vantage is Vantage.WORKLOAD and bool(record.impact.periods)
-        yield TimelineEvent(detected, FINDING_SOURCE, "client impact detected" if is_in_impact else first.text, "bad")
-    statements = [f for each in record.incidents for f in each.incident.keep_pd_statements().findings]
-    if record.pd_noticed is not None and (statement := _find_nearest(statements, record.pd_noticed)):
+    findings: list[Finding] = []
+    pd_statements: list[Finding] = []
+    for each in record.incidents:
+        findings += [
+            finding for finding in each.incident.findings if not finding.is_left_over and not finding.is_aftermath
+        ]
+        pd_statements += each.incident.keep_pd_statements().findings
+
+    is_reported_by_platform = any(abs(event.t - detected) <= SAME_EVENT_S for event in platform_events)
+    if findings and not is_reported_by_platform and detected != record.pd_noticed:
+        first = _find_nearest(findings, detected)
+        is_client_impact = first.vantage is Vantage.WORKLOAD and bool(record.impact.periods)
+        text = "client impact detected" if is_client_impact else first.text
+        yield TimelineEvent(detected, FINDING_SOURCE, text, "bad")
+    if pd_statements and record.pd_noticed is not None:
+        statement = _find_nearest(pd_statements, record.pd_noticed)
         yield TimelineEvent(record.pd_noticed, FINDING_SOURCE, statement.text, "bad")
     for finding in findings:
         if finding.symptom is Symptom.LEADERS_LEFT and finding.seen >= record.began:
             yield TimelineEvent(finding.seen, FINDING_SOURCE, finding.text, "warn")
 
 
-def _find_nearest(findings: Sequence[Finding], t: float) -> Finding | None:
+def _find_nearest(findings: Sequence[Finding], t: float) -> Finding:
+    """Return the finding that was seen, or seen again, closest to time `t`."""
+
     def measure_distance(finding: Finding) -> float:
         return min(abs(seen - t) for seen in (finding.seen, finding.again) if seen is not None)
 
-    return min(findings, key=measure_distance, default=None)
+    return min(findings, key=measure_distance)
 
 
 def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[TimelineEvent]:
@@ -96,8 +118,11 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
         return  # The timeline already has the tool's events.
     source = "app" if period.source is Source.APPLICATION else "clients"
     subject = "transactions" if period.type is ImpactType.BLOCKED else period.source.subject
-    tone, start, end = _WORDS_BY_IMPACT_TYPE[period.type]
-    values = {"duration": format_duration(period.seconds), "errors": pluralize(period.errors, "error")}
+    wording = _WORDS_BY_IMPACT_TYPE[period.type]
+    end_text = wording.end_text.format(
+        duration=format_duration(period.seconds), errors=pluralize(period.errors, "error")
+    )
+
     # If a slowdown is adjacent to a stall, the stall's event marks the transition.
     stalls = record.impact.select(ImpactType.STALLED) if period.type is ImpactType.DEGRADED else []
     if all(stall.ended != period.began for stall in stalls):
@@ -105,23 +130,24 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
         # The onset is interpolated, and must not list the effect just before its cause.
         if record.detected is not None and 0 < record.detected - began <= SAME_EVENT_S:
             began = min(record.detected, period.ended)
-        yield TimelineEvent(began, source, f"{subject} {start}", tone)
+        yield TimelineEvent(began, source, f"{subject} {wording.start_text}", wording.start_tone)
     if not period.is_ongoing and all(stall.began != period.ended for stall in stalls):
-        yield TimelineEvent(period.ended, source, f"{subject} {end.format(**values)}", "good")
+        yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
 
 
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
-    names = sorted({name for each in record.incidents for name in each.incident.components})
-    subject = f"{len(names)} servers" if len(names) > MAX_NAMED_TARGETS else join_words(names or ["cluster"])
+    names = sorted(list_components(record))
     domain = record.incidents[0].incident.domain if len(record.incidents) == 1 else None
     if domain is not None:
         subject = domain.title
-    ends = [each.incident.ended for each in record.incidents]
-    is_reverting = any(each.state is InjectionState.REVERTING for each in record.injections)
-    if record.injections and not record.is_momentary and ends and None not in ends:
-        quiet_since = max(t or 0.0 for t in ends)
-        if (record.ended is None and not is_reverting) or quiet_since + SAME_EVENT_S < (record.ended or 0.0):
-            yield TimelineEvent(quiet_since, "console", f"no symptoms on {subject}; fault still active")
+    elif len(names) > MAX_NAMED_TARGETS:
+        subject = f"{len(names)} servers"
+    else:
+        subject = join_words(names or ["cluster"])
+
+    symptoms_ended = _find_early_symptom_end(record)
+    if symptoms_ended is not None:
+        yield TimelineEvent(symptoms_ended, "console", f"no symptoms on {subject}; fault still active")
     if record.reverted is not None:
         yield TimelineEvent(record.reverted, "operator", f"reverted {record.title}", "act")
     if record.verified is not None:
@@ -129,6 +155,20 @@ def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
     if record.healthy is not None:
         verb = "are" if len(names) > 1 and domain is None else "is"
         yield TimelineEvent(record.healthy, "console", f"{subject} {verb} healthy", "good")
+
+
+def _find_early_symptom_end(record: FaultRecord) -> float | None:
+    """Return when the symptoms of an injected fault ended, if the fault was still active at that time."""
+    if not record.injections or record.is_momentary or not record.incidents:
+        return None
+    symptoms_ended = find_latest_end([each.incident.ended for each in record.incidents])
+    if symptoms_ended == math.inf:
+        return None
+
+    if record.ended is None:
+        is_reverting = any(each.state is InjectionState.REVERTING for each in record.injections)
+        return None if is_reverting else symptoms_ended
+    return symptoms_ended if symptoms_ended + SAME_EVENT_S < record.ended else None
 
 
 def describe_result(record: FaultRecord) -> tuple[str, str]:

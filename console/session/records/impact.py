@@ -24,15 +24,19 @@ from console.util.structs import replace
 
 from .attribution import ONSET_TOLERANCE_S
 
+_SESSION_START = 0.0  # on the session clock
+_OPEN_END = math.inf  # the end of a `FaultSpan` that is still in progress
+
 
 def build_spans(records: Sequence[FaultRecord]) -> dict[str, FaultSpan]:
     """Return the `FaultSpan` of each record, by key. Injected faults rank above those that were only observed."""
     spans = dict[str, FaultSpan]()
     for record in records:
         is_injected = bool(record.injections)
-        is_felt = any(affects_clients(each.incident) for each in record.incidents)
-        ended = _find_end(record, records)
-        spans[record.key] = FaultSpan(record.key, record.began, ended, (is_injected, is_felt), is_exact=is_injected)
+        has_client_symptoms = any(affects_clients(each.incident) for each in record.incidents)
+        rank = (is_injected, has_client_symptoms)
+        ended = _find_span_end(record, records)
+        spans[record.key] = FaultSpan(record.key, record.began, ended, rank, is_exact=is_injected)
     return spans
 
 
@@ -44,9 +48,10 @@ def add_impact(
         cluster_recovered = previous.cluster_recovered
     else:
         cluster_recovered = _find_cluster_recovery(impact, cluster)
-    # The header reports an impact sooner than a detector does.
-    felt_at = cluster.t if record.is_active and impact.periods else None
-    lanes = _merge_client_lane(record, previous, felt_at)
+
+    # The header shows client impact before a detector reports it, so that counts as a detection.
+    impact_shown_at = cluster.t if record.is_active and impact.periods else None
+    lanes = _merge_client_lane(record, previous, impact_shown_at)
     return replace(record, impact=impact, cluster_recovered=cluster_recovered, lanes=lanes)
 
 
@@ -55,66 +60,79 @@ def _find_cluster_recovery(impact: ImpactSummary, cluster: Cluster) -> float | N
     stalls = [period.span for period in impact.select(ImpactType.STALLED) if period.source is Source.APPLICATION]
     if not stalls:
         return None
-    recovered = find_cluster_return(list_cluster_outages(cluster), stalls[-1])
-    return recovered if stalls[-1].began < recovered < stalls[-1].ended - MAX_APP_SILENCE_S else None
+    last_stall = stalls[-1]
+    recovered = find_cluster_return(list_cluster_outages(cluster), last_stall)
+    if last_stall.began < recovered < last_stall.ended - MAX_APP_SILENCE_S:
+        return recovered
+    return None
 
 
-def _find_end(record: FaultRecord, records: Sequence[FaultRecord]) -> float:
+def _find_span_end(record: FaultRecord, records: Sequence[FaultRecord]) -> float:
     """Return the end of a fault's recovery, or the start of the next injected fault if that comes first."""
     if record.is_active:
-        return math.inf
-    ended = record.began if record.ended is None else record.ended
-    recovered = (
-        math.inf if record.running else max(ended, *(each.incident.ended or 0.0 for each in record.incidents), 0)
-    )
-    if record.ended is None:
+        return _OPEN_END
+    recovered = _find_recovery_end(record)
+    if record.ended is None:  # an observed fault whose cause was not seen to end
         return recovered
-    later_starts = (other.began for other in records if other.injections and other.began > max(ended, record.began))
-    return min(recovered, min(later_starts, default=math.inf))
+
+    fault_ended = max(record.ended, record.began)
+    later_starts = [other.began for other in records if other.injections and other.began > fault_ended]
+    return min([recovered, *later_starts])
+
+
+def _find_recovery_end(record: FaultRecord) -> float:
+    """Return when an inactive fault and all its incidents had ended."""
+    if record.running:
+        return _OPEN_END
+    fault_ended = record.began if record.ended is None else record.ended
+    incident_ends = [each.incident.ended for each in record.incidents if each.incident.ended is not None]
+    return max(_SESSION_START, fault_ended, *incident_ends)
 
 
 def _merge_client_lane(
-    record: FaultRecord, previous: FaultRecord | None, felt_at: float | None
+    record: FaultRecord, previous: FaultRecord | None, impact_shown_at: float | None
 ) -> tuple[tuple[str, float | None], ...]:
     """Return the detection lanes, with the workload lane set to when client impact was first displayed."""
     if record.detected is None:
         return record.lanes
     lanes = dict(record.lanes)
-    shown_at = None if previous is None else dict(previous.lanes).get(Vantage.WORKLOAD)
-    times = (lanes[Vantage.WORKLOAD], shown_at, felt_at)
+    previous_time = None if previous is None else dict(previous.lanes).get(Vantage.WORKLOAD)
+    times = (lanes[Vantage.WORKLOAD], previous_time, impact_shown_at)
     lanes[Vantage.WORKLOAD] = min((t for t in times if t is not None), default=None)
     return tuple(lanes.items())
 
 
 def reword_diagnoses(record: FaultRecord, cluster: Cluster) -> FaultRecord:
     """Regenerate the diagnosis text from the record's times and client impact. Causes and confidence are unchanged."""
-
-    def reword(recorded: RecordedIncident, incident: Incident, impact: ImpactSummary) -> RecordedIncident:
-        blind = recorded.diagnosis
-        worded = diagnose(
-            incident,
-            cluster,
-            blind.hypotheses,
-            known_start=blind.onset if incident.began_before_session and blind.onset != incident.began else None,
-            impact=impact,
-        )
-        diagnosis = replace(
-            blind,
-            narrative=worded.narrative,
-            sections=worded.sections,
-            stalled_s=worded.stalled_s,
-            is_over=worded.is_over,
-            ambiguity=worded.ambiguity,
-        )
-        return RecordedIncident(recorded.incident, diagnosis)
-
-    return replace(
-        record,
-        incidents=tuple(reword(each, _apply_times(each.incident, record), record.impact) for each in record.incidents),
-        side_effects=tuple(
-            reword(each, each.incident, ImpactSummary(is_elsewhere=True)) for each in record.side_effects
-        ),
+    incidents = tuple(
+        _reword_diagnosis(each, _apply_times(each.incident, record), record.impact, cluster)
+        for each in record.incidents
     )
+    side_effects = tuple(
+        _reword_diagnosis(each, each.incident, ImpactSummary(is_elsewhere=True), cluster)
+        for each in record.side_effects
+    )
+    return replace(record, incidents=incidents, side_effects=side_effects)
+
+
+def _reword_diagnosis(
+    recorded: RecordedIncident, incident: Incident, impact: ImpactSummary, cluster: Cluster
+) -> RecordedIncident:
+    """Regenerate the text of one diagnosis. `incident` is the recorded incident with the times to use in that text."""
+    original = recorded.diagnosis
+    known_start = None
+    if incident.began_before_session and original.onset != incident.began:
+        known_start = original.onset
+    reworded = diagnose(incident, cluster, original.hypotheses, known_start=known_start, impact=impact)
+    diagnosis = replace(
+        original,
+        narrative=reworded.narrative,
+        sections=reworded.sections,
+        stalled_s=reworded.stalled_s,
+        is_over=reworded.is_over,
+        ambiguity=reworded.ambiguity,
+    )
+    return RecordedIncident(recorded.incident, diagnosis)
 
 
 def _apply_times(incident: Incident, record: FaultRecord) -> Incident:
@@ -125,16 +143,28 @@ def _apply_times(incident: Incident, record: FaultRecord) -> Incident:
     """
     if record.before or record.kind not in FAULTS or record.is_momentary:
         return incident
-    is_stated = bool(incident.facts)
-    is_other_onset = is_stated and abs(incident.began - record.began) > ONSET_TOLERANCE_S
-    began = incident.began if is_other_onset else record.began
+    is_reported_by_platform = bool(incident.facts)
+
+    has_separate_onset = is_reported_by_platform and abs(incident.began - record.began) > ONSET_TOLERANCE_S
+    began = incident.began if has_separate_onset else record.began
+
     reverted = record.reverted
-    if reverted is None or any((fact.again or fact.seen) > reverted and fact.active for fact in incident.facts):
+    if reverted is None or _is_failing_after(incident, reverted):
         return replace(incident, began=began)
-    has_ended_first = is_stated and incident.cause_ended is not None and incident.cause_ended < reverted
-    return replace(
-        incident,
-        began=began,
-        cause_ended=incident.cause_ended if has_ended_first else reverted,
-        ended=None if incident.ended is None else max(record.healthy or incident.ended, reverted),
-    )
+
+    cause_ended = reverted
+    if is_reported_by_platform and incident.cause_ended is not None:
+        cause_ended = min(incident.cause_ended, reverted)
+    ended = None
+    if incident.ended is not None:
+        ended = max(record.healthy or incident.ended, reverted)
+    return replace(incident, began=began, cause_ended=cause_ended, ended=ended)
+
+
+def _is_failing_after(incident: Incident, t: float) -> bool:
+    """Return whether the platform reported a failure after time `t` that is still active."""
+    for fact in incident.facts:
+        last_seen = fact.again or fact.seen
+        if fact.active and last_seen > t:
+            return True
+    return False

@@ -46,7 +46,8 @@ class InjectedFault(Struct, frozen=True):
             return HIDDEN_TITLE
         if len(self.injections) > MAX_NAMED_TARGETS and not self.first.domain:
             return f"{self.first.kind} {len(self.injections)} servers"
-        return f"{self.first.kind} {','.join(dict.fromkeys(each.place for each in self.injections))}"
+        places = dict.fromkeys(each.place for each in self.injections)  # unique, in call order
+        return f"{self.first.kind} {','.join(places)}"
 
     @property
     def is_momentary(self) -> bool:
@@ -81,10 +82,15 @@ class InjectedFault(Struct, frozen=True):
         """Return when an injection ended, or infinity while it is active."""
         if (removed := self.times[injection.id].removed) is not None:
             return removed
-        return math.inf if injection.state.live else injection.returned or injection.called or 0.0
+        if injection.state.live:
+            return math.inf
+        return injection.returned or injection.called or 0.0  # It ended without a revert, as a restart does.
 
     def _find_last(self, times: list[float | None]) -> float | None:
-        return None if self.ended is None else max((t for t in times if t is not None), default=None)
+        """Return the latest known time, or None while the fault is active on any target."""
+        if self.ended is None:
+            return None
+        return max((t for t in times if t is not None), default=None)
 
 
 def list_affected_components(injection: Injection) -> set[str] | None:

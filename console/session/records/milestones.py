@@ -16,7 +16,7 @@ from console.model.vocabulary import FaultWord
 from console.session.diagnosis_policy import SETTLE_S
 from console.util.structs import replace
 
-from .attribution import CLOCK_TOLERANCE_S
+from .attribution import CLOCK_TOLERANCE_S, find_latest_end, list_components
 from .injected_fault import InjectedFault
 
 STARTUP_S = 8.0  # an incident detected this early predates the session
@@ -32,7 +32,7 @@ def build_injected_record(fault: InjectedFault, own: Sequence[DiagnosedIncident]
         reverted=reverted,
         verified=fault.verified,
         ended=fault.ended if reverted is None else reverted,
-        before=not fault.began,
+        before=fault.began == 0,  # a fault that predates the session is dated at its start
         is_external=fault.times[fault.first.id].external_began is not None,
     )
     return _add_incidents(record, own)
@@ -57,33 +57,49 @@ def _date_revert(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> floa
     cause_ends = [each.incident.cause_ended for each in own]
     if removed is None or fault.revert_began is None or not cause_ends:
         return removed
-    cause_ended = max(math.inf if t is None else t for t in cause_ends)
+    cause_ended = find_latest_end(cause_ends)
     return cause_ended if fault.revert_began <= cause_ended < removed else removed
 
 
 def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> FaultRecord:
     ranked = sorted(own, key=lambda each: _rank_incident(each, record.kind), reverse=True)
+    best = ranked[0] if ranked else None
+
     signatures = load_signatures()
-    diagnosed_word = ranked[0].diagnosis.fault if ranked else ""
+    diagnosed_word = best.diagnosis.fault if best is not None else ""
     signature = signatures.get(find_answer_word(record.kind)) or signatures.get(diagnosed_word)
+
+    is_unnamed = False
+    if best is not None:
+        is_unnamed = best.incident.flicker or not is_named(best.diagnosis, record.kind)
+
+    return replace(
+        _add_detection_times(record, own),
+        incidents=tuple(RecordedIncident(each.incident, each.diagnosis) for each in ranked),
+        pd_sees=signature is None or signature.pd_sees,
+        is_unnamed=is_unnamed,
+        running=record.is_active or any(each.incident.ended is None for each in own),
+    )
+
+
+def _add_detection_times(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> FaultRecord:
+    """Set when each source first detected the fault, and when PD first reported it."""
     # A detection after the revert is caused by the revert, and one before the injection by another fault.
-    period = record.began - CLOCK_TOLERANCE_S, math.inf if record.reverted is None else record.reverted
+    start = record.began - CLOCK_TOLERANCE_S
+    end = math.inf if record.reverted is None else record.reverted
     lanes = dict[str, float]()
-    notices = list[float]()
-    for incident in (each.incident for each in own):
+    pd_notices = list[float]()
+    for diagnosed in own:
+        incident = diagnosed.incident
         earliest = max(record.began, incident.opened)  # a symptom counts once it has opened an incident
-        for lane, t in incident.find_detection_times(*period).items():
+        for lane, t in incident.find_detection_times(start, end).items():
             lanes[lane] = min(lanes.get(lane, math.inf), max(t, earliest))
-        if (notice := incident.find_pd_notice(*period)) is not None:
-            notices.append(max(notice, earliest))
+        if (notice := incident.find_pd_notice(start, end)) is not None:
+            pd_notices.append(max(notice, earliest))
     return replace(
         record,
-        incidents=tuple(RecordedIncident(each.incident, each.diagnosis) for each in ranked),
         lanes=tuple((vantage.value, lanes.get(vantage)) for vantage in Vantage),
-        pd_noticed=min(notices, default=None),
-        pd_sees=signature is None or signature.pd_sees,
-        is_unnamed=bool(ranked) and (ranked[0].incident.flicker or not is_named(ranked[0].diagnosis, record.kind)),
-        running=record.is_active or any(each.incident.ended is None for each in own),
+        pd_noticed=min(pd_notices, default=None),
     )
 
 
@@ -144,7 +160,7 @@ def _add_model_answer(record: FaultRecord, run: DiagnosisRun) -> FaultRecord:
 
 def add_healthy_time(record: FaultRecord) -> FaultRecord:
     """Set the time at which the fault had ended and both its targets and the clients had recovered."""
-    components = {name for each in record.incidents for name in each.incident.components}
+    components = list_components(record)
     on_targets = (each for each in record.side_effects if components.intersection(each.incident.components))
     ends = [each.incident.ended for each in (*record.incidents, *on_targets)]
     if record.injections:

@@ -11,15 +11,20 @@ from console.model.vocabulary import FaultWord
 from console.util.structs import replace
 
 MAX_MARKS = 60
+_MARK_ORDER = tuple(ChartMark)
 
 
 def apply_records(view: View, records: tuple[FaultRecord, ...]) -> View:
     """Return the view with these records, their chart marks and their rewritten rule-based diagnoses."""
     if not records:
         return view
-    worded = {each.incident.id: each.diagnosis for r in records for each in (*r.incidents, *r.side_effects)}
-    verdicts = {incident: worded.get(incident, diagnosis) for incident, diagnosis in view.verdicts.items()}
+    rewritten = {}
+    for record in records:
+        for each in (*record.incidents, *record.side_effects):
+            rewritten[each.incident.id] = each.diagnosis
+    verdicts = {incident: rewritten.get(incident, diagnosis) for incident, diagnosis in view.verdicts.items()}
     view = replace(view, fault_records=records, verdicts=verdicts, marks=list_marks(records)[-MAX_MARKS:])
+
     run = view.diagnosis
     if run is None or run.author != RULES_AUTHOR or run.incident not in verdicts:
         return view
@@ -30,13 +35,17 @@ def apply_records(view: View, records: tuple[FaultRecord, ...]) -> View:
 
 def _choose_incident(run: DiagnosisRun, view: View) -> str:
     """Return the incident whose diagnosis to display, preferring a fault's best diagnosis to a vague one."""
+    if run.note:  # The user requested this diagnosis.
+        return run.incident
+    shown = view.verdicts[run.incident]
     for record in reversed(view.fault_records):
         best = record.diagnosis
-        if run.note or best is None or record.incident not in view.verdicts or best.fault == FaultWord.UNKNOWN:
+        if best is None or best.fault == FaultWord.UNKNOWN or record.incident not in view.verdicts:
             continue
+        if record.has_incident(run.incident) and shown.fault != best.fault:
+            return record.incident
         is_side_effect = any(each.incident.id == run.incident for each in record.side_effects)
-        is_outranked = record.has_incident(run.incident) and view.verdicts[run.incident].fault != best.fault
-        if is_outranked or (is_side_effect and (record.running or view.verdicts[run.incident].is_over)):
+        if is_side_effect and (record.running or shown.is_over):
             return record.incident
         if record.has_incident(run.incident):
             break
@@ -55,5 +64,10 @@ def list_marks(records: Sequence[FaultRecord]) -> tuple[tuple[float, str], ...]:
             (record.reverted, ChartMark.REVERTED),
         )
         marks.update((t, mark) for t, mark in milestones if t is not None)
-    order = list(ChartMark)
-    return tuple(sorted(marks, key=lambda mark: (mark[0], order.index(ChartMark(mark[1])))))
+    return tuple(sorted(marks, key=_rank_mark))
+
+
+def _rank_mark(timed_mark: tuple[float, str]) -> tuple[float, int]:
+    """Return a sort key that orders marks by time, then in the order that `ChartMark` defines them."""
+    t, mark = timed_mark
+    return t, _MARK_ORDER.index(ChartMark(mark))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.impact.attribution import ImpactSummary, is_settled, summarize_faults
@@ -19,7 +20,7 @@ from console.model.session_events import FaultRemoved, Injected, RevertBegun, Re
 from console.session.diagnosis_policy import SETTLE_S
 from console.util.structs import replace
 
-from .attribution import MAX_RESPONSE_DELAY_S, is_response, is_side_effect, list_own_incidents
+from .attribution import MAX_RESPONSE_DELAY_S, is_response, is_side_effect, list_components, list_own_incidents
 from .impact import add_impact, build_spans, reword_diagnoses
 from .injected_fault import InjectedFault, InjectionTimes
 from .milestones import add_diagnosis_time, add_healthy_time, build_injected_record, build_observed_record
@@ -43,11 +44,15 @@ class FaultTracker:
     def latest_injected(self) -> FaultRecord | None:
         """The record of the latest injected fault; without one, the latest record."""
         injected = [record for record in self.records if record.injections]
-        return next(reversed(injected or self.records), None)
+        candidates = injected or self.records
+        return candidates[-1] if candidates else None
 
     def find_record(self, injection: str) -> FaultRecord | None:
         """Return the record that includes an injection."""
-        return next((r for r in self.records if any(each.id == injection for each in r.injections)), None)
+        for record in self.records:
+            if any(each.id == injection for each in record.injections):
+                return record
+        return None
 
     def take(self, event: SessionEvent) -> None:
         """Record injection and revert times. A repeated revert, by any process, does not change them."""
@@ -56,10 +61,13 @@ class FaultTracker:
                 self._set_times(event.injection.id, InjectionTimes(external_began=event.began))
             case RevertBegun():
                 for injection in event.injections:
-                    if (times := self._get_times(injection.id)).revert_began is None:
+                    times = self._get_times(injection.id)
+                    if times.revert_began is None:
                         self._set_times(injection.id, replace(times, revert_began=event.t))
-            case FaultRemoved() if (times := self._get_times(event.injection.id)).removed is None:
-                self._set_times(event.injection.id, replace(times, removed=event.t, verified=event.verified))
+            case FaultRemoved():
+                times = self._get_times(event.injection.id)
+                if times.removed is None:
+                    self._set_times(event.injection.id, replace(times, removed=event.t, verified=event.verified))
             case Reverted(t, result) if result.outcome is Outcome.COMPLETE:
                 times = self._get_times(result.injection)
                 self._set_times(result.injection, replace(times, verified=times.verified or t))
@@ -71,7 +79,7 @@ class FaultTracker:
 
     def _set_times(self, injection: str, times: InjectionTimes) -> None:
         self._times[injection] = times
-        self._inputs = ()
+        self._inputs = ()  # forces the next update
 
     def update(
         self,
@@ -87,10 +95,14 @@ class FaultTracker:
         if inputs == self._inputs:
             return
         self._inputs = inputs
+
         previous = {record.key: record for record in self.records}
         faults = list(self._list_faults(injections))
         closed = _find_closed(self.records, faults, diagnosed, cluster.t)
-        closed_incidents = {each.incident.id for r in closed.values() for each in (*r.incidents, *r.side_effects)}
+        closed_incidents = set[str]()
+        for record in closed.values():
+            closed_incidents.update(incident.id for incident in _list_all_incidents(record))
+
         records = _attribute_incidents(
             [fault for fault in faults if fault.first.id not in closed],
             [each for each in diagnosed if each.incident.id not in closed_incidents],
@@ -98,8 +110,11 @@ class FaultTracker:
         )
         if records:
             impacts = self._summarize_impacts(records, list(closed.values()), previous, diagnosed, cluster)
-            for number, record in enumerate(records):
-                records[number] = _complete_record(record, previous.get(record.key), impacts[record.key], run, cluster)
+            records = [
+                _complete_record(record, previous.get(record.key), impacts[record.key], run, cluster)
+                for record in records
+            ]
+
         updated = tuple(sorted((*closed.values(), *records), key=lambda record: record.began))
         if updated != self.records:
             self.records = updated
@@ -119,9 +134,12 @@ class FaultTracker:
         self._periods = impact.add_expired(self._periods)
         spans = build_spans(all_records)
         settled = dict[str, ImpactSummary]()
-        for key in (record.key for record in records if record.key in previous):
-            if not previous[key].running and is_settled(previous[key].impact, spans[key], impact):
-                settled[key] = previous[key].impact
+        for record in records:
+            before = previous.get(record.key)
+            if before is None or before.running:
+                continue
+            if is_settled(before.impact, spans[record.key], impact):
+                settled[record.key] = before.impact
         unsettled = [spans[record.key] for record in records if record.key not in settled]
         return settled | summarize_faults(impact, unsettled, rivals=list(spans.values()), periods=self._periods)
 
@@ -130,12 +148,18 @@ class FaultTracker:
         for request in group_by_request(injections):
             times = {injection.id: self._get_times(injection.id) for injection in request}
             dated = [_date_injection(injection, times[injection.id]) for injection in request]
-            dated.sort(key=lambda injection: math.inf if injection.called is None else injection.called)
+            dated.sort(key=_get_call_time)
             if dated[0].called is not None:
                 yield InjectedFault(tuple(dated), times)
 
 
+def _get_call_time(injection: Injection) -> float:
+    """Return a sort key that puts injections that have not been called yet last."""
+    return math.inf if injection.called is None else injection.called
+
+
 def _date_injection(injection: Injection, times: InjectionTimes) -> Injection:
+    """Fill in the call time of an injection made by another process."""
     return injection if times.external_began is None else replace(injection, called=times.external_began)
 
 
@@ -156,12 +180,12 @@ def _complete_record(
 
 def _has_same_facts(record: FaultRecord, other: FaultRecord) -> bool:
     """Return whether two records differ at most in their diagnoses."""
-
-    def list_incidents(of: FaultRecord) -> list[Incident]:
-        return [each.incident for each in (*of.incidents, *of.side_effects)]
-
     without_diagnoses = replace(record, incidents=other.incidents, side_effects=other.side_effects)
-    return without_diagnoses == other and list_incidents(record) == list_incidents(other)
+    return without_diagnoses == other and _list_all_incidents(record) == _list_all_incidents(other)
+
+
+def _list_all_incidents(record: FaultRecord) -> list[Incident]:
+    return [each.incident for each in (*record.incidents, *record.side_effects)]
 
 
 def _find_closed(
@@ -173,61 +197,87 @@ def _find_closed(
     closed = dict[str, FaultRecord]()
     for record in records:
         fault = fault_by_key.get(record.key)
-        incidents = [each.incident for each in (*record.incidents, *record.side_effects)]
-        is_open = (
-            record.running
-            or record.impact.is_ongoing
-            or any(each.ended is None or each.id in open_ids for each in incidents)
-        )
-        is_live = fault is not None and any(injection.state.live for injection in fault.injections)
-        is_forgotten = bool(record.injections) and fault is None
-        changed_at = max([record.ended or record.began, *(each.ended or 0.0 for each in incidents)])
-        if is_forgotten or not (is_open or is_live or now - changed_at < CLOSE_AFTER_S):
+        is_forgotten = bool(record.injections) and fault is None  # The actor no longer lists its injections.
+        if is_forgotten or not _can_change(record, fault, open_ids, now):
             closed[record.key] = record
     return closed
+
+
+def _can_change(record: FaultRecord, fault: InjectedFault | None, open_ids: set[str], now: float) -> bool:
+    if record.running or record.impact.is_ongoing:
+        return True
+    incidents = _list_all_incidents(record)
+    if any(incident.ended is None or incident.id in open_ids for incident in incidents):
+        return True
+    if fault is not None and any(injection.state.live for injection in fault.injections):
+        return True
+    changed_at = max([record.ended or record.began, *(incident.ended or 0.0 for incident in incidents)])
+    return now - changed_at < CLOSE_AFTER_S
+
+
+class _Attribution(NamedTuple):
+    """An injected fault and the incidents that it caused."""
+
+    fault: InjectedFault
+    incidents: list[DiagnosedIncident]
 
 
 def _attribute_incidents(
     faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident], previous: Mapping[str, FaultRecord]
 ) -> list[FaultRecord]:
-    """Return a record for each fault, and one for each confirmed incident that belongs to none."""
-    own = [list_own_incidents(fault, faults, diagnosed) for fault in faults]
+    """Return a record for each fault, in order, followed by one for each confirmed incident that belongs to none."""
+    attributions = [_Attribution(fault, list_own_incidents(fault, faults, diagnosed)) for fault in faults]
     records = list[FaultRecord]()
-    for number, fault in enumerate(faults):
-        before = previous.get(fault.first.id)
-        later = zip(faults[number + 1 :], own[number + 1 :], strict=True)
-        taken_over = {
-            each.incident.id
-            for other, incidents in later
-            if fault.ended is not None and fault.ended <= other.began
-            for each in incidents
-        }
-        incidents = _keep_shown_incidents(own[number], before, diagnosed, taken_over)
+    attributed_ids = set[str]()
+    for index, (fault, own) in enumerate(attributions):
+        attributed_ids.update(each.incident.id for each in own)
+        taken_over = _list_taken_over(fault, later=attributions[index + 1 :])
+        incidents = _keep_shown_incidents(own, previous.get(fault.first.id), diagnosed, taken_over)
         record = build_injected_record(fault, incidents)
-        is_running = record.is_active or any(
-            each.incident.ended is None and each.incident.id not in taken_over for each in incidents
-        )
-        records.append(replace(record, running=is_running))
-    owned = {each.incident.id for incidents in own for each in incidents}
+        open_ids = {each.incident.id for each in incidents if each.incident.ended is None}
+        records.append(replace(record, running=record.is_active or bool(open_ids - taken_over)))
+
     for each in diagnosed:
         incident = each.incident
         # A consistency violation is not a server failure; the check that found it reports it.
-        if incident.id in owned or not incident.sure or incident.component == CHECKED_COMPONENT:
+        if incident.id in attributed_ids or not incident.sure or incident.component == CHECKED_COMPONENT:
             continue
-        causes = [number for number, fault in enumerate(faults) if is_side_effect(each, fault, own[number])]
-        if not causes and is_response(incident):
-            causes = [n for n, record in enumerate(records) if n >= len(faults) and _is_on(record, incident.components)]
-        if causes:
-            cause = records[causes[-1]]
-            side_effect = RecordedIncident(incident, each.diagnosis)
-            records[causes[-1]] = replace(cause, side_effects=(*cause.side_effects, side_effect))
-        else:
+        cause_index = _find_cause_index(each, attributions, records)
+        if cause_index is None:
             records.append(build_observed_record(each))
+        else:
+            cause = records[cause_index]
+            side_effect = RecordedIncident(incident, each.diagnosis)
+            records[cause_index] = replace(cause, side_effects=(*cause.side_effects, side_effect))
     return records
 
 
-def _is_on(record: FaultRecord, components: Sequence[str]) -> bool:
-    return any(name in components for each in record.incidents for name in each.incident.components)
+def _list_taken_over(fault: InjectedFault, later: Sequence[_Attribution]) -> set[str]:
+    """Return the IDs of the incidents that belong to faults injected after this one had ended."""
+    incident_ids = set[str]()
+    for other in later:
+        if fault.ended is not None and fault.ended <= other.fault.began:
+            incident_ids.update(each.incident.id for each in other.incidents)
+    return incident_ids
+
+
+def _find_cause_index(
+    diagnosed: DiagnosedIncident, attributions: Sequence[_Attribution], records: Sequence[FaultRecord]
+) -> int | None:
+    """Return the index of the latest record that has this incident as a side effect, preferring injected faults.
+
+    Args:
+        records: One record for each attribution, followed by the records of observed faults.
+    """
+    for index in reversed(range(len(attributions))):
+        fault, own = attributions[index]
+        if is_side_effect(diagnosed, fault, own):
+            return index
+    if is_response(diagnosed.incident):
+        for index in reversed(range(len(attributions), len(records))):
+            if list_components(records[index]).intersection(diagnosed.incident.components):
+                return index
+    return None
 
 
 def _keep_shown_incidents(

@@ -40,17 +40,22 @@ class InjectionHistory(Struct, frozen=True):
 
     def build_injection(self, t: float) -> Injection:
         """Return the injection as it was displayed at time `t`."""
-        states = (
-            (self.ended, InjectionState.REVERTED),
-            (self.reverting, InjectionState.REVERTING),
-            (self.applied, InjectionState.VERIFIED),
-            (self.began, InjectionState.APPLYING),
-        )
-        state = next((state for since, state in states if since <= t), InjectionState.INTENT)
+        state = self._find_state(t)
         injection = replace(self.injection, state=state, called=self.began if self.began <= t else None)
         if self.applied <= t:
             injection = replace(injection, returned=self.applied)
         return hide_injection(injection) if self.is_secret and state.live else injection
+
+    def _find_state(self, t: float) -> InjectionState:
+        if self.ended <= t:
+            return InjectionState.REVERTED
+        if self.reverting <= t:
+            return InjectionState.REVERTING
+        if self.applied <= t:
+            return InjectionState.VERIFIED
+        if self.began <= t:
+            return InjectionState.APPLYING
+        return InjectionState.INTENT
 
 
 def read_histories(observations: Iterable[Observation], started_wall: float, *, reveal: bool) -> list[InjectionHistory]:
@@ -60,47 +65,81 @@ def read_histories(observations: Iterable[Observation], started_wall: float, *, 
         started_wall: The Unix time at which the recording began, or 0 if unknown.
         reveal: Also show secret faults and faults from other injectors.
     """
-    lines = sorted(observations, key=lambda obs: obs.t)  # an injection is written only after it completes
-    lines = [Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs for obs in lines]
-    recorded_injections = [each for each in list_injections(lines) if each.fault and (reveal or "id" in each.details)]
+    recorded_injections = _list_shown_injections(observations, reveal=reveal)
     histories = list[InjectionHistory]()
-    for number, each in enumerate(recorded_injections[:MAX_INJECTIONS]):
-        is_further = number > 0 and _is_same_request(recorded_injections[number - 1], each)
-        planned_at = histories[-1].planned if is_further else each.began
-        applied_at = math.inf if "id" in each.details else each.began  # other injectors may not record completion
-        applied_at = applied_at if each.applied is None else each.applied
-        reverting_at = math.inf if each.ended is None else each.ended
-        removed_at = reverting_at if each.removed is None else each.removed
-        fault = FAULTS.get(str(each.fault))
-        if fault is not None and fault.one_by_one and is_further:  # it started when the previous one ended
-            histories[-1] = replace(histories[-1], ended=min(histories[-1].ended, each.began))
-        ended_at = min(applied_at, removed_at) if fault is not None and fault.momentary else removed_at
-        injection = _build_injection(each, f"recorded-{number}", started_wall + planned_at, has_wall=bool(started_wall))
-        is_secret = bool(each.details.get("secret")) and not reveal
+    for number, recorded in enumerate(recorded_injections[:MAX_INJECTIONS]):
+        fault = FAULTS.get(str(recorded.fault))
+        planned_at = recorded.began
+        if number > 0 and _is_same_request(recorded_injections[number - 1], recorded):
+            previous = histories[-1]
+            planned_at = previous.planned
+            if fault is not None and fault.one_by_one:  # This injection started when the previous one ended.
+                histories[-1] = replace(previous, ended=min(previous.ended, recorded.began))
+
+        applied_at = _find_applied_time(recorded)
+        reverting_at = math.inf if recorded.ended is None else recorded.ended
+        removed_at = reverting_at if recorded.removed is None else recorded.removed
+        ended_at = removed_at
+        if fault is not None and fault.momentary:
+            ended_at = min(applied_at, removed_at)
+
+        injection = _build_injection(
+            recorded, f"recorded-{number}", started_wall + planned_at, has_wall=bool(started_wall)
+        )
         histories.append(
             InjectionHistory(
                 injection=injection,
                 planned=planned_at,
-                began=each.began,
+                began=recorded.began,
                 applied=applied_at,
                 reverting=reverting_at,
                 removed=removed_at,
                 ended=ended_at,
-                is_secret=is_secret,
+                is_secret=bool(recorded.details.get("secret")) and not reveal,
             )
         )
     return histories
 
 
+def _list_shown_injections(observations: Iterable[Observation], *, reveal: bool) -> list[RecordedInjection]:
+    """Return the recorded injections, including failed attempts. Other injectors' faults require `reveal`."""
+    lines = []
+    for obs in sorted(observations, key=lambda obs: obs.t):  # an injection is written only after it completes
+        lines.append(Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs)
+    injections = [each for each in list_injections(lines) if each.fault]
+    if reveal:
+        return injections
+    return [each for each in injections if _is_by_console(each)]
+
+
+def _is_by_console(recorded: RecordedInjection) -> bool:
+    return "id" in recorded.details
+
+
+def _find_applied_time(recorded: RecordedInjection) -> float:
+    if recorded.applied is not None:
+        return recorded.applied
+    return math.inf if _is_by_console(recorded) else recorded.began  # other injectors may not record completion
+
+
 def _is_same_request(earlier: RecordedInjection, later: RecordedInjection) -> bool:
-    first, second = (_read_number(each.details.get("planned_at")) or each.began for each in (earlier, later))
-    return earlier.fault == later.fault and abs(second - first) < SAME_REQUEST_S
+    gap_s = abs(_read_planned_time(later) - _read_planned_time(earlier))
+    return earlier.fault == later.fault and gap_s < SAME_REQUEST_S
+
+
+def _read_planned_time(recorded: RecordedInjection) -> float:
+    return _read_number(recorded.details.get("planned_at")) or recorded.began
 
 
 def _build_injection(recorded: RecordedInjection, name: str, began_wall: float, *, has_wall: bool) -> Injection:
     details = recorded.details
     duration_s = _read_number(details.get("duration_s"))
-    params = details.get("params")
+    target_names = _read_name(recorded.target or "cluster").split(",")
+
+    params = {}
+    if isinstance(recorded_params := details.get("params"), dict):
+        params = {_read_name(key): _read_number(value) for key, value in recorded_params.items()}
+
     undo: dict[str, object] = {}
     if isinstance(far_side := details.get(FAR_SIDE), list):
         undo[FAR_SIDE] = [_read_name(each) for each in far_side]
@@ -110,8 +149,8 @@ def _build_injection(recorded: RecordedInjection, name: str, began_wall: float, 
         id=name,
         lab="",
         kind=_read_name(recorded.fault),
-        targets=tuple(Target(each, "", each, "") for each in _read_name(recorded.target or "cluster").split(",")),
-        params={_read_name(k): _read_number(v) for k, v in params.items()} if isinstance(params, dict) else {},
+        targets=tuple(Target(each, "", each, "") for each in target_names),
+        params=params,
         began_wall=began_wall,
         expires_wall=began_wall + duration_s if duration_s and has_wall else 0.0,
         undo=undo,
@@ -123,4 +162,5 @@ def _read_name(value: object) -> str:
 
 
 def _read_number(value: object) -> float:
+    """Return a positive number from a recording, or 0 if it is missing or out of range."""
     return float(value) if isinstance(value, int | float) and 0 < value < MAX_NUMBER else 0.0

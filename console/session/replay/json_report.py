@@ -29,62 +29,67 @@ def build_report(
 ) -> dict[str, Any]:
     """Return the JSON object described in docs/flight-record.md, with times on the recording's clock."""
     pipeline = evaluate_record(record, blind=blind, without=without, passed=passed)
-    incidents = [_build_incident(j) for j in pipeline.diagnosed if not j.incident.flicker]
-    answer: dict[str, Any] = {
+    incidents = [_build_incident(each) for each in pipeline.diagnosed if not each.incident.flicker]
+    report: dict[str, Any] = {
         "record": 1,
         "duration_s": round(record.duration, 3),
         "mode": "data-plane" if blind else "host-aware",
         "incidents": incidents,
-        "flickers": [_build_incident(j) for j in pipeline.diagnosed if j.incident.flicker],
+        "flickers": [_build_incident(each) for each in pipeline.diagnosed if each.incident.flicker],
         "throughput": _summarize_throughput(pipeline.cluster.workload),
         "periods": [period.to_data() for period in pipeline.list_impact_periods()],
     }
     if record.bad_lines:
-        answer["skipped_lines"] = record.bad_lines
-    if lost_sources := [
-        f"{s.name}: {s.error}" for s in pipeline.cluster.sources.values() if s.name in pipeline.detection.failed_parts
-    ]:
-        answer["left_out"] = lost_sources
+        report["skipped_lines"] = record.bad_lines
+    failed_sources = [
+        each for each in pipeline.cluster.sources.values() if each.name in pipeline.detection.failed_parts
+    ]
+    if failed_sources:
+        report["left_out"] = [f"{source.name}: {source.error}" for source in failed_sources]
     if reveal:
         truth = find_truth(record.iterate_source(LAB))
-        answer["truth"] = truth
-        answer["score"] = _score_incidents(truth, incidents)
-    return answer
+        report["truth"] = truth
+        report["score"] = _score_incidents(truth, incidents)
+    return report
 
 
 def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
     incident = diagnosed.incident
-    d = diagnosed.diagnosis
+    diagnosis = diagnosed.diagnosis
     return {
-        "fault": d.fault,
-        "component": d.component,
+        "fault": diagnosis.fault,
+        "component": diagnosis.component,
         "began_s": round(incident.began, 2),
-        "detected_s": {k: round(v, 2) for k, v in incident.find_detection_times().items()},
-        "cause_over_s": None if incident.cause_ended is None else round(incident.cause_ended, 2),
-        "over_s": None if incident.ended is None else round(incident.ended, 2),
+        "detected_s": {source: round(t, 2) for source, t in incident.find_detection_times().items()},
+        "cause_over_s": _round_time(incident.cause_ended),
+        "over_s": _round_time(incident.ended),
         "stated": bool(incident.facts),
         "restarted_before": list(incident.restarted_before),
-        "confidence": d.confidence,
-        "severity": d.severity,
+        "confidence": diagnosis.confidence,
+        "severity": diagnosis.severity,
         "hypotheses": [
             {
-                "fault": h.fault,
-                "component": h.component,
-                "confidence": h.confidence,
-                "for": list(h.supporting),
-                "against": list(h.against),
+                "fault": hypothesis.fault,
+                "component": hypothesis.component,
+                "confidence": hypothesis.confidence,
+                "for": list(hypothesis.supporting),
+                "against": list(hypothesis.against),
             }
-            for h in d.hypotheses
+            for hypothesis in diagnosis.hypotheses
         ],
-        "stalled_s": d.stalled_s,
+        "stalled_s": diagnosis.stalled_s,
         "periods": [period.to_data() for period in diagnosed.impact.periods],
-        "narrative": d.narrative,
-        "action": d.action,
+        "narrative": diagnosis.narrative,
+        "action": diagnosis.action,
     }
 
 
+def _round_time(t: float | None) -> float | None:
+    return None if t is None else round(t, 2)
+
+
 def _summarize_throughput(load: Workload) -> dict[str, Any]:
-    ops = [i.ops for i in load.intervals]
+    ops = [interval.ops for interval in load.intervals]
     return {
         "intervals": len(ops),
         "median_ops": round(median(ops), 1) if ops else None,
@@ -95,15 +100,14 @@ def _summarize_throughput(load: Workload) -> dict[str, Any]:
 
 def find_truth(observations: Iterable[Observation]) -> dict[str, Any] | None:
     """Return the first injection in a recording's `lab` observations, or None if there is none."""
-    injection = next(iter(list_injections(observations)), None)
-    if injection is None:
+    injections = list_injections(observations)
+    if not injections:
         return None
-    data = {
-        "fault": injection.fault,
-        "target": injection.target,
-        **({"command": injection.command} if injection.command else {}),
-    }
-    return {**data, "began_s": injection.began, "ended_s": injection.ended}
+    injection = injections[0]
+    truth: dict[str, Any] = {"fault": injection.fault, "target": injection.target}
+    if injection.command:
+        truth["command"] = injection.command
+    return {**truth, "began_s": injection.began, "ended_s": injection.ended}
 
 
 def _score_incidents(injected: dict[str, Any] | None, incidents: list[dict[str, Any]]) -> dict[str, Any]:
@@ -112,18 +116,18 @@ def _score_incidents(injected: dict[str, Any] | None, incidents: list[dict[str, 
         return {"false_incidents": len(incidents), "right": not incidents}
     if not incidents:
         return {"detected": False, "right": is_usually_invisible(str(injected["fault"])), "false_incidents": 0}
-    best = min(incidents, key=lambda i: abs(i["began_s"] - injected["began_s"]))
-    first = min(best["detected_s"].values(), default=None)
-    kind = is_correct_diagnosis(best["fault"], str(injected["fault"]))
-    place = best["component"] == injected["target"]
+    closest = min(incidents, key=lambda incident: abs(incident["began_s"] - injected["began_s"]))
+    detected_at = min(closest["detected_s"].values(), default=None)
+    is_fault_correct = is_correct_diagnosis(closest["fault"], str(injected["fault"]))
+    is_component_correct = closest["component"] == injected["target"]
     if injected["fault"] == FaultWord.CUT_BETWEEN:  # the target is one side, but the diagnosis names both
-        place = injected["target"] in best["component"].split(",")
+        is_component_correct = injected["target"] in closest["component"].split(",")
     return {
         "detected": True,
-        "fault": kind,
-        "component": place,
-        "right": kind and place,
-        "onset_error_s": round(best["began_s"] - injected["began_s"], 2),
-        "time_to_detect_s": None if first is None else round(first - injected["began_s"], 2),
+        "fault": is_fault_correct,
+        "component": is_component_correct,
+        "right": is_fault_correct and is_component_correct,
+        "onset_error_s": round(closest["began_s"] - injected["began_s"], 2),
+        "time_to_detect_s": None if detected_at is None else round(detected_at - injected["began_s"], 2),
         "false_incidents": len(incidents) - 1,
     }

@@ -105,8 +105,8 @@ class ReplaySession(ShownSession):
         self._timeline = Timeline()
         self._tracker = FaultTracker()
         self._frames: list[_Frame] = [_Frame(0.0, Cluster(sparse=record.sparse), ())]
-        self._times: list[float] = [0.0]
-        self._every = FRAME_PERIOD_S
+        self._times: list[float] = [0.0]  # the time of each frame, for bisection
+        self._frame_period_s = FRAME_PERIOD_S  # doubles whenever frames are dropped
         self._slice_end = 0.0  # when to yield to the event loop next
         self._position = 0.0
         self._speed = 1.0
@@ -118,7 +118,10 @@ class ReplaySession(ShownSession):
         self.truth = find_truth(self._lab_observations)
         self.started_wall = _read_start_time(record.header)
         self._histories = read_histories(self._lab_observations, self.started_wall, reveal=reveal)
-        self._change_times = deque(sorted({t for history in self._histories for t in history.times}))
+        change_times = set[float]()
+        for history in self._histories:
+            change_times.update(history.times)
+        self._change_times = deque(sorted(change_times))  # injection state changes that have no frame yet
         self._injections: tuple[Injection, ...] = ()
 
     async def start(self) -> None:
@@ -158,11 +161,11 @@ class ReplaySession(ShownSession):
         """Return a view for every `every_s` seconds of the recording."""
         await self._build_frames()
         self._playing = True
-        out = []
-        for n in range(int(self._record.duration / every_s) + 1):
-            self._set_position(n * every_s)
-            out.append(self.view())
-        return out
+        views = []
+        for step in range(int(self._record.duration / every_s) + 1):
+            self._set_position(step * every_s)
+            views.append(self.view())
+        return views
 
     # -- frames -----------------------------------------------------------------------------------------------------
 
@@ -171,7 +174,9 @@ class ReplaySession(ShownSession):
         for obs in self._record.observations:
             if obs.src != LAB:
                 self._follow_injections(obs.t)
-                has_changed = not self._record.has_ticks and await self._advance_to(obs.t)
+                has_changed = False
+                if not self._record.has_ticks:
+                    has_changed = await self._advance_to(obs.t)
                 self._add_observation(obs, has_changed)
             await self._yield_to_loop()
         self._follow_injections(self._record.duration)
@@ -206,13 +211,15 @@ class ReplaySession(ShownSession):
     def _add_observation(self, obs: Observation, changed: bool) -> None:
         changed |= self._pipeline.feed(obs)
         self._timeline.observe(obs, self._pipeline.cluster)
-        if changed or obs.t - self._times[-1] >= self._every:
+        if changed or obs.t - self._times[-1] >= self._frame_period_s:
             self._add_frame(obs.t)
 
     def _add_frame(self, t: float) -> None:
         if len(self._frames) >= MAX_FRAMES:
-            del self._frames[1::2], self._times[1::2]
-            self._every *= 2
+            # Drop every second frame.
+            del self._frames[1::2]
+            del self._times[1::2]
+            self._frame_period_s *= 2
         cluster = self._pipeline.cluster
         diagnosed_incidents = self._pipeline.diagnosed
         self._tracker.update(self._injections, diagnosed_incidents, _build_diagnosis_run(diagnosed_incidents), cluster)
@@ -239,10 +246,10 @@ class ReplaySession(ShownSession):
         while True:
             await asyncio.sleep(0.05)
             now = time.monotonic()
-            passed = now - self._last_tick
+            elapsed_s = now - self._last_tick
             self._last_tick = now
             if self._playing:
-                target = self._position + passed * self._speed
+                target = self._position + elapsed_s * self._speed
                 self._set_position(min(target, self.ready))
                 if self._position >= self._record.duration:
                     self._playing = False
@@ -287,12 +294,15 @@ class ReplaySession(ShownSession):
 
     def view(self) -> View:
         """Return the view at the playback position."""
-        frame = self._frames[max(0, bisect.bisect_right(self._times, self._position) - 1)]
-        incidents = tuple(j.incident for j in frame.diagnosed)
+        frames_so_far = bisect.bisect_right(self._times, self._position)
+        frame = self._frames[max(0, frames_so_far - 1)]
+        wall = self.started_wall + self._position if self.started_wall else 0.0
+        has_frames = len(self._frames) > 1  # The first frame is an empty placeholder.
+        incidents = tuple(each.incident for each in frame.diagnosed)
         view = View(
             seq=self._version,
             now=self._position,
-            wall=self.started_wall + self._position if self.started_wall else 0.0,
+            wall=wall,
             mode=Mode.REPLAY,
             project=self._record.path.name,
             cluster=frame.cluster,
@@ -303,7 +313,7 @@ class ReplaySession(ShownSession):
             injections=frame.injections,
             limit=sum(injection.state.live for injection in frame.injections),
             incidents=incidents,
-            verdicts={j.incident.id: j.diagnosis for j in frame.diagnosed},
+            verdicts={each.incident.id: each.diagnosis for each in frame.diagnosed},
             diagnosis=_build_diagnosis_run(frame.diagnosed),
             timeline=frame.events,
             playback=Playback(
@@ -315,7 +325,7 @@ class ReplaySession(ShownSession):
                 evaluated=self.ready,
             ),
             load_on=is_load_running(frame.cluster),
-            starting="" if len(self._frames) > 1 else "the recording",
+            starting="" if has_frames else "the recording",
             record_path=str(self._record.path),
             was_simulated=read_mapping(self._record.header.get("cluster")).get("mode") == Mode.SIMULATED,
         )
@@ -360,11 +370,8 @@ class ReplaySession(ShownSession):
 
     async def inspect_component(self, component: str) -> ComponentDetails:
         """Return the client log lines that mention a component. Recordings have no platform description."""
-        lines = tuple(
-            str(o.data)[:500]
-            for o in self._record.iterate_source(YCSB)
-            if o.t <= self._position and component in str(o.data)
-        )
+        texts = (str(obs.data) for obs in self._record.iterate_source(YCSB) if obs.t <= self._position)
+        lines = tuple(text[:500] for text in texts if component in text)
         return ComponentDetails(component, "", lines[-100:], error="a recording has no inspect output")
 
 
@@ -394,7 +401,9 @@ def _build_diagnosis_run(incidents: Sequence[DiagnosedIncident]) -> DiagnosisRun
 
 
 def _read_start_time(header: Mapping[str, Any]) -> float:
+    """Return the Unix time at which the recording began, or 0 if it is unknown."""
+    started_at = str(header.get("started_at")).replace("Z", "+00:00")
     try:
-        return datetime.datetime.fromisoformat(str(header.get("started_at")).replace("Z", "+00:00")).timestamp()
+        return datetime.datetime.fromisoformat(started_at).timestamp()
     except (ValueError, OverflowError, OSError):
         return 0.0
