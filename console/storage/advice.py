@@ -48,7 +48,8 @@ async def list_turns(db: Database, lab: str, ticket: str, limit: int) -> list[Tu
 async def find_turn(db: Database, number: int) -> Turn | None:
     """Return a turn by its row number, or None. Raises StorageError."""
     sql = "SELECT at_wall, ticket, mode, question, author, text, usd FROM advice WHERE number = ?"
-    return next((Turn(*row) for row in await db.fetch_rows(sql, (number,))), None)
+    rows = await db.fetch_rows(sql, (number,))
+    return Turn(*rows[0]) if rows else None
 
 
 async def count_model_answers(db: Database) -> int:

@@ -174,9 +174,9 @@ class Anchors:
 
 def is_same_log(old_anchor: Anchor, hashes: list[str]) -> bool:
     """Return whether a log with these hashes matches the anchor, allowing for rows appended since."""
-    return old_anchor.count <= len(hashes) and (
-        old_anchor.count == 0 or hashes[old_anchor.count - 1] == old_anchor.hash
-    )
+    if old_anchor.count > len(hashes):
+        return False
+    return old_anchor.count == 0 or hashes[old_anchor.count - 1] == old_anchor.hash
 
 
 def _seal_anchor(key: AuditKey, anchor: Anchor) -> str:

@@ -113,5 +113,7 @@ def find_related(row: AuditRow, rows: Iterable[AuditRow]) -> list[AuditRow]:
 
 def _list_ids(row: AuditRow) -> set[str]:
     data = parse_data(row)
-    ids = data.get("ids")
-    return {str(n) for n in (data.get("correlation"), data.get("id"), *(ids if isinstance(ids, list) else ())) if n}
+    ids = [data.get("correlation"), data.get("id")]
+    if isinstance(data.get("ids"), list):
+        ids += data["ids"]
+    return {str(each) for each in ids if each}

@@ -13,7 +13,7 @@ import aiosqlite
 from console.util.safe_output import clean_structure
 from console.util.secrets import redact_secrets
 
-from .connection import StorageError
+from .connection import StorageError, read_check_result
 from .database import Database
 
 # All persistent data. Leases are omitted because they are transient.
@@ -72,10 +72,9 @@ async def back_up(db: Database, target: Path) -> int:
             check_rows = list(await copy.execute_fetchall("PRAGMA integrity_check(1)"))
         finally:
             await copy.close()
-        if not check_rows or check_rows[0][0] != "ok":
-            raise sqlite3.DatabaseError(
-                f"the backup failed its integrity check: {check_rows[0][0] if check_rows else 'no response'}"
-            )
+        result = read_check_result(check_rows)
+        if result != "ok":
+            raise sqlite3.DatabaseError(f"the backup failed its integrity check: {result}")
     except BaseException as error:
         _delete_file(target)
         if isinstance(error, (sqlite3.Error, OSError)):
@@ -109,14 +108,20 @@ async def export_tables(db: Database) -> dict[str, list[dict[str, Any]]]:
     rows_by_table: dict[str, list[dict[str, Any]]] = {}
     for table in EXPORTED_TABLES:
         rows = await db.fetch_rows(f"SELECT * FROM {table} ORDER BY rowid")  # noqa: S608 - names of our own
-        rows_by_table[table] = [{k: _export_value(k, row[k]) for k in row.keys()} for row in rows]  # noqa: SIM118 - a Row
+        rows_by_table[table] = [_export_row(row) for row in rows]
     return rows_by_table
 
 
-def _export_value(name: str, value: Any) -> Any:
-    if name in _JSON_COLUMNS and isinstance(value, str):
-        try:
-            return clean_structure(json.loads(value))
-        except ValueError:
-            return redact_secrets(value)
-    return redact_secrets(value) if isinstance(value, str) else value
+def _export_row(row: sqlite3.Row) -> dict[str, Any]:
+    return {column: _export_value(column, value) for column, value in dict(row).items()}
+
+
+def _export_value(column: str, value: Any) -> Any:
+    if not isinstance(value, str):
+        return value
+    if column not in _JSON_COLUMNS:
+        return redact_secrets(value)
+    try:
+        return clean_structure(json.loads(value))
+    except ValueError:
+        return redact_secrets(value)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import sqlite3
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from .transaction import hold_transaction
 
 BUSY_TIMEOUT_S = 5.0
 _DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+_PRIMARY_CODE_MASK = 0xFF  # the low byte of an extended result code is its primary code
 
 
 class StorageError(Exception):
@@ -37,8 +39,15 @@ def is_damage(error: BaseException) -> bool:
 
     A full disk, a lock or a read-only directory does not count as corruption.
     """
+    if isinstance(error, DatabaseDamagedError):
+        return True
     code = getattr(error, "sqlite_errorcode", None)
-    return isinstance(error, DatabaseDamagedError) or (code is not None and code & 0xFF in _DAMAGE_CODES)
+    return code is not None and (code & _PRIMARY_CODE_MASK) in _DAMAGE_CODES
+
+
+def read_check_result(rows: Sequence[Sequence[object] | sqlite3.Row]) -> str:
+    """Return the result of an integrity check pragma, which is `ok` or the first problem."""
+    return str(rows[0][0]) if rows else "no response"
 
 
 def open_file(path: Path) -> sqlite3.Connection:
@@ -57,23 +66,24 @@ def open_copy(path: Path) -> sqlite3.Connection:
         image = read_committed(path)
     except FileNotFoundError:
         image = bytearray()
-    if image:
-        copy = _open_connection(":memory:")
-        try:
-            copy.deserialize(bytes(image))
-            return _prepare_connection(copy, path)
-        except sqlite3.DatabaseError as error:
-            copy.close()
-            if not is_damage(error):
-                raise
-            return open_salvaged(":memory:", image, "", str(error))
-    return _prepare_connection(_open_connection(":memory:"), path)
+    if not image:
+        return _prepare_connection(_open_connection(":memory:"), path)
+
+    copy = _open_connection(":memory:")
+    try:
+        copy.deserialize(bytes(image))
+        return _prepare_connection(copy, path)
+    except sqlite3.DatabaseError as error:
+        copy.close()
+        if not is_damage(error):
+            raise
+        return open_salvaged(":memory:", image, kept_as="", reason=str(error))
 
 
 def open_salvaged(target: Path | str, image: bytearray, kept_as: str, reason: str) -> sqlite3.Connection:
     """Create a database from the readable rows of a corrupt one, and record the damage. Raises sqlite3.Error."""
     salvaged = salvage_rows(image)
-    new_connection = _prepare_connection(_open_connection(target), Path(target), log=False)
+    new_connection = _prepare_connection(_open_connection(target), Path(target), use_wal=False)
     insert_rows(new_connection, salvaged)
     new_connection.execute("INSERT INTO damages VALUES (?, ?, ?, '')", (time.time(), kept_as, f"{reason}; {salvaged}"))
     return new_connection
@@ -94,9 +104,8 @@ def _prepare_file(path: Path) -> None:
     with suppress(FileExistsError):
         os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600))
     if not path.is_file():
-        raise IsADirectoryError(
-            f"{path.name} is a directory, not a file" if path.is_dir() else f"{path.name} is not a regular file"
-        )
+        problem = "is a directory, not a file" if path.is_dir() else "is not a regular file"
+        raise IsADirectoryError(f"{path.name} {problem}")
     if not os.access(path, os.R_OK | os.W_OK):
         raise PermissionError(f"{path.name} must be readable and writable")
 
@@ -110,22 +119,22 @@ def _refuse_links(path: Path) -> None:
         raise StorageError(f"{error.filename}: {error.strerror}") from error
 
 
-def _prepare_connection(connection: sqlite3.Connection, path: Path, *, log: bool = True) -> sqlite3.Connection:
+def _prepare_connection(connection: sqlite3.Connection, path: Path, *, use_wal: bool = True) -> sqlite3.Connection:
     """Configure a connection, check the database's integrity, and migrate its schema.
 
     Args:
-        log: Enable WAL mode, if the file system supports it.
+        use_wal: Enable WAL mode, if the file system supports it.
     """
     try:
         connection.row_factory = sqlite3.Row
-        if log:
+        if use_wal:
             _choose_journal_mode(connection, path)
         connection.execute("PRAGMA synchronous=FULL")
         connection.execute("PRAGMA foreign_keys=ON")
         connection.execute("PRAGMA secure_delete=ON")  # deleted journal data may contain secrets
-        check = connection.execute("PRAGMA quick_check(1)").fetchall()
-        if not check or check[0][0] != "ok":
-            raise DatabaseDamagedError(f"integrity check failed: {check[0][0] if check else 'no response'}")
+        result = read_check_result(connection.execute("PRAGMA quick_check(1)").fetchall())
+        if result != "ok":
+            raise DatabaseDamagedError(f"integrity check failed: {result}")
         _migrate_schema(connection, path)
         ensure_indexes(connection)
     except BaseException:
@@ -139,16 +148,16 @@ def _choose_journal_mode(connection: sqlite3.Connection, path: Path) -> None:
 
     Raises sqlite3.Error.
     """
-    kind = find_network_type(path.parent)
-    if not kind:
+    network_type = find_network_type(path.parent)
+    if not network_type:
         connection.execute("PRAGMA journal_mode=WAL")
         return
     try:
         connection.execute("PRAGMA journal_mode=DELETE")
     except sqlite3.OperationalError as error:  # another process is still using WAL mode
         raise sqlite3.OperationalError(
-            f"{error}: the data directory is on a network drive ({kind}) and may be locked by an older console or one "
-            "on another host; close that console"
+            f"{error}: the data directory is on a network drive ({network_type}) and may be locked by an older console "
+            "or one on another host; close that console"
         ) from error
 
 
@@ -156,12 +165,14 @@ def _migrate_schema(connection: sqlite3.Connection, path: Path) -> None:
     if connection.execute("PRAGMA user_version").fetchone()[0] == len(MIGRATION_STEPS):
         return  # avoid an unnecessary write, which could fail on a full disk
     with hold_transaction(connection):
-        have = int(connection.execute("PRAGMA user_version").fetchone()[0])  # another process may have migrated it
-        if have > len(MIGRATION_STEPS):
+        # Read it again, because another process may have migrated the schema.
+        version = int(connection.execute("PRAGMA user_version").fetchone()[0])
+        if version > len(MIGRATION_STEPS):
             raise StorageError(
-                f"{path} was written by a newer console (schema {have}, this version supports {len(MIGRATION_STEPS)})"
+                f"{path} was written by a newer console (schema {version}, "
+                f"this version supports {len(MIGRATION_STEPS)})"
             )
-        for step in MIGRATION_STEPS[have:]:
+        for step in MIGRATION_STEPS[version:]:
             for statement in step.split(";"):
                 if statement.strip():
                     connection.execute(statement)

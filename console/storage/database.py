@@ -31,12 +31,14 @@ from .connection import (
     open_copy,
     open_file,
     open_salvaged,
+    read_check_result,
 )
 from .folder import FolderLock
 from .snapshot import JOURNAL_SUFFIX, SHM_SUFFIX, WAL_SUFFIX, read_committed
 from .transaction import hold_transaction
 
 _REBUILT_MARK = ".rebuilt-"
+_CURSOR_CHUNK_ROWS = 64  # the default of `aiosqlite.connect`
 T = TypeVar("T")
 DATABASE_FILE = "console.db"  # in the data directory
 LOCK_RETRY_S = 0.1
@@ -45,7 +47,7 @@ MIN_FREE_BYTES = 1 << 20  # disk space for an injection, its revert and their au
 
 def find_unfinished(path: Path) -> Path | None:
     """Return a rebuilt file that is complete but has not been moved into place, or None."""
-    return next(iter(sorted(path.parent.glob(f"{path.name}{_REBUILT_MARK}*"))), None)
+    return min(path.parent.glob(f"{path.name}{_REBUILT_MARK}*"), default=None)
 
 
 def rebuild_database(path: Path, reason: str) -> None:
@@ -53,7 +55,7 @@ def rebuild_database(path: Path, reason: str) -> None:
 
     Raises OSError or sqlite3.Error, leaving the old file unchanged.
     """
-    stamp = f"{int(time.time())}"
+    stamp = str(int(time.time()))
     draft = path.with_name(f"{path.name}.draft")
     draft.unlink(missing_ok=True)
     os.close(os.open(draft, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600))
@@ -90,7 +92,7 @@ class _InlineConnection(aiosqlite.Connection):
     """A connection that runs queries in the caller's thread."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
-        super().__init__(lambda: connection, 64)
+        super().__init__(lambda: connection, _CURSOR_CHUNK_ROWS)
         self._connection = connection
 
     async def _execute(self, fn: Callable[..., T], *args: Any, **kwargs: Any) -> T:
@@ -121,7 +123,7 @@ class Database:
         self._repair = repair
         self._db = connection
         self._lock = lock
-        self._why_copy = why_copy
+        self._why_copy = why_copy  # why `_db` is an in-memory copy; empty if it is the file
         self._is_closed = False
         self._data_version = 0
 
@@ -136,11 +138,12 @@ class Database:
         """
         try:
             connection, lock = await _open_locked(path, repair)
-            return Database(path, connection, lock, "", repair)
+            return Database(path, connection, lock, why_copy="", repair=repair)
         except (OSError, sqlite3.Error) as error:
             reason = _describe_error(error)
         try:
-            return Database(path, await _connect(partial(open_copy, path)), None, reason, repair)
+            copy = await _connect(partial(open_copy, path))
+            return Database(path, copy, lock=None, why_copy=reason, repair=repair)
         except (OSError, sqlite3.Error) as error:
             raise StorageError(f"{path}: {error}") from error
 
@@ -156,9 +159,8 @@ class Database:
         Args:
             home: An empty directory.
         """
-        return Database(
-            home / DATABASE_FILE, _InlineConnection(open_copy(home / DATABASE_FILE)), None, "", repair=False
-        )
+        path = home / DATABASE_FILE
+        return Database(path, _InlineConnection(open_copy(path)), lock=None, why_copy="", repair=False)
 
     @property
     def unwritable(self) -> str:
@@ -243,10 +245,8 @@ class Database:
 
         Returns an empty string or the first problem. Raises StorageError.
         """
-        rows = await self.fetch_rows("PRAGMA integrity_check(1)")
-        if rows and rows[0][0] == "ok":
-            return ""
-        return str(rows[0][0] if rows else "no response")
+        result = read_check_result(await self.fetch_rows("PRAGMA integrity_check(1)"))
+        return "" if result == "ok" else result
 
     async def close(self) -> None:
         """Close the connection. This is idempotent."""
@@ -273,12 +273,15 @@ async def open_database(home: Path, *, repair: bool = False) -> AsyncIterator[Da
 async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, FolderLock]:
     """Open the database file, repairing it if requested, and return the connection and the directory lock.
 
+    Opening needs a shared lock. Rebuilding a corrupt file, or finishing an interrupted rebuild, needs an exclusive one.
+    The loop alternates between the two until the file opens, and rebuilds it at most once.
+
     Raises OSError, sqlite3.Error or StorageError.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     lock = FolderLock(path.parent)
     deadline = time.monotonic() + BUSY_TIMEOUT_S
-    rebuilt = False
+    has_rebuilt = False
     try:
         while True:
             damage: sqlite3.Error | None = None
@@ -286,14 +289,16 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
                 try:
                     return await _connect(partial(open_file, path)), lock
                 except sqlite3.Error as error:
-                    if not (repair and is_damage(error)) or rebuilt:
+                    if not repair or has_rebuilt or not is_damage(error):
                         raise
                     damage = error
+
             if lock.take_exclusive():
-                await asyncio.to_thread(
-                    partial(rebuild_database, path, str(damage)) if damage else partial(finish_rebuild, path)
-                )
-                rebuilt = damage is not None
+                if damage is None:
+                    await asyncio.to_thread(finish_rebuild, path)
+                else:
+                    await asyncio.to_thread(rebuild_database, path, str(damage))
+                has_rebuilt = damage is not None
             elif time.monotonic() > deadline:
                 if damage:
                     raise DatabaseDamagedError(f"{damage}; another process has it open") from damage
@@ -308,7 +313,7 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
 async def _connect(open_connection: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
     # Open the file outside aiosqlite, which leaks a thread if opening fails.
     opened_file = await asyncio.to_thread(open_connection)
-    connection = aiosqlite.Connection(lambda: opened_file, 64)
+    connection = aiosqlite.Connection(lambda: opened_file, _CURSOR_CHUNK_ROWS)
     connection._thread.daemon = True  # an unclosed connection must not block process exit
     return await connection
 
@@ -324,7 +329,7 @@ def _describe_full_disk(folder: Path) -> str:
 
 def _describe_error(error: BaseException) -> str:
     """Return a user-friendly error message. SQLite may report a full disk as `disk I/O error`."""
-    full = ("SQLITE_FULL", "SQLITE_IOERR_SHMSIZE")
-    if getattr(error, "sqlite_errorname", "") in full or getattr(error, "errno", None) == errno.ENOSPC:
+    full_disk_errors = ("SQLITE_FULL", "SQLITE_IOERR_SHMSIZE")
+    if getattr(error, "sqlite_errorname", "") in full_disk_errors or getattr(error, "errno", None) == errno.ENOSPC:
         return "the disk is full"
     return f"it is damaged ({error})" if is_damage(error) else str(error)

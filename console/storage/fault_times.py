@@ -41,7 +41,10 @@ async def list_step_times(db: Database) -> list[StepTimes]:
         " FROM steps GROUP BY injection ORDER BY began DESC LIMIT ?",
         (MAX_INJECTIONS,),
     )
-    return [StepTimes(_subtract(r["verified"], r["began"]), _subtract(r["reverted"], r["reverting"])) for r in rows]
+    return [
+        StepTimes(_subtract(row["verified"], row["began"]), _subtract(row["reverted"], row["reverting"]))
+        for row in rows
+    ]
 
 
 async def count_used_kinds(db: Database) -> int:
@@ -72,15 +75,16 @@ class FaultTime(Struct, frozen=True):
         """Return whether this injection explains an incident with the given lab, components and start time."""
         named_components = set(component.split(","))
         is_within = self.began_wall - MAX_CLOCK_ERROR_S <= began_wall <= self.ended_wall + MAX_AFTERMATH_S
-        is_reached = (
-            WHOLE_CLUSTER in named_components or self.kind in LOAD_FAULTS or bool(named_components & self.components)
-        )
-        return self.is_of_lab(lab) and is_within and is_reached
+        is_cluster_wide = WHOLE_CLUSTER in named_components or self.kind in LOAD_FAULTS
+        is_affected = is_cluster_wide or bool(named_components & self.components)
+        return self.is_of_lab(lab) and is_within and is_affected
 
     def is_of_lab(self, lab: str) -> bool:
         """Return whether a ticket's lab is this injection's lab. Simulated clusters are matched by project name."""
-        place, _, project = lab.partition("/")
-        return lab == self.lab or (place in SIMULATED_PLACES and project == self.lab.rpartition("/")[2])
+        if lab == self.lab:
+            return True
+        prefix, _, project = lab.partition("/")
+        return prefix in SIMULATED_PLACES and project == self.lab.rpartition("/")[2]
 
     def __str__(self) -> str:
         return f"{self.kind} on {','.join(sorted(self.components))} ({self.id})"
@@ -96,21 +100,24 @@ async def list_fault_times(db: Database, until: float) -> list[FaultTime]:
     )
     return [
         FaultTime(
-            id=r["id"],
-            kind=r["kind"],
-            lab=r["lab"],
-            components=_parse_services(r["targets"]),
-            began_wall=r["began_wall"],
-            ended_wall=r["ended"] or r["expires_wall"],
-            is_over=r["ended"] is not None,
+            id=row["id"],
+            kind=row["kind"],
+            lab=row["lab"],
+            components=_parse_services(row["targets"]),
+            began_wall=row["began_wall"],
+            ended_wall=row["ended"] or row["expires_wall"],
+            is_over=row["ended"] is not None,
         )
-        for r in rows
+        for row in rows
     ]
 
 
 def find_fault(times: Sequence[FaultTime], lab: str, component: str, began_wall: float) -> FaultTime | None:
     """Return the newest injection that explains an incident, or None."""
-    return next((t for t in reversed(times) if t.explains(lab, component, began_wall)), None)
+    for fault in reversed(times):
+        if fault.explains(lab, component, began_wall):
+            return fault
+    return None
 
 
 def _parse_services(text: str) -> frozenset[str]:
@@ -123,9 +130,12 @@ def _parse_services(text: str) -> frozenset[str]:
 async def link_to_faults(db: Database, candidates: Sequence[Ticket]) -> list[tuple[Ticket, FaultTime]]:
     """Link tickets to the finished injections that explain them, and return the pairs. Raises StorageError."""
     faults = await list_fault_times(db, math.inf) if candidates else []
-    pairs = [(t, fault) for t in candidates if (fault := find_fault(faults, t.lab, t.component, t.began_wall))]
-    # Skip active faults, because the game master may be hiding one.
-    pairs = [(ticket, fault) for ticket, fault in pairs if fault.is_over]
+    pairs = []
+    for ticket in candidates:
+        fault = find_fault(faults, ticket.lab, ticket.component, ticket.began_wall)
+        if fault is not None and fault.is_over:  # Skip active faults, because the game master may be hiding one.
+            pairs.append((ticket, fault))
+
     for ticket, fault in pairs:
         if not ticket.injection:
             await tickets.link_ticket(db, LINKING_ACTOR, ticket.id, injection=str(fault))
@@ -135,7 +145,11 @@ async def link_to_faults(db: Database, candidates: Sequence[Ticket]) -> list[tup
 async def list_injected_ids(db: Database, candidates: Sequence[Ticket]) -> set[str]:
     """Return the IDs of the tickets caused by an injection, including an active one. Raises StorageError."""
     faults = await list_fault_times(db, math.inf) if candidates else []
-    return {t.id for t in candidates if t.injection or find_fault(faults, t.lab, t.component, t.began_wall)}
+    return {
+        ticket.id
+        for ticket in candidates
+        if ticket.injection or find_fault(faults, ticket.lab, ticket.component, ticket.began_wall)
+    }
 
 
 async def end_reverted_tickets(db: Database) -> None:

@@ -122,8 +122,9 @@ class Journal:
             StorageError: The journal is not writable.
         """
         after = replace(injection, state=event.after, note=note or injection.note, **changes)
-        reopens = after.state.live and injection.state.live
-        return await self._write_change(after, event.before, note, ("state", "note", *changes), only_live=reopens)
+        # A change between live states must not reopen an injection that another process has closed.
+        stays_live = after.state.live and injection.state.live
+        return await self._write_change(after, event.before, note, ("state", "note", *changes), only_live=stays_live)
 
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
         """Transfer an injection to a new owner, and return the updated injection.
@@ -151,20 +152,20 @@ class Journal:
         """
         drops_secrets = not new_injection.state.live and UNTIL_REVERTED in new_injection.undo
         if drops_secrets:
-            new_injection = replace(
-                new_injection,
-                undo={name: value for name, value in new_injection.undo.items() if name != UNTIL_REVERTED},
-            )
+            undo = {name: value for name, value in new_injection.undo.items() if name != UNTIL_REVERTED}
+            new_injection = replace(new_injection, undo=undo)
             changed_fields = (*changed_fields, "undo")
         columns = {name: value for name, value in _build_row(new_injection).items() if name in changed_fields}
-        names = ", ".join(f"{name}=?" for name in columns)
+        assignments = ", ".join(f"{name}=?" for name in columns)
+        condition = f"id=? AND state=COALESCE(?, state) AND (? OR {LIVE_CONDITION})"
+        is_conditional = old_state is not None or only_live
 
         def change_row(db: Connection) -> None:
-            row_count = db.execute(
-                f"UPDATE injections SET {names} WHERE id=? AND state=COALESCE(?, state) AND (? OR {LIVE_CONDITION})",  # noqa: S608 - names of our own
+            cursor = db.execute(
+                f"UPDATE injections SET {assignments} WHERE {condition}",  # noqa: S608 - names of our own
                 (*columns.values(), new_injection.id, old_state, not only_live),
             )
-            if (old_state is not None or only_live) and not row_count.rowcount:
+            if is_conditional and not cursor.rowcount:
                 raise ConcurrentUpdateError(
                     f"injection {new_injection.id} was changed by another process in the meantime"
                 )
@@ -219,7 +220,7 @@ class Journal:
         """Return the injections that may still affect the system, oldest first. Raises StorageError."""
         sql = f"SELECT * FROM injections WHERE lab=? AND {LIVE_CONDITION} ORDER BY began_wall, id"  # noqa: S608 - a constant
         injections = await self._read_injections(sql, self.lab)
-        return [i for i in injections if i.state.live]
+        return [injection for injection in injections if injection.state.live]  # A pending write may have closed one.
 
     async def list_recent(self, limit: int = 50) -> list[Injection]:
         """Return the newest injections, live or not, newest first. Raises StorageError."""
@@ -233,7 +234,7 @@ class Journal:
 
     async def _read_injections(self, sql: str, *values: Any) -> list[Injection]:
         injections = [_parse_injection(row) for row in await self._db.fetch_rows(sql, values)]
-        return [self.get_latest(i) for i in injections]
+        return [self.get_latest(injection) for injection in injections]
 
     async def was_applied(self, injection: str) -> bool:
         """Return whether the platform completed the call that applies an injection. Raises StorageError."""
@@ -269,9 +270,16 @@ def _add_step(db: Connection, injection: Injection, note: str) -> None:
 
 def _build_row(injection: Injection) -> dict[str, Any]:
     row = {name: getattr(injection, name) for name in _PLAIN_COLUMNS}
-    row |= {"state": injection.state.value, "targets": json.dumps([to_builtins(t) for t in injection.targets])}
-    row |= {name: json.dumps(dict(getattr(injection, name))) for name in ("params", "undo")}
-    return {**row, "verified": json.dumps(list(injection.verified))}
+    row["state"] = injection.state.value
+    row["targets"] = json.dumps([to_builtins(target) for target in injection.targets])
+    row["params"] = json.dumps(dict(injection.params))
+    row["undo"] = json.dumps(dict(injection.undo))
+    row["verified"] = json.dumps(list(injection.verified))
+    return row
+
+
+def _parse_targets(text: str) -> tuple[Target, ...]:
+    return tuple(Target(**fields) for fields in json.loads(text))
 
 
 def _parse_injection(row: Row) -> Injection:
@@ -279,25 +287,25 @@ def _parse_injection(row: Row) -> Injection:
 
     A live injection with an unreadable revert plan is marked as failed, because it must be reverted manually.
     """
-    wrong: list[str] = []
+    problems: list[str] = []
 
     def read_column(name: str, parse: Callable[[str], T], default: T) -> T:
         try:
             return parse(row[name])
         except (ValueError, TypeError, AttributeError) as error:  # corrupt, or written by another version
-            wrong.append(f"{name}: {error}")
+            problems.append(f"{name}: {error}")
             return default
 
     undo: dict[str, Any] = read_column("undo", lambda text: dict(json.loads(text)), {})
     injection = Injection(
         **{name: row[name] for name in _PLAIN_COLUMNS},
         state=read_column("state", InjectionState, InjectionState.FAILED),
-        targets=read_column("targets", lambda text: tuple(Target(**t) for t in json.loads(text)), ()),
+        targets=read_column("targets", _parse_targets, ()),
         params=read_column("params", lambda text: dict(json.loads(text)), {}),
         undo=undo,
         verified=read_column("verified", lambda text: tuple(json.loads(text)), ()),
     )
-    if not wrong or not injection.state.live:
+    if not problems or not injection.state.live:
         return injection
     state = injection.state if undo else InjectionState.FAILED
-    return replace(injection, state=state, note=f"its row in the journal is damaged ({'; '.join(wrong)})")
+    return replace(injection, state=state, note=f"its row in the journal is damaged ({'; '.join(problems)})")

@@ -187,9 +187,8 @@ def describe_process(pid: int) -> str:
     except (OSError, IndexError, ValueError):
         return f"process {pid}"
     began = time.time() - read_boot_clock() + ticks / os.sysconf("SC_CLK_TCK")
-    return (
-        f"process {pid} of {user} {f'on {terminal}' if terminal else 'without a terminal'}, since {format_utc(began)}"
-    )
+    terminal_text = f"on {terminal}" if terminal else "without a terminal"
+    return f"process {pid} of {user} {terminal_text}, since {format_utc(began)}"
 
 
 def _find_user_name(number: int) -> str:

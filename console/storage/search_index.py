@@ -72,7 +72,8 @@ def _create_index(
 ) -> None:
     with hold_transaction(connection):
         for name in reversed(wanted_statements):
-            connection.execute(f"DROP {'TABLE' if name == indexed_table.index else 'TRIGGER'} IF EXISTS {name}")
+            object_type = "TABLE" if name == indexed_table.index else "TRIGGER"
+            connection.execute(f"DROP {object_type} IF EXISTS {name}")
         for sql in wanted_statements.values():
             connection.execute(sql)
         connection.execute(f"INSERT INTO {indexed_table.index}({indexed_table.index}) VALUES ('rebuild')")  # noqa: S608 - our names

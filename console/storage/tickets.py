@@ -11,7 +11,7 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 from sqlite3 import Connection, Row
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import fields
@@ -68,62 +68,80 @@ class IncidentSnapshot(Struct, frozen=True):
     is_located: bool = True
 
 
+class _TicketDetails(NamedTuple):
+    """The columns of a ticket that always come from the same console."""
+
+    evidence: str  # JSON
+    diagnosis: str  # JSON
+    record: str  # the path of that console's recording
+
+
 async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
     """Write an incident to its ticket and return the ticket ID. Raises StorageError.
 
     A new cause opens a new ticket. A known cause adds an occurrence to the existing ticket, or updates it if the
     incident is still ongoing.
     """
-    evidence = json.dumps(clean_structure(list(s.evidence)))
-    diagnosis = json.dumps(clean_structure(dict(s.diagnosis)))
+    details = _TicketDetails(
+        evidence=json.dumps(clean_structure(list(s.evidence))),
+        diagnosis=json.dumps(clean_structure(dict(s.diagnosis))),
+        record=s.record,
+    )
 
     def write_incident(connection: Connection) -> str:
         old = _find_matching_ticket(connection, s)
         if old is None:
-            return _open_ticket(connection, actor, s, (evidence, diagnosis))
-        if old["component"] == WHOLE_CLUSTER and s.is_located:
-            connection.execute(
-                "UPDATE tickets SET component = ?, symptom = ? WHERE id = ?", (s.component, s.symptom, old["id"])
-            )
-        has_recurred = _is_next_occurrence(old, s.began_wall)
-        if has_recurred:
-            is_resolved = old["state"] == TicketState.RESOLVED
-            state = TicketState.OPEN if is_resolved else TicketState(old["state"])
-            connection.execute(
-                "UPDATE tickets SET count = count + 1, began_wall = ?, over_wall = NULL, state = ?, severity = ?,"
-                " injection = '', run = '' WHERE id = ?",
-                (s.began_wall, state, s.severity, old["id"]),
-            )
-            message = f"occurrence {old['count'] + 1}"
-            _add_entry(
-                connection,
-                old["id"],
-                actor,
-                entry_kind=TicketEvent.REOPENED if is_resolved else TicketEvent.RECURRED,
-                text=message,
-                at_wall=s.began_wall,
-            )
-        severity = s.severity if has_recurred else max(s.severity, old["severity"], key=SEVERITIES.index)
-        has_more_evidence = (
-            has_recurred or s.record == old["record"] != "" or len(s.evidence) >= len(json.loads(old["evidence"]))
-        )
-        connection.execute(
-            "UPDATE tickets SET last_wall = max(last_wall, ?), severity = ?, evidence = ?, diagnosis = ?, record = ?"
-            " WHERE id = ?",
-            (
-                s.now_wall,
-                severity,
-                *(
-                    (evidence, diagnosis, s.record)
-                    if has_more_evidence
-                    else (old["evidence"], old["diagnosis"], old["record"])
-                ),
-                old["id"],
-            ),
-        )
+            return _open_ticket(connection, actor, s, details)
+        _update_ticket(connection, actor, old, s, details)
         return str(old["id"])
 
     return await db.transact(write_incident)
+
+
+def _update_ticket(
+    connection: Connection, actor: str, old: Row, snapshot: IncidentSnapshot, details: _TicketDetails
+) -> None:
+    if old["component"] == WHOLE_CLUSTER and snapshot.is_located:
+        connection.execute(
+            "UPDATE tickets SET component = ?, symptom = ? WHERE id = ?",
+            (snapshot.component, snapshot.symptom, old["id"]),
+        )
+
+    if _is_next_occurrence(old, snapshot.began_wall):
+        _add_occurrence(connection, actor, old, snapshot)
+        severity = snapshot.severity
+    else:
+        severity = max(snapshot.severity, old["severity"], key=SEVERITIES.index)
+        if not _supersedes_details(snapshot, old):
+            details = _TicketDetails(old["evidence"], old["diagnosis"], old["record"])
+
+    connection.execute(
+        "UPDATE tickets SET last_wall = max(last_wall, ?), severity = ?, evidence = ?, diagnosis = ?, record = ?"
+        " WHERE id = ?",
+        (snapshot.now_wall, severity, details.evidence, details.diagnosis, details.record, old["id"]),
+    )
+
+
+def _add_occurrence(connection: Connection, actor: str, old: Row, snapshot: IncidentSnapshot) -> None:
+    """Count a new occurrence of a ticket, and reopen the ticket if it was resolved."""
+    if old["state"] == TicketState.RESOLVED:
+        state = TicketState.OPEN
+        event = TicketEvent.REOPENED
+    else:
+        state = TicketState(old["state"])
+        event = TicketEvent.RECURRED
+    connection.execute(
+        "UPDATE tickets SET count = count + 1, began_wall = ?, over_wall = NULL, state = ?, severity = ?,"
+        " injection = '', run = '' WHERE id = ?",
+        (snapshot.began_wall, state, snapshot.severity, old["id"]),
+    )
+    _add_entry(connection, old["id"], actor, event, f"occurrence {old['count'] + 1}", at_wall=snapshot.began_wall)
+
+
+def _supersedes_details(snapshot: IncidentSnapshot, ticket: Row) -> bool:
+    """Return whether a snapshot is from the console that wrote the ticket's details, or has as much evidence."""
+    is_same_recording = snapshot.record != "" and snapshot.record == ticket["record"]
+    return is_same_recording or len(snapshot.evidence) >= len(json.loads(ticket["evidence"]))
 
 
 def _is_next_occurrence(ticket: Row, began_wall: float) -> bool:
@@ -183,7 +201,8 @@ async def link_ticket(db: Database, actor: str, ticket: str, *, injection: str =
 
     def write_link(connection: Connection) -> None:
         old = _find_row(connection, ticket)
-        if injection and (old is None or old["injection"] != injection):  # a console and `revert` may both link it
+        is_linked = old is not None and old["injection"] == injection  # a console and `revert` may both link it
+        if injection and not is_linked:
             _add_entry(connection, ticket, actor, INJECTED_ENTRY, injection)
         connection.execute(
             "UPDATE tickets SET injection = CASE WHEN ? = '' THEN injection ELSE ? END,"
@@ -226,7 +245,7 @@ async def apply_act(db: Database, actor: str, ticket: str, act: TicketAct, text:
         return _find_row(connection, old["id"])
 
     result = await db.transact(change_state)
-    assert result is not None, "it was there a moment ago, in the same transaction"
+    assert result is not None, "the ticket was found in the same transaction"
     return _parse_ticket(result)
 
 
@@ -237,7 +256,7 @@ async def list_tickets(db: Database, lab: str = "", *, unresolved: bool = False,
         " ORDER BY state = 'resolved', last_wall DESC, number DESC LIMIT ?",
         (lab, lab, int(unresolved), most),
     )
-    return [_parse_ticket(r) for r in rows]
+    return [_parse_ticket(row) for row in rows]
 
 
 async def list_ongoing_tickets(db: Database, lab: str, before_wall: float) -> list[Ticket]:
@@ -245,7 +264,7 @@ async def list_ongoing_tickets(db: Database, lab: str, before_wall: float) -> li
     rows = await db.fetch_rows(
         "SELECT * FROM tickets WHERE lab = ? AND over_wall IS NULL AND last_wall < ?", (lab, before_wall)
     )
-    return [_parse_ticket(r) for r in rows]
+    return [_parse_ticket(row) for row in rows]
 
 
 async def find_ticket(db: Database, ticket: str) -> Ticket | None:
@@ -259,7 +278,7 @@ async def list_entries(db: Database, ticket: str) -> list[TicketEntry]:
     rows = await db.fetch_rows(
         "SELECT at_wall, who, what, text FROM ticket_entries WHERE ticket = ? ORDER BY seq", (ticket,)
     )
-    return [TicketEntry(*r) for r in rows]
+    return [TicketEntry(*row) for row in rows]
 
 
 async def find_similar_tickets(db: Database, lab: str, component: str, symptom: str, limit: int = 5) -> list[Ticket]:
@@ -269,24 +288,24 @@ async def find_similar_tickets(db: Database, lab: str, component: str, symptom: 
         " ORDER BY (component = ?) + (symptom = ?) DESC, last_wall DESC LIMIT ?",
         (lab, component, symptom, component, symptom, limit),
     )
-    return [_parse_ticket(r) for r in rows]
+    return [_parse_ticket(row) for row in rows]
 
 
-def _find_matching_ticket(connection: Connection, s: IncidentSnapshot) -> Row | None:
+def _find_matching_ticket(connection: Connection, snapshot: IncidentSnapshot) -> Row | None:
     """Return the ticket that already covers the incident, or else the newest one with the same cause."""
-    if s.ticket:
-        return _find_row(connection, s.ticket)
+    if snapshot.ticket:
+        return _find_row(connection, snapshot.ticket)
     candidates: list[Row] = connection.execute(
         "SELECT * FROM tickets WHERE lab = ? AND component = ? AND symptom = ? ORDER BY number DESC LIMIT ?",
-        (s.lab, s.component, s.symptom, MAX_CANDIDATES),
+        (snapshot.lab, snapshot.component, snapshot.symptom, MAX_CANDIDATES),
     ).fetchall()
     for ticket in candidates:
-        if not _is_next_occurrence(ticket, s.began_wall):
+        if not _is_next_occurrence(ticket, snapshot.began_wall):
             return ticket
-    if not s.is_located:
+    if not snapshot.is_located:
         return None
     for ticket in candidates:
-        if json.loads(ticket["diagnosis"]).get("fault") == s.diagnosis.get("fault"):
+        if json.loads(ticket["diagnosis"]).get("fault") == snapshot.diagnosis.get("fault"):
             return ticket
     return None
 
@@ -296,39 +315,41 @@ def _find_row(connection: Connection, ticket: str) -> Row | None:
     return row
 
 
-def _open_ticket(connection: Connection, actor: str, s: IncidentSnapshot, texts: tuple[str, str]) -> str:
+def _open_ticket(connection: Connection, actor: str, snapshot: IncidentSnapshot, details: _TicketDetails) -> str:
     number = connection.execute("SELECT COALESCE(max(number), 0) + 1 FROM tickets").fetchone()[0]
+    ticket_id = f"T{number}"
     values = (
-        f"T{number}",
+        ticket_id,
         number,
-        s.lab,
-        s.project,
-        s.mode,
-        s.component,
-        s.symptom,
-        s.severity,
+        snapshot.lab,
+        snapshot.project,
+        snapshot.mode,
+        snapshot.component,
+        snapshot.symptom,
+        snapshot.severity,
         TicketState.OPEN,
-        1,
-        s.began_wall,
-        s.now_wall,
-        s.began_wall,
-        None,
-        *texts,
-        s.record,
-        "",
-        "",
+        1,  # count
+        snapshot.began_wall,  # first_wall
+        snapshot.now_wall,  # last_wall
+        snapshot.began_wall,
+        None,  # over_wall
+        details.evidence,
+        details.diagnosis,
+        details.record,
+        "",  # injection
+        "",  # run
     )
     marks = ", ".join("?" * len(values))
     connection.execute(f"INSERT INTO tickets VALUES ({marks})", values)  # noqa: S608 - question marks
     _add_entry(
         connection,
-        f"T{number}",
+        ticket_id,
         actor,
         entry_kind=TicketEvent.OPENED,
-        text=f"{s.component}: {s.symptom}",
-        at_wall=s.began_wall,
+        text=f"{snapshot.component}: {snapshot.symptom}",
+        at_wall=snapshot.began_wall,
     )
-    return f"T{number}"
+    return ticket_id
 
 
 def _add_entry(
@@ -349,7 +370,8 @@ def _add_entry(
 
 
 def _parse_ticket(row: Row) -> Ticket:
-    values: dict[str, Any] = {f.name: row[f.name] for f in fields(Ticket) if f.name != "incidents"}
-    evidence = tuple(json.loads(values["evidence"]))
-    diagnosis = json.loads(values["diagnosis"])
-    return Ticket(**{**values, "state": TicketState(values["state"]), "evidence": evidence, "diagnosis": diagnosis})
+    values: dict[str, Any] = {field.name: row[field.name] for field in fields(Ticket) if field.name != "incidents"}
+    values["evidence"] = tuple(json.loads(values["evidence"]))
+    values["diagnosis"] = json.loads(values["diagnosis"])
+    values["state"] = TicketState(values["state"])
+    return Ticket(**values)
