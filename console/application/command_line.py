@@ -15,13 +15,20 @@ PROBES_VARIABLE = "PROBE_LOG"
 SQL_VARIABLES = {"sql": "SQL_ENDPOINT", "sql_host": "SQL_HOST", "sql_port": "SQL_PORT"}
 _VARIABLE_BY_PLACEHOLDER = {"pd": PD_VARIABLE, "id": ID_VARIABLE, "probes": PROBES_VARIABLE, **SQL_VARIABLES}
 _VARIABLES = "|".join(_VARIABLE_BY_PLACEHOLDER.values())
+_PLACEHOLDER_NAMES = "|".join(_VARIABLE_BY_PLACEHOLDER)
 _PLACEHOLDER = re.compile(
-    rf"\$\{{({_VARIABLES})\}}|\$({_VARIABLES})\b|(?<![${{])\{{({'|'.join(_VARIABLE_BY_PLACEHOLDER)})\}}"
+    rf"\$\{{(?P<braced>{_VARIABLES})\}}"  # ${PD_ENDPOINTS}
+    rf"|\$(?P<bare>{_VARIABLES})\b"  # $PD_ENDPOINTS
+    rf"|(?<![${{])\{{(?P<placeholder>{_PLACEHOLDER_NAMES})\}}"  # {pd}, but not ${pd} or {{pd}}
 )
 _QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 # `&` and `;` inside a word are not matched, because they are common in URLs.
 _SHELL_SYNTAX = re.compile(
-    r"\n|\|+|&&|[<>]+|`|[;&](?=\s|$)|\$[\w{(]+\}?|^\s*\w+=|(?<!\S)~(?=/)|^\s*(?:cd|source)(?=\s)"
+    r"\n|\|+|&&|[<>]+|`|[;&](?=\s|$)"  # separators, pipes, redirections and backticks
+    r"|\$[\w{(]+\}?"  # a variable or command substitution
+    r"|^\s*\w+="  # a leading variable assignment
+    r"|(?<!\S)~(?=/)"  # the home directory
+    r"|^\s*(?:cd|source)(?=\s)"  # a shell builtin
 )
 _SHELLS = frozenset({"sh", "bash", "dash", "zsh", "ksh", "fish"})
 
@@ -33,7 +40,8 @@ def fill_placeholders(text: str, variables: Mapping[str, str]) -> str:
     """
 
     def find_value(match: re.Match[str]) -> str:
-        return variables.get(match[1] or match[2] or _VARIABLE_BY_PLACEHOLDER[match[3]], match[0])
+        variable = match["braced"] or match["bare"] or _VARIABLE_BY_PLACEHOLDER[match["placeholder"]]
+        return variables.get(variable, match[0])
 
     return _PLACEHOLDER.sub(find_value, text)
 
@@ -62,7 +70,10 @@ def find_shell_mistake(command: str) -> str:
     Without a shell, `order | grep saved` would pass `| grep saved` to `order` as arguments, and could succeed by
     accident.
     """
-    match = _SHELL_SYNTAX.search(_QUOTED.sub("_", _PLACEHOLDER.sub("_", command.strip())))
+    # Placeholders and quoted text may contain special characters, so mask them first.
+    masked = _PLACEHOLDER.sub("_", command.strip())
+    masked = _QUOTED.sub("_", masked)
+    match = _SHELL_SYNTAX.search(masked)
     if match is None:
         return ""
     if match[0] == "\n":
@@ -72,16 +83,26 @@ def find_shell_mistake(command: str) -> str:
 
 def find_command_mistake(*, check: str, verify: str) -> str:
     """Return the first shell syntax error, prefixed with the setting's name, or an empty string."""
-    mistakes = {"check": find_shell_mistake(check), "verify": find_shell_mistake(verify)}
-    return next((f"{name}: {mistake}" for name, mistake in mistakes.items() if mistake), "")
+    if mistake := find_shell_mistake(check):
+        return f"check: {mistake}"
+    if mistake := find_shell_mistake(verify):
+        return f"verify: {mistake}"
+    return ""
 
 
 def find_program_mistake(words: Sequence[str]) -> str:
     """Return a hint if a program that failed to start looks like a shell command line, or an empty string."""
     if not words or PurePath(words[0]).name in _SHELLS:
         return ""
-    if mistake := find_shell_mistake(
-        " ".join([words[0], *(shlex.quote(w) if len(w.split()) > 1 else w for w in words[1:])])
-    ):
+    program, *arguments = words
+    command = " ".join([program, *map(_quote_if_spaced, arguments)])
+    if mistake := find_shell_mistake(command):
         return mistake
-    return "pass the program and its arguments as separate words, without quotes" if " " in words[0] else ""
+    if " " in program:
+        return "pass the program and its arguments as separate words, without quotes"
+    return ""
+
+
+def _quote_if_spaced(argument: str) -> str:
+    """Quote an argument of several words. Others stay unquoted, so that a lone `|` is still seen as shell syntax."""
+    return shlex.quote(argument) if len(argument.split()) > 1 else argument

@@ -84,13 +84,19 @@ def _wait_for_end(program: int, signals: int, *, is_service: bool) -> int:
         if 0 in readable or set(os.read(signals, 4096)).intersection(_ENDING_SIGNALS):
             return 128 + signal.SIGTERM
         try:
-            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                if ended[0] == program or is_daemonized:
-                    code = os.waitstatus_to_exitcode(ended[1])
-                    code = code if code >= 0 else 128 - code
-                    is_daemonized = is_daemonized or (is_service and code == 0)
-                    if not is_daemonized:
-                        return code
+            while True:
+                pid, status = os.waitpid(-1, os.WNOHANG)
+                if pid == 0:  # No other child has exited.
+                    break
+                if pid != program and not is_daemonized:
+                    continue
+                code = os.waitstatus_to_exitcode(status)
+                if code < 0:  # It was killed by signal `-code`.
+                    code = 128 - code
+                if is_service and code == 0:
+                    is_daemonized = True
+                if not is_daemonized:
+                    return code
         except ChildProcessError:
             return code
 

@@ -41,11 +41,12 @@ class LoadCommand:
         if not self.words:
             raise ValueError("it must contain a command")
         self._all_words = list(_flatten(self.words))
-        names = (PurePath(word).name for word in self._all_words)
-        self._tool = next((name for name in names if name in _REPORT_FLAGS_BY_TOOL), "")
+        self._tool = _find_tool(self._all_words)
         self._passwords = _compile_passwords(self._all_words, self._tool)
         self.name = self._tool or clean_line(self.redact(PurePath(self.words[0]).name), MAX_NAME_LENGTH)
+
         if find_shell_mistake(text):
+            # The message quotes the command, so build it from the redacted text.
             raise ValueError(find_shell_mistake(self.redact(text)) or "it contains shell syntax; quote the password")
         if self._lacks_sysbench_reports():
             raise ValueError(f"sysbench prints no throughput by default; {self.suggest_flags()}")
@@ -81,26 +82,44 @@ def _flatten(words: Sequence[str]) -> Iterator[str]:
                 yield from _flatten(inner_words)
 
 
+def _find_tool(words: Sequence[str]) -> str:
+    """Return the first known load tool among the arguments, or an empty string."""
+    for word in words:
+        name = PurePath(word).name
+        if name in _REPORT_FLAGS_BY_TOOL:
+            return name
+    return ""
+
+
 def _compile_passwords(words: Sequence[str], tool: str) -> re.Pattern[str] | None:
-    found = set[str]()
+    """Return a pattern that matches the command's passwords as whole words or after `-p`. None if it has none."""
+    passwords = set[str]()
     for previous, word in pairwise(["", *words]):
-        found.update(_find_passwords(previous, word, tool))
-    passwords = sorted(filter(None, found), key=len, reverse=True)
+        passwords.update(_find_passwords(previous, word, tool))
+    passwords.discard("")
     if not passwords:
         return None
-    return re.compile(rf"(?:(?<!\w)|(?<=-p))(?:{'|'.join(map(re.escape, passwords))})(?!\w)")
+    longest_first = sorted(passwords, key=len, reverse=True)  # One password may be a prefix of another.
+    alternatives = "|".join(map(re.escape, longest_first))
+    return re.compile(rf"(?:(?<!\w)|(?<=-p))(?:{alternatives})(?!\w)")
 
 
 def _find_passwords(previous: str, word: str, tool: str) -> Iterator[str]:
-    if previous.startswith("--") and "=" not in previous and is_secret_name(previous):
+    """Yield the passwords in one argument, given the argument before it."""
+    follows_long_option = previous.startswith("--")
+    if follows_long_option and "=" not in previous and is_secret_name(previous):
         yield word
+
     # `-p` is a password for go-tpc, and a `name=value` property for go-ycsb.
-    if previous == "-p" and (tool == "go-tpc" or "=" not in word):
+    is_property = tool != "go-tpc" and "=" in word
+    if previous == "-p" and not is_property:
         yield word
     if tool == "go-tpc" and word.startswith("-p"):
         yield word.removeprefix("-p").removeprefix("=")
-    if previous.startswith("-") and previous.endswith("c") and not previous.startswith("--"):
-        return  # This is a shell script, whose arguments are checked separately.
+
+    follows_short_option = previous.startswith("-") and not follows_long_option
+    if follows_short_option and previous.endswith("c"):
+        return  # This is a shell script, as in `sh -ec '...'`, whose arguments are checked separately.
     for match in _ASSIGNMENT.finditer(word):
         if is_secret_name(match[1]):
             yield word[match.end() :]

@@ -52,7 +52,10 @@ class ProgramOutput:
         if self._awaits_message:
             self._panics[-1] += f" {line}"
             self._awaits_message = False
-        elif len(self._panics) < MAX_NEW_PANICS and (_PANIC.search(line) or is_runtime_end(line)):
+            return
+        if len(self._panics) >= MAX_NEW_PANICS:
+            return
+        if _PANIC.search(line) or is_runtime_end(line):
             self._panics.append(line)
             self._awaits_message = line.endswith(":")
 

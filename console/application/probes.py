@@ -73,9 +73,9 @@ class _Tally:
     """The probes that have completed since the last report."""
 
     began: float
-    passed: list[float] = field(default_factory=list)  # response times
+    passed: list[float] = field(default_factory=list)  # when each response arrived
     failed: list[float] = field(default_factory=list)  # send times
-    spent_s: float = 0.0
+    spent_s: float = 0.0  # total latency of the passed probes
     last_failure: ProbeResult = field(default_factory=ProbeResult)
     is_paused: bool = False
 
@@ -88,7 +88,10 @@ async def send_probe(
     try:
         async with asyncio.timeout(timeout_s):
             request = application.probe(log.format_id(number))
-            result = await (request if hung_requests is None else hung_requests.send(request))
+            if hung_requests is None:
+                result = await request
+            else:
+                result = await hung_requests.send(request)
     except TimeoutError:
         result = ProbeResult(ProbeOutcome.UNKNOWN, f"timed out after {PROBE_DEADLINE_S:g}s", ProbeErrorKind.TIMEOUT)
     log.set_result(number, result)
@@ -115,7 +118,7 @@ class Prober:
         self._within_s = within_s
         self._clock = clock
         self._emit = emit
-        self._open: set[float] = set()  # send times of the pending probes
+        self._pending: set[float] = set()  # send times of the pending probes
         self._tally = _Tally(clock.now())
         self._has_passed = False
         self._is_pause_requested = False
@@ -132,7 +135,8 @@ class Prober:
                 if is_new_second:
                     self._report()
                     report_due = self._clock.get_next_due(report_due, REPORT_PERIOD_S)
-                if not self._tally.is_paused and (is_new_second or not self._open):
+                is_probe_due = is_new_second or not self._pending
+                if is_probe_due and not self._tally.is_paused:
                     probes.create_task(self._send_probe())
 
     @contextlib.asynccontextmanager
@@ -144,16 +148,21 @@ class Prober:
         self._is_pause_requested = True
         try:
             deadline = self._clock.now() + PROBE_DEADLINE_S + 2 * REPORT_PERIOD_S
-            while (self._open or not self._tally.is_paused) and self._clock.now() < deadline:
+            while not self._is_fully_paused() and self._clock.now() < deadline:
                 await self._clock.sleep(PROBE_PERIOD_S / 2)
             yield
         finally:
             self._is_pause_requested = False
 
+    def _is_fully_paused(self) -> bool:
+        """Return whether a paused report period has begun and no probe is pending."""
+        return self._tally.is_paused and not self._pending
+
     @contextlib.asynccontextmanager
     async def watch_hangs(self) -> AsyncIterator[None]:
         """Keep waiting for a few timed-out probes during a block, and report how long they remain unanswered."""
-        hung_requests = self._hung_requests = HungRequests(self._clock)
+        hung_requests = HungRequests(self._clock)
+        self._hung_requests = hung_requests
         try:
             yield
         finally:
@@ -162,10 +171,10 @@ class Prober:
 
     async def _send_probe(self) -> None:
         sent = self._clock.now()
-        self._open.add(sent)
+        self._pending.add(sent)
         timeout_s = self._clock.to_real_seconds(PROBE_DEADLINE_S)
         result = await send_probe(self._application, self._log, timeout_s, self._hung_requests)
-        self._open.discard(sent)
+        self._pending.discard(sent)
         if result.error:
             self._tally.failed.append(sent)
             self._tally.last_failure = result
@@ -178,21 +187,29 @@ class Prober:
         now = self._clock.now()
         tally = self._tally
         self._tally = _Tally(now, is_paused=self._is_pause_requested)
+
         end = self._application.end
-        phase = ApplicationPhase.RUNNING if self._has_passed else ApplicationPhase.STARTING
+        if end:
+            phase = ApplicationPhase.ENDED
+        elif self._has_passed:
+            phase = ApplicationPhase.RUNNING
+        else:
+            phase = ApplicationPhase.STARTING
+        hung_s = 0.0 if self._hung_requests is None else self._hung_requests.oldest_age_s
+
         report = ApplicationReport(
-            phase=ApplicationPhase.ENDED if end else phase,
+            phase=phase,
             seconds=round(now - tally.began, AGE_DIGITS),
             within_s=self._within_s,
             passed=tuple(round(now - t, AGE_DIGITS) for t in tally.passed),
             failed=tuple(round(now - t, AGE_DIGITS) for t in tally.failed),
-            waited_s=round(now - min(self._open, default=now), AGE_DIGITS),
+            waited_s=round(now - min(self._pending, default=now), AGE_DIGITS),
             spent_us=round(1e6 * tally.spent_s),
             error=elide_middle(tally.last_failure.error, REPORTED_ERROR_LENGTH),
             error_kind=tally.last_failure.error_kind,
             paused=tally.is_paused,
             panics=self._application.take_panics(),
             end=end,
-            hung_s=0.0 if self._hung_requests is None else round(self._hung_requests.oldest_age_s, AGE_DIGITS),
+            hung_s=round(hung_s, AGE_DIGITS),
         )
         self._emit(Observation(now, APPLICATION, REPORT_KIND, msgspec.to_builtins(report)))

@@ -143,6 +143,7 @@ def choose_user(environment: Mapping[str, str]) -> tuple[str, dict[str, str]]:
 
 def describe_exit(code: int) -> str:
     """Describe an exit code, such as `exit code 1`, or `signal SIGKILL` for 137."""
+    signal_number = code - 128 if code > 0 else -code  # Shells report signal N as 128 + N, and Python as -N.
     with contextlib.suppress(ValueError):
-        return f"signal {signal.Signals(code - 128 if code > 0 else -code).name}"
+        return f"signal {signal.Signals(signal_number).name}"
     return f"exit code {code}"
