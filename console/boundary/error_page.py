@@ -19,8 +19,14 @@ def is_html(raw: bytes) -> bool:
 def quote_body(raw: bytes) -> str:
     """Return a body as one line of text. For an HTML page, this is the title and the start of its text."""
     text = raw[:20_000].decode("utf-8", "replace")
-    title = match[1] if (match := _TITLE_PATTERN.search(text)) else ""
-    body = re.split(r"(?i)<(?:script|style)", re.split(r"(?i)</head>|</title>", text)[-1])[0]
-    words = " ".join(html.unescape(_TAG_PATTERN.sub(" ", body)).split())
+    title_match = _TITLE_PATTERN.search(text)
+    title = title_match[1] if title_match else ""
     title = " ".join(html.unescape(title).split())
-    return clean_line(words if title in words else f"{title}: {words}".removesuffix(": "), 200)
+
+    after_head = re.split(r"(?i)</head>|</title>", text)[-1]
+    body = re.split(r"(?i)<(?:script|style)", after_head)[0]
+    words = " ".join(html.unescape(_TAG_PATTERN.sub(" ", body)).split())
+
+    if title not in words:
+        words = f"{title}: {words}".removesuffix(": ")
+    return clean_line(words, 200)

@@ -12,6 +12,7 @@ import os
 import ssl
 import time
 from collections.abc import AsyncIterator
+from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from .http_body import PLAIN_ONLY
@@ -21,7 +22,20 @@ from .http_request import Headers, Url, encode_request, parse_url
 IDLE_CONNECTION_S = 30.0  # how long an idle connection is kept open
 _IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "PUT", "DELETE"})
 _COMMON_HEADERS = (("User-Agent", "chaos-console"), *PLAIN_ONLY.items())
-_Server = tuple[str, int, ssl.SSLContext | None, str]  # host, port, TLS context and TLS server name
+
+
+class _Server(NamedTuple):
+    """The key under which connections are pooled."""
+
+    host: str
+    port: int
+    context: ssl.SSLContext | None
+    tls_name: str
+
+
+class _IdleConnection(NamedTuple):
+    connection: HttpConnection
+    expiry: float  # monotonic time
 
 
 class HttpError(Exception):
@@ -73,7 +87,7 @@ class HttpPool:
         self._at_once = at_once
         self._idle_s = idle_s
         self._slots: WeakValueDictionary[_Server, asyncio.Semaphore] = WeakValueDictionary()
-        self._idle: dict[_Server, list[tuple[HttpConnection, float]]] = {}  # connections and their expiry times
+        self._idle: dict[_Server, list[_IdleConnection]] = {}  # oldest first
         self._busy: set[HttpConnection] = set()
         self._sweep: asyncio.TimerHandle | None = None
 
@@ -105,10 +119,15 @@ class HttpPool:
             request = self._encode_request(method, parts, _complete_headers(parts, headers), body)
         except ValueError as error:
             raise HttpError("InvalidURL", str(error)) from error
-        server = (parts.host, parts.port, context, name)
+
+        server = _Server(parts.host, parts.port, context, name)
         async with self._get_slots(server):
             connection = self._take_idle(server, method)
-            if connection is None or not await self._exchange(connection, method, request, read_s, is_reused=True):
+            if connection is not None:
+                has_response = await self._exchange(connection, method, request, read_s, is_reused=True)
+                if not has_response:  # The server had closed it, so retry on a new connection.
+                    connection = None
+            if connection is None:
                 connection = await self._connect_in_time(parts, context, name, connect_s)
                 await self._exchange(connection, method, request, read_s, is_reused=False)
             try:
@@ -118,7 +137,9 @@ class HttpPool:
 
     async def close(self) -> None:
         """Close all connections, failing any requests in flight. This is idempotent, and the pool stays usable."""
-        connections = [*self._busy, *(connection for idle in self._idle.values() for connection, _ in idle)]
+        connections = list(self._busy)
+        for idle in self._idle.values():
+            connections += [entry.connection for entry in idle]
         self._idle.clear()
         self._busy.clear()
         if self._sweep is not None:
@@ -158,7 +179,8 @@ class HttpPool:
             connection.send_request(request, method)
             await connection.read_head(read_s)
         except BaseException as error:
-            is_stale = is_reused and connection in self._busy and not connection.response.first_bytes
+            is_closed_by_pool = connection not in self._busy
+            is_stale = is_reused and not is_closed_by_pool and not connection.response.first_bytes
             self._busy.discard(connection)
             connection.close()
             if not isinstance(error, CONNECTION_ERRORS):
@@ -178,7 +200,10 @@ class HttpPool:
         while idle:
             connection, expiry = idle.pop()
             is_usable = connection.is_reusable and time.monotonic() < expiry
-            if is_usable and (method in _IDEMPOTENT_METHODS or not connection.has_unseen_input()):
+            if is_usable and method not in _IDEMPOTENT_METHODS:
+                # This request cannot be retried, so first check that the server has not just closed the connection.
+                is_usable = not connection.has_unseen_input()
+            if is_usable:
                 return connection
             connection.close()
         return None
@@ -188,18 +213,20 @@ class HttpPool:
         if not connection.is_reusable:
             connection.close()
             return
-        self._idle.setdefault(server, []).append((connection, time.monotonic() + self._idle_s))
+        self._idle.setdefault(server, []).append(_IdleConnection(connection, time.monotonic() + self._idle_s))
         if self._sweep is None:
             self._sweep = asyncio.get_running_loop().call_later(self._idle_s, self._close_expired)
 
     def _close_expired(self) -> None:
         now = time.monotonic()
         for server, idle in list(self._idle.items()):
-            while idle and idle[0][1] <= now:
-                idle.pop(0)[0].close()
+            while idle and idle[0].expiry <= now:
+                idle.pop(0).connection.close()
             if not idle:
                 del self._idle[server]
-        self._sweep = asyncio.get_running_loop().call_later(self._idle_s, self._close_expired) if self._idle else None
+        self._sweep = None
+        if self._idle:
+            self._sweep = asyncio.get_running_loop().call_later(self._idle_s, self._close_expired)
 
 
 class UnixPool(HttpPool):
@@ -210,13 +237,15 @@ class UnixPool(HttpPool):
         self._path = path
 
     async def _connect(self, *_: object) -> HttpConnection:
-        return (await asyncio.get_running_loop().create_unix_connection(HttpConnection, self._path))[1]
+        _transport, connection = await asyncio.get_running_loop().create_unix_connection(HttpConnection, self._path)
+        return connection
 
 
 def _complete_headers(url: Url, headers: Headers) -> Headers:
     given = list(headers)
     names = {name.lower() for name, _ in given}
-    all_headers = [*(header for header in _COMMON_HEADERS if header[0].lower() not in names), *given]
+    defaults = [(name, value) for name, value in _COMMON_HEADERS if name.lower() not in names]
+    all_headers = [*defaults, *given]
     if url.authorization and "authorization" not in names:
         all_headers.append(("Authorization", url.authorization))
     return all_headers
@@ -231,6 +260,8 @@ def _build_read_error(error: Exception) -> HttpError:
 def describe_cause(error: Exception) -> str:
     """Return the OS error message, without the address that asyncio appends."""
     # Resolver error codes are negative, and TLS error codes are not errno values.
-    if isinstance(error, OSError) and (error.errno or 0) > 0 and not isinstance(error, ssl.SSLError):
-        return os.strerror(error.errno or 0)
+    if isinstance(error, OSError) and not isinstance(error, ssl.SSLError):
+        code = error.errno or 0
+        if code > 0:
+            return os.strerror(code)
     return str(error)

@@ -176,13 +176,15 @@ async def _connect_by_name(url: Url, deadline_s: float) -> socket.socket:
     errors: list[OSError] = []
     for index, (family, _, _, _, address) in enumerate(addresses):
         is_last = index == len(addresses) - 1
+        timeout_s = None if is_last else deadline_s / min(len(addresses), 3)
         try:
-            async with asyncio.timeout(None if is_last else deadline_s / min(len(addresses), 3)):
+            async with asyncio.timeout(timeout_s):
                 return await _connect_socket(family, address)
         except OSError as error:
             errors.append(error)
     # A refused connection is more informative than an error from an unsupported address family.
-    raise next((error for error in errors if isinstance(error, ConnectionRefusedError)), errors[0])
+    refusals = [error for error in errors if isinstance(error, ConnectionRefusedError)]
+    raise refusals[0] if refusals else errors[0]
 
 
 async def _connect_socket(family: int, address: Any) -> socket.socket:

@@ -34,12 +34,19 @@ class Url(Struct, frozen=True):
 def parse_url(url: str) -> Url:
     """Parse a URL. Results are cached, because the same URLs are requested repeatedly. Raises ValueError."""
     parts = urlsplit(url)
-    if not url.isprintable() or parts.scheme not in _DEFAULT_PORTS or not parts.hostname or " " in parts.hostname:
-        raise ValueError(f"{parts.scheme + '://' + parts.netloc.rpartition('@')[2]!r} is not a valid address")
-    host = parts.hostname if parts.hostname.isascii() else parts.hostname.encode("idna").decode()
+    host = parts.hostname or ""
+    is_host_valid = host != "" and " " not in host
+    if not url.isprintable() or parts.scheme not in _DEFAULT_PORTS or not is_host_valid:
+        without_credentials = parts.scheme + "://" + parts.netloc.rpartition("@")[2]
+        raise ValueError(f"{without_credentials!r} is not a valid address")
+
+    if not host.isascii():
+        host = host.encode("idna").decode()
     port = _DEFAULT_PORTS[parts.scheme] if parts.port is None else parts.port
     authority = format_authority(host, port).removesuffix(f":{_DEFAULT_PORTS[parts.scheme]}")
-    target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    target = parts.path or "/"
+    if parts.query:
+        target += f"?{parts.query}"
     authorization = ""
     if parts.username is not None:
         pair = f"{unquote(parts.username)}:{unquote(parts.password or '')}"

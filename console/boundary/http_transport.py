@@ -64,9 +64,10 @@ class EagerTransport(asyncio.Transport):
             sent_bytes = self._socket.send(self._unsent)
         except OSError as error:
             # During the handshake, Linux returns EAGAIN and macOS ENOTCONN. Only SO_ERROR reports why it failed.
+            is_connecting = error.errno == errno.ENOTCONN and not self.is_connected
             if code := self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                 self._close(OSError(code, os.strerror(code)))
-            elif error.errno == errno.EAGAIN or (error.errno == errno.ENOTCONN and not self.is_connected):
+            elif error.errno == errno.EAGAIN or is_connecting:
                 self._wait_to_send(is_waiting=True)
             else:
                 self._close(error)

@@ -47,7 +47,9 @@ _BINARY_FORMATS = (  # the description, and the offset and value of the magic by
     ("a SQLite database", 0, b"SQLite format 3\0"),
     ("an executable", 0, b"\x7fELF"),
 )
-_LOOKED_AT = 400  # bytes examined to detect UTF-16 without a BOM
+_SAMPLE_BYTES = 400  # bytes examined to detect UTF-16 without a BOM
+_UTF16_NUL_SHARE = 0.7  # text is UTF-16 if more than this fraction of its high bytes are NUL
+_GZIP_WBITS = 16 + zlib.MAX_WBITS  # makes zlib expect a gzip header and trailer
 
 
 def read_text_file(path: Path, cap: Cap) -> str:
@@ -82,35 +84,46 @@ def decode_text(raw: bytes, cap: Cap) -> str:
 
 def name_binary_format(raw: bytes) -> str | None:
     """Identify a binary format by its magic bytes, such as `a zip archive`. Returns None if none matches."""
-    return next((name for name, offset, mark in _BINARY_FORMATS if raw.startswith(mark, offset)), None)
+    for name, offset, magic in _BINARY_FORMATS:
+        if raw.startswith(magic, offset):
+            return name
+    return None
 
 
 def find_encoding(raw: bytes) -> str:
     """Detect the encoding of a text from its BOM or from the positions of its NUL bytes."""
-    return next((name for mark, name in _ENCODING_MARKS if raw.startswith(mark)), "") or _guess_without_mark(raw)
+    for bom, encoding in _ENCODING_MARKS:
+        if raw.startswith(bom):
+            return encoding
+    return _guess_without_mark(raw)
 
 
 def _guess_without_mark(raw: bytes) -> str:
     """Return UTF-16 if every other byte is NUL, as in Latin text, and UTF-8 otherwise."""
-    start = raw[:_LOOKED_AT]
-    half = len(start) // 2
-    if half < 2 or len(raw) % 2:
+    sample = raw[:_SAMPLE_BYTES]
+    code_units = len(sample) // 2
+    if code_units < 2 or len(raw) % 2:
         return "utf-8"
-    if start[1::2].count(0) > 0.7 * half:
+
+    even_bytes = sample[::2]
+    odd_bytes = sample[1::2]
+    if odd_bytes.count(0) > _UTF16_NUL_SHARE * code_units:
         return "utf-16-le"
-    return "utf-16-be" if start[::2].count(0) > 0.7 * half else "utf-8"
+    if even_bytes.count(0) > _UTF16_NUL_SHARE * code_units:
+        return "utf-16-be"
+    return "utf-8"
 
 
 def _decompress(raw: bytes, cap: Cap) -> bytes:
     content = b""
     while raw.startswith(GZIP_MARK):  # concatenated gzip files form one text
-        unpacker = zlib.decompressobj(wbits=31)
+        decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
         try:
-            content += unpacker.decompress(raw, cap.most_bytes + 1 - len(content))
+            content += decompressor.decompress(raw, cap.most_bytes + 1 - len(content))
         except zlib.error as error:
             raise ValueError("invalid gzip data") from error
         cap.check_size(len(content))
-        if not unpacker.eof:
+        if not decompressor.eof:
             raise ValueError("truncated gzip data")
-        raw = unpacker.unused_data
+        raw = decompressor.unused_data
     return content

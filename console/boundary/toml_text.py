@@ -37,8 +37,10 @@ def _check_table(table: dict[str, Any], kind: type[msgspec.Struct], place: str) 
     fields = {f.encode_name: f.type for f in msgspec.structs.fields(kind)}
     for name, value in table.items():
         if name not in fields:
-            return f"{place}{': ' if place else ''}{describe_not_found('field', name, fields)}"
-        if message := find_unknown_word(value, fields[name], f"{place}.{name}" if place else name):
+            message = describe_not_found("field", name, fields)
+            return f"{place}: {message}" if place else message
+        field_place = f"{place}.{name}" if place else name
+        if message := find_unknown_word(value, fields[name], field_place):
             return message
     return ""
 

@@ -81,19 +81,24 @@ def _adapt_to_compose(node: Any, seen: set[int]) -> None:
     if id(node) in seen:
         return
     seen.add(id(node))
+
+    may_be_base_60 = node.id == "scalar" and ":" in node.value and node.tag.startswith(_TAG_PREFIX)
     if node.tag == "!reset":
+        node.value = node.value[:0]  # an empty string or list, depending on the node
+    if node.tag in ("!reset", "!override") or may_be_base_60:
         node.tag = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}"
-        node.value = node.value[:0]
-    elif node.tag == "!override" or (node.id == "scalar" and ":" in node.value and node.tag.startswith(_TAG_PREFIX)):
-        node.tag = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}"
-    keys: set[str] = set()
-    if node.id != "scalar":
+
+    if node.id == "sequence":
         for item in node.value:
-            if node.id == "mapping" and item[0].id == "scalar":
-                if item[0].value in keys:
-                    raise YamlError(f"duplicate key {item[0].value[:80]!r}", item[0].start_mark.line + 1)
-                keys.add(item[0].value)
-            _adapt_to_compose(item[1] if node.id == "mapping" else item, seen)
+            _adapt_to_compose(item, seen)
+    elif node.id == "mapping":
+        keys: set[str] = set()
+        for key, value in node.value:
+            if key.id == "scalar":
+                if key.value in keys:
+                    raise YamlError(f"duplicate key {key.value[:80]!r}", key.start_mark.line + 1)
+                keys.add(key.value)
+            _adapt_to_compose(value, seen)
 
 
 def _check_events(events: Iterable[Any], cap: Cap) -> None:
