@@ -109,7 +109,8 @@ class _BaselineLearner:
         """Keep only the latest continuous traffic, so that a client gets a baseline soon after it starts."""
         if self._samples[-1].ops < MIN_CLIENT_OPS:
             last = self._samples.pop()
-            self._samples = deque([last])
+            self._samples.clear()
+            self._samples.append(last)
         elif self._samples[0].ops < MIN_CLIENT_OPS:
             self._samples.popleft()
 

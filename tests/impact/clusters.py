@@ -21,13 +21,14 @@ def build_cluster(
     percents: Sequence[float],
     *,
     seconds: int = 1,
+    calm_ops: float = 100,
     latencies_ms: Sequence[float] = (),
     errors: Sequence[int] = (),
     **load,
 ) -> Cluster:
-    """Return a cluster whose client runs at 100 ops/s and 1ms until `FAULT_AT`, then follows the given samples."""
+    """Return a cluster whose client runs at `calm_ops` and 1ms until `FAULT_AT`, then follows the given samples."""
     calm = FAULT_AT // seconds
-    rates = [*[100] * calm, *percents]
+    rates = [*[calm_ops] * calm, *percents]
     latencies = [*[1.0] * calm, *(latencies_ms or [1.0] * len(percents))]
     failures = [*[0] * calm, *(errors or [0] * len(percents))]
     intervals = tuple(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from console.impact.measurement import measure_impact
@@ -158,3 +160,20 @@ def test_a_client_that_finishes_is_not_blamed() -> None:
     for cluster in (after_the_fault, said_so):
         assert not summarize(cluster, ended=incident.ended).periods
         assert not read_state(cluster, incident)
+
+
+@pytest.mark.parametrize("load", [{}, {"by_stores": True}, BY_TIDB])
+def test_a_cluster_that_starts_idle_gets_a_baseline_from_its_traffic(load: dict[str, bool]) -> None:
+    cluster = build_cluster([100] * 30, calm_ops=0, **load)
+    assert measure_impact(cluster, ()).traffic.baseline_ops == 100
+
+
+@pytest.mark.parametrize("load", [{}, {"by_stores": True}, BY_TIDB])
+@pytest.mark.parametrize("seed", range(10))
+def test_periods_of_any_traffic_lie_within_the_samples(load: dict[str, bool], seed: int) -> None:
+    rng = random.Random(seed)
+    levels = [0, 0, 1, 5, 100, 1000]
+    percents = [level for _ in range(8) for level in [rng.choice(levels)] * rng.randint(1, 12)]
+    cluster = build_cluster(percents, calm_ops=rng.choice(levels), **load)
+    for period in measure_impact(cluster, rng.choice([(), DURING_FAULT])).periods:
+        assert 0 <= period.began <= period.ended <= cluster.t
