@@ -19,10 +19,12 @@ from console import __version__
 from console.experiments.application_advice import list_advice
 from console.experiments.application_verdict import FaultTrial
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.criteria import RunMeasures, parse_criterion
+from console.experiments.criteria import parse_criterion
+from console.experiments.criterion_metrics import RunMeasures
 from console.experiments.hardening import advise_on_outage
 from console.experiments.outage import describe_outage, summarize_outage
-from console.experiments.runs.experiment import create_run_id, write_run_files
+from console.experiments.runs.experiment import create_run_id
+from console.experiments.runs.run_files import write_run_files
 from console.faults.revert_procedure import find_worst_outcome
 from console.impact.attribution import ImpactSummary
 from console.model.election_advice import ElectionSettings

@@ -17,6 +17,7 @@ from console.model.refusal_code import RefusalCode
 from console.util.formatting import compact_units
 
 from . import criteria
+from .criterion_metrics import RunMeasures
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius
 from .hardening import advise_on_tso_stall, list_advice
 from .outage import describe_outage, list_tool_failures, summarize_outage
@@ -71,6 +72,9 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     status, why = _evaluate_status(state, verdicts, gates)
     outage_s, outage = summarize_outage(state.impact)
     pd_advice = advise_on_tso_stall(setting.tso_stall_s, setting.elections)
+    reverts = tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts)
+    played = tuple(state.played[number] for number in sorted(state.played))
+    manual_steps = list_manual_steps(experiment) if state.began is not None else []
     return Run(
         id=setting.id,
         experiment=experiment,
@@ -98,11 +102,11 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         periods=() if state.impact is None else state.impact.periods,
         unexpected=_list_surprises(state, unintended_components),
         advice=(*list_advice(state, verdicts, unintended_components, setting.elections), *pd_advice),
-        reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts),
+        reverts=reverts,
         steady_before=state.steady_before,
         steady_after=state.steady_after,
         hypothesis=(state.hypothesis[0], state.hypothesis[1]),
-        played=tuple(state.played[n] for n in sorted(state.played)),
+        played=played,
         during=tuple(state.during),
         toolkit_status=state.toolkit_status,
         failed_fast=bool(state.failed_fast) and not state.deviated,
@@ -112,7 +116,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         rerun_command=setting.rerun_command,
         how=setting.how,
         effects=state.effects,
-        manual_steps=tuple(list_manual_steps(experiment)) if state.began is not None else (),
+        manual_steps=tuple(manual_steps),
         check=state.evaluate_check(),
         crashes=state.crashes,
     )
@@ -120,22 +124,21 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
 
 def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[CriterionVerdict, ...]]:
     """Return the detection time and recovery time in seconds, and the criteria verdicts for the samples so far."""
-    incidents = list(state.incidents.values())
-    detection_times = [detected_at for i in incidents for detected_at in i.find_detection_times().values()]
-    detection = max(0.0, min(detection_times) - state.began) if detection_times and state.began is not None else None
-    recovery = (
-        state.recovered - state.revert_began if state.recovered is not None and state.revert_began is not None else None
-    )
+    detection = _measure_detection(state)
+    recovery = None
+    if state.recovered is not None and state.revert_began is not None:
+        recovery = state.recovered - state.revert_began
     if state.began is None:
         return detection, recovery, ()
+
     intended, deviated = find_blast_radius(state)
     unintended_components = [c for c in deviated if c not in intended]
-    measures = criteria.RunMeasures(
+    measures = RunMeasures(
         samples=state.samples,
         impact=state.impact or ImpactSummary(),
         detection_s=detection,
         recovery_s=recovery,
-        incidents=len(incidents),
+        incidents=len(state.incidents),
         affected=len(unintended_components),
         loads=state.loads,
         effects=state.effects,
@@ -146,7 +149,18 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         application_lag_s=state.application_lag_s,
         verification=state.verification or NOT_VERIFIED,
     )
-    return detection, recovery, tuple(criteria.parse_criterion(c).evaluate(measures) for c in state.experiment.criteria)
+    verdicts = tuple(criteria.parse_criterion(text).evaluate(measures) for text in state.experiment.criteria)
+    return detection, recovery, verdicts
+
+
+def _measure_detection(state: RunState) -> float | None:
+    """Return the seconds from the first injection to the first detection by any source, or None without either."""
+    detection_times: list[float] = []
+    for incident in state.incidents.values():
+        detection_times.extend(incident.find_detection_times().values())
+    if not detection_times or state.began is None:
+        return None
+    return max(0.0, min(detection_times) - state.began)
 
 
 def _measure_store_fault(state: RunState) -> float | None:
@@ -154,23 +168,29 @@ def _measure_store_fault(state: RunState) -> float | None:
 
     Custom actions have unknown targets, so they are assumed to target a store.
     """
-    services = {t.service for i in state.injections for t in i.targets}
-    if state.began is None or (services and not services & state.stores):
+    services: set[str] = set()
+    for injection in state.injections:
+        services.update(target.service for target in injection.targets)
+    if state.began is None:
         return None
-    newest = state.samples[-1].t if state.samples else state.began
-    return (newest if state.revert_began is None else state.revert_began) - state.began
+    if services and services.isdisjoint(state.stores):
+        return None
+
+    if state.revert_began is not None:
+        return state.revert_began - state.began
+    latest = state.samples[-1].t if state.samples else state.began
+    return latest - state.began
 
 
 def _find_detection_times(state: RunState) -> tuple[tuple[str, float], ...]:
     """Return each source's first detection time, in seconds after the first injection, earliest first."""
-    first: dict[str, float] = {}
+    first_by_source: dict[str, float] = {}
     for incident in state.incidents.values():
-        for vantage, detected_at in incident.find_detection_times().items():
-            first[vantage] = min(detected_at, first.get(vantage, detected_at))
+        for source, detected_at in incident.find_detection_times().items():
+            first_by_source[source] = min(detected_at, first_by_source.get(source, detected_at))
     began = state.began or 0.0
-    return tuple(
-        sorted(((v, max(0.0, detected_at - began)) for v, detected_at in first.items()), key=lambda pair: pair[1])
-    )
+    delays = [(source, max(0.0, detected_at - began)) for source, detected_at in first_by_source.items()]
+    return tuple(sorted(delays, key=lambda pair: pair[1]))
 
 
 def _describe_diagnoses(state: RunState) -> str:
@@ -196,26 +216,37 @@ def _find_refusal_code(state: RunState) -> str:
 def _evaluate_status(
     state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
 ) -> tuple[Status, str]:
+    """Return the status of a run and the reason for it. The first rule that applies decides."""
+    # Damaged data or a crash rejects the hypothesis, even if the run was cut short.
     if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:  # Overrides any other outcome.
         return Status.REJECTED, f"consistency violation: {state.check.analysis.reason.removesuffix('.')}"
-    if (verification := state.failed_verification) is not None:
+    verification = state.failed_verification
+    if verification is not None:
         faults = ", ".join(dict.fromkeys(f"{i.kind} on {i.component}" for i in state.injections)) or "the method"
         return Status.REJECTED, f"the verify command failed after {faults}: {verification.describe()}"
     if state.crashes:
         return Status.REJECTED, f"the server {state.crashes[0].summary}"
     oracle_verdicts = [v for v in verdicts if criteria.list_oracles([v.criterion])]
-    if violation := next((v for v in oracle_verdicts if v.passed is False), None):
-        return Status.REJECTED, f"{violation.criterion} failed: {violation.meaning}"
-    if failures := list(filter(None, (_find_stop_reason(state), describe_blindness(state.samples)))):
+    for verdict in oracle_verdicts:
+        if verdict.passed is False:
+            return Status.REJECTED, f"{verdict.criterion} failed: {verdict.meaning}"
+
+    # Any other conclusion needs a complete run with reliable monitoring.
+    possible_failures = (_find_stop_reason(state), describe_blindness(state.samples))
+    failures = [failure for failure in possible_failures if failure]
+    if failures:
         return Status.FAILED, "; ".join(failures)
     rejection = _find_rejection(state, verdicts)
     if rejection:
         return Status.REJECTED, rejection
-    unknown = [v for v in verdicts if v.passed is None]
-    if unknown:
-        has_reason = unknown[0] in oracle_verdicts or unknown[0].meaning == criteria.TOOL_WAS_DOWN
-        reason = f": {unknown[0].meaning}" if has_reason else ""
-        return Status.FAILED, f"{compact_units(unknown[0].criterion)} could not be measured{reason}"
+
+    # A confirmation needs every criterion measured and every mandatory gate passed.
+    unmeasured = [v for v in verdicts if v.passed is None]
+    if unmeasured:
+        first = unmeasured[0]
+        has_reason = first in oracle_verdicts or first.meaning == criteria.TOOL_WAS_DOWN
+        reason = f": {first.meaning}" if has_reason else ""
+        return Status.FAILED, f"{compact_units(first.criterion)} could not be measured{reason}"
     failed_gates = [g for g in gates if g.mandatory and not g.passed]
     if failed_gates:
         return Status.FAILED, f"gate {failed_gates[0].name}: {failed_gates[0].message}"
@@ -282,6 +313,7 @@ def _list_surprises(state: RunState, unintended_components: Sequence[str]) -> tu
     if state.began is not None and not state.incidents:
         surprises.append("no source detected the fault")
     for injection in state.injections:
-        if not any(injection.component in i.components for i in state.incidents.values()) and state.incidents:
+        has_incident = any(injection.component in incident.components for incident in state.incidents.values())
+        if state.incidents and not has_incident:
             surprises.append(f"{injection.kind} on {injection.component} was not distinguished from other incidents")
     return tuple(dict.fromkeys(surprises))

@@ -27,7 +27,8 @@ def advise_on_pool(trial: FaultTrial) -> str:
     """Return the advice, or an empty string if the evidence does not point to a pool setting."""
     if trial.driver is None:
         return ""
-    has_hung = trial.fault in _HANG_FAULTS and (bool(trial.hung_s) or trial.error_kind is ProbeErrorKind.TIMEOUT)
+    has_timed_out = bool(trial.hung_s) or trial.error_kind is ProbeErrorKind.TIMEOUT
+    has_hung = trial.fault in _HANG_FAULTS and has_timed_out
     if has_hung and trial.verdict is Survival.AFTER_REVERT:
         settings = _name_settings(trial.driver, _TIMEOUTS)
         return f"requests hung for as long as the TiDB server did. Set network timeouts of a few seconds ({settings})."

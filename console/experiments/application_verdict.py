@@ -208,8 +208,8 @@ def evaluate_trial(
     measured = cluster.application
     assert measured is not None, "no fault is injected before the application is ready"
     application = discount_baseline_errors(measured, baseline.counts)
-    zero = injected.began
-    watched = Period(zero, cluster.t)
+    start = injected.began
+    watched = Period(start, cluster.t)
     cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
     outages = clip_periods(list_outages(application), watched)
     lease_s = find_lease(cluster)
@@ -217,39 +217,42 @@ def evaluate_trial(
     lag_s = max(lags.values(), default=0.0)
     outage = _choose_reported_outage(lags, application.within_s)
     cluster_back = _find_matching_return(cluster_outages, outage, lease_s)
-    hang, hang_lag_s = find_worst_hang(cluster, watched) or (Period(zero, zero), 0.0)
+    hang, hang_lag_s = find_worst_hang(cluster, watched) or (Period(start, start), 0.0)
 
     # Judge by the probes, unless a hung request shows a longer lag than they do.
     verdict, reason = _judge_probes(fault, cluster, application, injected, baseline, lag_s)
-    application_back_s = outage.ended - zero if outage else 0.0
+    application_back_s = outage.ended - start if outage else 0.0
     is_hang_worse = hang_lag_s > max(lag_s, application.within_s)
     if is_hang_worse and verdict in (Survival.SURVIVED, Survival.LATE):
         verdict, reason = _judge_hang(fault, hang, hang_lag_s, injected, application.within_s)
         lag_s = hang_lag_s
-        application_back_s = hang.ended - zero
+        application_back_s = hang.ended - start
 
     # Any doubt about the evidence makes the trial inconclusive.
     has_missed_app = False
     if not doubt:
         has_missed_app = verdict is Survival.SURVIVED and _has_missed_app(fault, measured, hang, injected, baseline)
-        doubt = _FAULT_MISSED_APP if has_missed_app else _find_excuse(verdict, measured, baseline, zero)
+        doubt = _FAULT_MISSED_APP if has_missed_app else _find_excuse(verdict, measured, baseline, start)
     if doubt:
         verdict = Survival.NOT_JUDGED
         reason = doubt
 
     stalls = clip_periods(list_stalls(application), watched)
-    panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
+    panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > start)
     has_recovered = is_serving(application) and verdict is not Survival.NEVER
-    has_failed_probe = _has_failed_since(measured, zero)
+    has_failed_probe = _has_failed_since(measured, start)
+    has_cluster_recovered = cluster_back < cluster.t
+    cluster_back_s = max(0.0, cluster_back - start)
+    relative_stalls = tuple(Period(round(stall.began - start, 1), round(stall.ended - start, 1)) for stall in stalls)
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
         reason=reason,
         reverted_s=round(injected.seconds, 1),
-        cluster_back_s=round(max(0.0, cluster_back - zero), 1) if cluster_back < cluster.t else None,
+        cluster_back_s=round(cluster_back_s, 1) if has_cluster_recovered else None,
         application_back_s=round(application_back_s, 1) if has_recovered else None,
         lag_s=None if doubt else round(lag_s, 1),
-        stalls=tuple(Period(round(stall.began - zero, 1), round(stall.ended - zero, 1)) for stall in stalls),
+        stalls=relative_stalls,
         error=measured.error if has_failed_probe else "",
         error_kind=measured.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
         probe_uses_cluster=_find_dependence(measured, outages, cluster_outages, cluster_down),
@@ -295,11 +298,12 @@ def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | No
     is the end of the longest cluster outage.
     """
     if outage is None:
-        return max(cluster_outages, key=lambda each: each.seconds, default=Period(0.0, 0.0)).ended
+        longest = max(cluster_outages, key=lambda period: period.seconds, default=Period(0.0, 0.0))
+        return longest.ended
     lag = find_lag(cluster_outages, outage, lease_s)
     has_lag_after_start = lag.seconds > MAX_APP_SILENCE_S and lag.began > outage.began
     limit = lag.ended if has_lag_after_start else outage.ended
-    return max((each.ended for each in cluster_outages if each.began < limit), default=0.0)
+    return max((period.ended for period in cluster_outages if period.began < limit), default=0.0)
 
 
 def _judge_probes(
@@ -324,22 +328,26 @@ def _judge_probes(
 
 
 def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: float) -> tuple[Survival, str]:
+    """Judge by `lag_s`, the longest time that the app was down while the cluster was serving."""
     application = cluster.application
     assert application is not None
     if application.end:
         return Survival.CRASHED, f"the app exited with {application.end}"
     lag = format_duration(lag_s)
-    if lag_s <= application.within_s and not is_serving(application):
-        return Survival.NOT_JUDGED, "the app was still unstable at the end of the observation window"
     if lag_s <= application.within_s:
+        if not is_serving(application):
+            return Survival.NOT_JUDGED, "the app was still unstable at the end of the observation window"
         return Survival.SURVIVED, f"the app recovered within {application.within_s:g}s of cluster recovery"
     if not is_serving(application):
         return Survival.NEVER, f"the app was still down {lag} after the cluster recovered"
+
+    # The app recovered late. Determine whether it took the revert to bring it back.
     at_revert = [outage for outage in list_outages(application) if outage.began < injected.ended <= outage.ended]
     lag_at_revert_s = max((measure_lag(cluster, part) for part in clip_periods(at_revert, injected)), default=0.0)
     if fault.fails_over and lag_at_revert_s > application.within_s:
-        served = format_duration(lag_at_revert_s)
-        return Survival.AFTER_REVERT, f"the app stayed down until the revert, {served} after the cluster recovered"
+        lag_at_revert = format_duration(lag_at_revert_s)
+        reason = f"the app stayed down until the revert, {lag_at_revert} after the cluster recovered"
+        return Survival.AFTER_REVERT, reason
     if round(lag_s) <= application.within_s:  # Do not report "10s after the cluster (limit: 10s)".
         lag = f"{lag_s:.1f}s"
     return Survival.LATE, f"the app recovered {lag} after the cluster (limit: {application.within_s:g}s)"
@@ -375,7 +383,8 @@ def _judge_error_rate(
     if fault.fails_over:
         phases.append((Survival.AFTER_REVERT, injected, "from the failover until the revert"))
     for verdict, phase, when in phases:
-        overdue = Period(find_cluster_return(list_cluster_outages(cluster), phase) + application.within_s, phase.ended)
+        cluster_back = find_cluster_return(list_cluster_outages(cluster), phase)
+        overdue = Period(cluster_back + application.within_s, phase.ended)
         if overdue.seconds >= MIN_ERROR_WINDOW_S and has_sustained_errors(application, overdue, baseline):
             rate = count_probes(application, overdue).error_rate
             return verdict, f"{rate:.0%} of probes kept failing {when} (baseline: {baseline.error_rate:.0%})"
@@ -405,7 +414,8 @@ def _find_dependence(
     """Return whether the probe depends on the cluster, or None if this fault gives no evidence."""
     if cluster_down is not None and cluster_down.seconds > MAX_APP_SILENCE_S:
         # An in-flight response may arrive just after the servers stop.
-        return not count_probes(application, Period(cluster_down.began + MAX_APP_SILENCE_S, cluster_down.ended)).passed
+        fully_down = Period(cluster_down.began + MAX_APP_SILENCE_S, cluster_down.ended)
+        return not count_probes(application, fully_down).passed
     if any(clip_periods(cluster_outages, outage) for outage in outages):
         return True
     return None

@@ -40,17 +40,6 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
     """Return the brief as Markdown."""
     known_state = known_state or KnownState()
 
-    def format_context(name: str, recorded: Sequence[str] = ()) -> str:
-        return f"{CONTEXT_LABELS[name]}: {'; '.join([*e.context.get(name, ()), *recorded]) or NOTHING_KNOWN}"
-
-    steps = []
-    for step in e.method:
-        if not step.injects and not step.reverts:
-            steps.append(f"- {step.name}: a {step.raw.get('provider', {}).get('type')} activity")
-        elif parameters := _list_parameters(step):
-            steps.append(f"- {step.name}: {step.summary} with {parameters}")
-        else:
-            steps.append(f"- {step.name}: {step.summary}")
     limits = e.limits
     lines = [
         f"# Brief: {e.title}",
@@ -61,8 +50,8 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
         f"Steady state: latency < {limits.latency_ms:g}ms, errors < {limits.errors_percent:g}%, "
         f"coverage {limits.coverage_percent:g}%.",
         f"Baseline: {known_state.baseline or 'not measured yet; the run measures it first'}",
-        format_context("known_issues", known_state.issues),
-        format_context("recent_changes", known_state.changes),
+        _format_context(e, "known_issues", known_state.issues),
+        _format_context(e, "recent_changes", known_state.changes),
         "",
         "## Objective",
         f"Confirm or reject the hypothesis within {e.duration_s:g}s of fault.",
@@ -73,17 +62,13 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
         "## Failure Injection",
         f"Target: {e.target}. Failure type: {e.failure_type}. "
         f"Blast radius: at most {pluralize(e.max_targets, 'target')}.",
-        *steps,
+        *map(_format_step, e.method),
         "",
         "## Safety Constraints",
-        "Rollback: " + "; ".join(e.rollback_plan),
-        "Abort if: " + ("; ".join(e.abort_if) or DEFAULT_ABORT),
-        *([f"Abort after the restore if: {'; '.join(e.abort_after)}"] if e.abort_after else []),
-        *([format_context("monitoring")] if "monitoring" in e.context else []),
-        f"On call: {e.on_call or NOBODY_ON_CALL}. Kill switch: ctrl+r, or `chaos-console revert`.",
+        *_list_safety_constraints(e),
         "",
         "## Files",
-        *(f"- {f}" for f in (*e.files, e.source)),
+        *(f"- {file}" for file in (*e.files, e.source)),
         "",
         "## Expected Output",
         "report.md, report.json, behaviour.jsonl, recovery.json, plot.svg, ci.sh, and PASS or FAIL for each of:",
@@ -93,6 +78,35 @@ def build_brief(e: Experiment, known_state: KnownState | None) -> str:
     criteria = [f"- {strip_unprintable(c)}" for c in e.criteria] or ["- steady state holds again after the revert"]
     previous = ["", "## Previous Run", *known_state.previous] if known_state.previous else []
     return "\n".join([*map(clean_line, lines), *criteria, *map(clean_line, previous)]) + "\n"
+
+
+def _format_context(experiment: Experiment, name: str, recorded: Sequence[str] = ()) -> str:
+    """Format one context field, with the entries in the file followed by the locally recorded ones."""
+    entries = [*experiment.context.get(name, ()), *recorded]
+    return f"{CONTEXT_LABELS[name]}: {'; '.join(entries) or NOTHING_KNOWN}"
+
+
+def _list_safety_constraints(experiment: Experiment) -> list[str]:
+    lines = [
+        "Rollback: " + "; ".join(experiment.rollback_plan),
+        "Abort if: " + ("; ".join(experiment.abort_if) or DEFAULT_ABORT),
+    ]
+    if experiment.abort_after:
+        lines.append(f"Abort after the restore if: {'; '.join(experiment.abort_after)}")
+    if "monitoring" in experiment.context:
+        lines.append(_format_context(experiment, "monitoring"))
+    lines.append(f"On call: {experiment.on_call or NOBODY_ON_CALL}. Kill switch: ctrl+r, or `chaos-console revert`.")
+    return lines
+
+
+def _format_step(step: Step) -> str:
+    if not step.injects and not step.reverts:
+        provider_type = step.raw.get("provider", {}).get("type")
+        return f"- {step.name}: a {provider_type} activity"
+    parameters = _list_parameters(step)
+    if parameters:
+        return f"- {step.name}: {step.summary} with {parameters}"
+    return f"- {step.name}: {step.summary}"
 
 
 def _list_parameters(step: Step) -> dict[str, float]:
@@ -123,33 +137,44 @@ async def load_known_state(db: Database, experiment: Experiment, previous_run: s
         names.append(previous_run)
     for name in names:
         run = await runs.find_run(db, name)
-        if run is None and name == previous_run:
+        if run is not None:
+            earlier_runs += _describe_run(run)
+        elif name == previous_run:
             raise UnknownRunError(f"run {previous_run!r} not found")
-        earlier_runs += _describe_run(run) if run is not None else [f"{name}: not stored on this host"]
-    unresolved_tickets = sorted(
-        await tickets.list_tickets(db, unresolved=True), key=lambda t: t.mode != Mode.LIVE.value
-    )
+        else:
+            earlier_runs.append(f"{name}: not stored on this host")
+
+    unresolved_tickets = await tickets.list_tickets(db, unresolved=True)
+    live_first = sorted(unresolved_tickets, key=lambda ticket: ticket.mode != Mode.LIVE.value)
     return KnownState(
         baseline=await _describe_baseline(db),
-        issues=[f"{t.id} {t.component} {t.symptom} ({t.mode} {t.project})" for t in unresolved_tickets[:MAX_ISSUES]],
+        issues=[f"{t.id} {t.component} {t.symptom} ({t.mode} {t.project})" for t in live_first[:MAX_ISSUES]],
         changes=[e.summary for e in await watch_news.list_events_before(db, time.time(), RECENT_CHANGES_S)],
         previous=earlier_runs,
     )
 
 
 async def _describe_baseline(db: Database) -> str:
-    for listed_run in sorted(
-        await runs.list_newest_runs(db, MAX_RUNS_SEARCHED), key=lambda r: r.mode != Mode.LIVE.value
-    ):
+    """Describe the baseline of the newest run that measured one, preferring live runs."""
+    newest_runs = await runs.list_newest_runs(db, MAX_RUNS_SEARCHED)
+    live_first = sorted(newest_runs, key=lambda run: run.mode != Mode.LIVE.value)
+    for listed_run in live_first:
         run = await runs.find_run(db, listed_run.id) or listed_run
-        figures = [
-            f"{row['measure']} {format_number(value)} {row.get('unit')}"
-            for row in map(read_mapping, read_list(run.facts.get("behaviour")))
-            if row.get("measure") in _BASELINE_MEASURES and (value := read_finite(row.get("baseline"))) is not None
-        ]
-        if figures:
-            return f"{', '.join(figures)} ({run.mode} {run.project}, {format_utc(run.began_wall)})"
+        metrics = _list_baseline_metrics(run)
+        if metrics:
+            return f"{', '.join(metrics)} ({run.mode} {run.project}, {format_utc(run.began_wall)})"
     return ""
+
+
+def _list_baseline_metrics(run: StoredRun) -> list[str]:
+    metrics = []
+    for row in map(read_mapping, read_list(run.facts.get("behaviour"))):
+        if row.get("measure") not in _BASELINE_MEASURES:
+            continue
+        value = read_finite(row.get("baseline"))
+        if value is not None:
+            metrics.append(f"{row['measure']} {format_number(value)} {row.get('unit')}")
+    return metrics
 
 
 def _describe_run(run: StoredRun) -> list[str]:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import itertools
-import math
 from collections.abc import Sequence
 
 from console.model.campaign import Budget, CampaignSpending, Slo
 from console.model.experiment import Experiment, Sample
 
-from .criteria import measure_baseline
+from .criterion_metrics import measure_baseline
 from .run_state import RunState
 
 MAX_GAP_S = 5.0  # Any time beyond this between two samples counts as unknown.
@@ -17,8 +16,10 @@ MAX_GAP_S = 5.0  # Any time beyond this between two samples counts as unknown.
 
 def calculate_min_seconds(e: Experiment) -> float:
     """Return the minimum seconds for a run that is not stopped early: baseline plus fault, excluding recovery."""
-    method = sum(s.before_s + s.after_s for s in e.method)
-    return e.baseline_s + max(method, e.duration_s if any(s.injects for s in e.method) else 0.0)
+    pauses_s = sum(step.before_s + step.after_s for step in e.method)
+    injects = any(step.injects for step in e.method)
+    fault_s = e.duration_s if injects else 0.0
+    return e.baseline_s + max(pauses_s, fault_s)
 
 
 def calculate_max_seconds(e: Experiment) -> float:
@@ -35,7 +36,7 @@ def find_budget_excess(budget: Budget, spending: CampaignSpending, next_experime
     """Return why the next run would exceed the budget, or an empty string if it fits."""
     name = next_experiment.name
     min_s = calculate_min_seconds(next_experiment)
-    targets = calculate_max_target_seconds(next_experiment)
+    max_target_s = calculate_max_target_seconds(next_experiment)
     if budget.max_targets is not None and next_experiment.max_targets > budget.max_targets:
         return (
             f"blast radius: {name} affects up to {next_experiment.max_targets} targets; the limit is "
@@ -44,8 +45,8 @@ def find_budget_excess(budget: Budget, spending: CampaignSpending, next_experime
     if budget.time_s is not None and spending.time_s + min_s > budget.time_s:
         detail = "" if spending.time_s >= budget.time_s else f", and {name} takes at least {min_s:.0f}s"
         return f"time budget: {spending.time_s:.0f} of {budget.time_s:g}s{detail}"
-    if budget.target_s is not None and spending.target_s + targets > budget.target_s:
-        detail = "" if spending.target_s >= budget.target_s else f", and {name} may use {targets:g}"
+    if budget.target_s is not None and spending.target_s + max_target_s > budget.target_s:
+        detail = "" if spending.target_s >= budget.target_s else f", and {name} may use {max_target_s:g}"
         return f"blast radius: {spending.target_s:.0f} of {budget.target_s:g} target-seconds{detail}"
     if budget.slo is not None and budget.bad_s is not None and spending.bad_s >= budget.bad_s:
         return f"error budget: {spending.bad_s:.0f} of {budget.bad_s:g}s outside the SLO"
@@ -60,8 +61,10 @@ def calculate_spending(
     Args:
         speed: Session seconds per real second. Needed because faults expire in real time.
     """
-    bad, blind = calculate_seconds_outside(state.samples, slo) if slo is not None else (0.0, 0.0)
-    return CampaignSpending(now - began, calculate_target_seconds(state, now, speed), bad, blind)
+    bad_s = unknown_s = 0.0
+    if slo is not None:
+        bad_s, unknown_s = calculate_seconds_outside(state.samples, slo)
+    return CampaignSpending(now - began, calculate_target_seconds(state, now, speed), bad_s, unknown_s)
 
 
 def calculate_target_seconds(state: RunState, now: float, speed: float = 1.0) -> float:
@@ -69,9 +72,13 @@ def calculate_target_seconds(state: RunState, now: float, speed: float = 1.0) ->
     end = state.revert_began if state.revert_began is not None else now
     total = 0.0
     for injection in state.injections:
-        if injection.called is not None:
-            max_duration = (injection.expires_wall - injection.began_wall) * speed or math.inf
-            total += len(injection.targets) * max(0.0, min(end - injection.called, max_duration))
+        if injection.called is None:
+            continue
+        active_s = end - injection.called
+        expiry_s = (injection.expires_wall - injection.began_wall) * speed
+        if expiry_s:
+            active_s = min(active_s, expiry_s)
+        total += len(injection.targets) * max(0.0, active_s)
     return total
 
 
@@ -80,25 +87,31 @@ def calculate_seconds_outside(samples: Sequence[Sample], slo: Slo) -> tuple[floa
 
     Each sample covers the time since the previous sample.
     """
-    lowest = None if (before := measure_baseline(samples)) is None else before * slo.throughput_percent / 100
-    bad = blind = 0.0
-    for sample, next_sample in itertools.pairwise(samples):
-        seconds = max(0.0, next_sample.t - sample.t)
-        counted_s = min(seconds, MAX_GAP_S)
-        blind += seconds - counted_s
-        verdict = _is_within_slo(next_sample, slo, lowest)
-        bad += counted_s if verdict is False else 0.0
-        blind += counted_s if verdict is None else 0.0
-    return bad, blind
+    baseline_ops = measure_baseline(samples)
+    lowest_ops = None if baseline_ops is None else baseline_ops * slo.throughput_percent / 100
+
+    bad_s = unknown_s = 0.0
+    for previous, sample in itertools.pairwise(samples):
+        gap_s = max(0.0, sample.t - previous.t)
+        covered_s = min(gap_s, MAX_GAP_S)
+        unknown_s += gap_s - covered_s
+        is_within_slo = _is_within_slo(sample, slo, lowest_ops)
+        if is_within_slo is None:
+            unknown_s += covered_s
+        elif not is_within_slo:
+            bad_s += covered_s
+    return bad_s, unknown_s
 
 
-def _is_within_slo(s: Sample, slo: Slo, lowest_ops: float | None) -> bool | None:
+def _is_within_slo(sample: Sample, slo: Slo, lowest_ops: float | None) -> bool | None:
     """Return whether a sample meets every measured SLO limit, or None if nothing was measured."""
-    answers = [
-        None if s.latency_ms is None else s.latency_ms <= slo.limits.latency_ms,
-        None if s.errors_percent is None else s.errors_percent <= slo.limits.errors_percent,
-        None if s.coverage_percent is None else s.coverage_percent >= slo.limits.coverage_percent,
-        None if s.ops is None or lowest_ops is None else s.ops >= lowest_ops,
-    ]
-    measured_values = [f for f in answers if f is not None]
-    return all(measured_values) if measured_values else None
+    checks = []
+    if sample.latency_ms is not None:
+        checks.append(sample.latency_ms <= slo.limits.latency_ms)
+    if sample.errors_percent is not None:
+        checks.append(sample.errors_percent <= slo.limits.errors_percent)
+    if sample.coverage_percent is not None:
+        checks.append(sample.coverage_percent >= slo.limits.coverage_percent)
+    if sample.ops is not None and lowest_ops is not None:
+        checks.append(sample.ops >= lowest_ops)
+    return all(checks) if checks else None

@@ -17,7 +17,7 @@ from console.util.formatting import find_nearest
 
 from . import library
 from .file_format import EXTENSION_NAME
-from .parser import ExperimentDocument, FileProblem, ReadingError, read_document
+from .parser import ExperimentDocument, FileProblem, ReadingError, read_document, sort_by_line
 from .validation import check_experiment
 
 TARGET_AXIS = "target"
@@ -30,6 +30,7 @@ SLO_FIELDS = ("availability", "window", "latency_ms", "errors_percent", "coverag
 MAX_REPEAT = 100
 MAX_ITEMS = 500
 MAX_TIME_S = 7 * 86400.0
+MAX_TARGET_SECONDS = 1e7
 Matrix = dict[str, list[Any]]
 
 
@@ -71,36 +72,52 @@ def _build_axis_error(problems: list[FileProblem]) -> AxisError:
     return AxisError(f"{worst.field}: {worst.message}", worst.exit_code, worst.code)
 
 
-def _set_axis(e: Experiment, document: dict[str, Any], axis: str, value: Any) -> None:
-    injection_arguments = [
-        a["provider"]["arguments"] for s, a in zip(e.method, document["method"], strict=True) if s.injects
-    ]
-    block = next(b for b in document["extensions"] if isinstance(b, dict) and b.get("name") == EXTENSION_NAME)
+def _find_extension(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the console's extension block of a validated experiment."""
+    for block in document["extensions"]:
+        if isinstance(block, dict) and block.get("name") == EXTENSION_NAME:
+            return block
+    raise AssertionError("validation requires the extension block")
+
+
+def _set_axis(experiment: Experiment, document: dict[str, Any], axis: str, value: Any) -> None:
+    """Apply one axis value to `document`, which is a copy of the experiment's raw data."""
+    injection_arguments = []
+    for step, activity in zip(experiment.method, document["method"], strict=True):
+        if step.injects:
+            injection_arguments.append(activity["provider"]["arguments"])
+    block = _find_extension(document)
     if not injection_arguments:
-        raise AxisError(f"{axis}: {e.name} has no injection to vary")
+        raise AxisError(f"{axis}: {experiment.name} has no injection to vary")
     if axis == TARGET_AXIS:
-        if len({s.target for s in e.method if s.injects}) > 1:
-            raise AxisError(f"{axis}: {e.name} has multiple targets; this axis requires a single target")
+        targets = {step.target for step in experiment.method if step.injects}
+        if len(targets) > 1:
+            raise AxisError(f"{axis}: {experiment.name} has multiple targets; this axis requires a single target")
         block["target_component"] = value
         for arguments in injection_arguments:
             arguments["target"] = value
     elif axis == DURATION_AXIS:
-        if len(injection_arguments) > 1:
-            raise AxisError(
-                f"{axis}: {e.name} injects {len(injection_arguments)} times, so its pauses determine the duration"
-            )
-        block["duration"] = injection_arguments[0]["duration"] = value
+        count = len(injection_arguments)
+        if count > 1:
+            raise AxisError(f"{axis}: {experiment.name} injects {count} times, so its pauses determine the duration")
+        block["duration"] = value
+        injection_arguments[0]["duration"] = value
     else:
-        _set_parameter(e, injection_arguments, axis, value)
+        _set_parameter(experiment, injection_arguments, axis, value)
 
 
-def _set_parameter(e: Experiment, injecting_steps: list[dict[str, Any]], axis: str, value: Any) -> None:
-    having_parameter = [a for a in injecting_steps if any(p.name == axis for p in FAULTS[str(a["kind"])].params)]
-    if not having_parameter:
-        parameters = dict.fromkeys(p.name for a in injecting_steps for p in FAULTS[str(a["kind"])].params)
-        raise AxisError(f"{axis}: valid axes for {e.name} are {', '.join([TARGET_AXIS, DURATION_AXIS, *parameters])}")
-    for arguments in having_parameter:
-        arguments["params"] = {**(arguments.get("params") or {}), axis: value}
+def _set_parameter(experiment: Experiment, injection_arguments: list[dict[str, Any]], axis: str, value: Any) -> None:
+    """Set a fault parameter in every injection that accepts it. Raises AxisError if none does."""
+    parameter_names: list[str] = []
+    for arguments in injection_arguments:
+        accepted_names = [parameter.name for parameter in FAULTS[str(arguments["kind"])].params]
+        if axis in accepted_names:
+            arguments["params"] = {**(arguments.get("params") or {}), axis: value}
+        parameter_names += accepted_names
+
+    if axis not in parameter_names:
+        valid_axes = [TARGET_AXIS, DURATION_AXIS, *dict.fromkeys(parameter_names)]
+        raise AxisError(f"{axis}: valid axes for {experiment.name} are {', '.join(valid_axes)}")
 
 
 def check_campaign(document: ExperimentDocument, digest: str = "") -> Campaign | list[FileProblem]:
@@ -108,7 +125,7 @@ def check_campaign(document: ExperimentDocument, digest: str = "") -> Campaign |
     checker = _Validator(document)
     campaign = checker.build_campaign(digest)
     if checker.problems:
-        return sorted(checker.problems, key=lambda p: int(p.where.rpartition(":")[2] or 0))
+        return sort_by_line(checker.problems)
     return campaign
 
 
@@ -119,7 +136,7 @@ class _Validator:
         self.document = document
         self.data = document.data
         self.problems: list[FileProblem] = []
-        self.known: dict[Path, Experiment | None] = {}
+        self.experiment_by_file: dict[Path, Experiment | None] = {}
 
     def add_problem(self, path: str, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
         self.problems.append(FileProblem(self.document.locate_field(path), path, message, exit_code, code))
@@ -168,11 +185,10 @@ class _Validator:
             self.add_problem("experiments", "missing: a list of library experiment names or paths")
             return []
         common = self._read_matrix("matrix", self.data.get("matrix", {}))
-        return [
-            item
-            for n, entry in enumerate(entries)
-            for item in self._read_entry(f"experiments/{n}", entry, common, budget)
-        ]
+        items: list[CampaignItem] = []
+        for index, entry in enumerate(entries):
+            items += self._read_entry(f"experiments/{index}", entry, common, budget)
+        return items
 
     def _read_entry(self, path: str, entry: Any, common: Matrix, budget: Budget) -> list[CampaignItem]:
         entry_fields = self._check_fields(path, entry, ENTRY_FIELDS) if isinstance(entry, dict) else {"name": entry}
@@ -184,36 +200,35 @@ class _Validator:
         if not _is_whole_number(repeat) or not 1 <= repeat <= MAX_REPEAT:
             self.add_problem(f"{path}/repeat", f"{repeat!r} is not an integer from 1 to {MAX_REPEAT}")
             return []
-        matrix = self._read_matrix(f"{path}/matrix", entry_fields["matrix"]) if "matrix" in entry_fields else common
+
         if "matrix" in entry_fields:
-            location = f"{path}/matrix"
-        elif common:
-            location = "matrix"
+            matrix_path = f"{path}/matrix"
+            matrix = self._read_matrix(matrix_path, entry_fields["matrix"])
         else:
-            location = path
-        experiment = self._find_experiment(
-            path, references[0], library_only="name" in entry_fields and isinstance(entry, dict)
-        )
-        return (
-            []
-            if experiment is None
-            else self._build_variants(path, location, e=experiment, matrix=matrix, repeat=repeat, budget=budget)
-        )
+            matrix_path = "matrix" if common else path
+            matrix = common
+
+        # A bare string may be a library name or a path, but an explicit `name` field refers only to the library.
+        library_only = isinstance(entry, dict) and "name" in entry
+        experiment = self._find_experiment(path, references[0], library_only=library_only)
+        if experiment is None:
+            return []
+        return self._build_variants(path, matrix_path, experiment, matrix, repeat, budget)
 
     def _build_variants(
-        self, path: str, location: str, e: Experiment, matrix: Matrix, repeat: int, budget: Budget
+        self, path: str, matrix_path: str, experiment: Experiment, matrix: Matrix, repeat: int, budget: Budget
     ) -> list[CampaignItem]:
         items: list[CampaignItem] = []
         for axes in list_combinations(matrix)[: MAX_ITEMS + 1]:
             try:
-                result = build_variant(e, axes)
+                variant = build_variant(experiment, axes)
             except AxisError as error:
-                self.add_problem(location, f"{e.name}: {error}", error.exit_code, error.code)
+                self.add_problem(matrix_path, f"{experiment.name}: {error}", error.exit_code, error.code)
                 return []
-            items += [CampaignItem(e.name, axes, result)] * repeat
-        if budget.max_targets is not None and e.max_targets > budget.max_targets:
+            items += [CampaignItem(experiment.name, axes, variant)] * repeat
+        if budget.max_targets is not None and experiment.max_targets > budget.max_targets:
             excess = (
-                f"{e.name} affects up to {e.max_targets} targets; the campaign's blast_radius allows "
+                f"{experiment.name} affects up to {experiment.max_targets} targets; the campaign's blast_radius allows "
                 f"{budget.max_targets}"
             )
             self.add_problem(path, excess, ExitCode.REFUSED, "BLAST_RADIUS")
@@ -221,26 +236,28 @@ class _Validator:
 
     def _find_experiment(self, path: str, name: str, *, library_only: bool) -> Experiment | None:
         """Find an experiment by library name, or by path relative to the campaign file."""
-        beside = Path(self.document.source).parent / name
-        file = library.find_experiment(name) or (None if library_only else beside)
+        local_file = Path(self.document.source).parent / name
+        file = library.find_experiment(name)
+        if file is None and not library_only:
+            file = local_file
         if file is None or not text_file.has_file(file):
             nearest_name = find_nearest(name, (p.stem for p in library.list_files()))
             hint = f"; did you mean {nearest_name}?" if nearest_name else ""
-            self.add_problem(path, f"experiment {name!r} not found in the library or at {beside}{hint}")
+            self.add_problem(path, f"experiment {name!r} not found in the library or at {local_file}{hint}")
             return None
-        if file not in self.known:
-            self.known[file] = self._read_experiment(path, file)
-        return self.known[file]
+        if file not in self.experiment_by_file:
+            self.experiment_by_file[file] = self._read_experiment(path, file)
+        return self.experiment_by_file[file]
 
     def _read_experiment(self, path: str, file: Path) -> Experiment | None:
         try:
-            experiment = check_experiment(read_document(file))
+            result = check_experiment(read_document(file))
         except ReadingError as error:
             self.add_problem(path, str(error))
             return None
-        if isinstance(experiment, Experiment):
-            return experiment
-        for problem in experiment:
+        if isinstance(result, Experiment):
+            return result
+        for problem in result:
             self.add_problem(path, str(problem), problem.exit_code, problem.code)
         return None
 
@@ -252,34 +269,43 @@ class _Validator:
             return {}
         axes: Matrix = {}
         for axis, values in table.items():
-            scalar = isinstance(values, list) and all(isinstance(v, (str, int, float)) for v in values)
-            if not scalar or not values or len(set(values)) != len(values):
-                self.add_problem(f"{path}/{axis}", "expected a list of unique names or numbers")
-            else:
+            is_scalar_list = isinstance(values, list) and all(isinstance(v, (str, int, float)) for v in values)
+            if is_scalar_list and values and len(set(values)) == len(values):
                 axes[axis] = values
+            else:
+                self.add_problem(f"{path}/{axis}", "expected a list of unique names or numbers")
         return axes
 
     # Budget
 
     def _read_budget(self) -> Budget:
         budget_fields = self._check_fields("budget", self.data.get("budget", {}), BUDGET_FIELDS)
-        blast = self._check_fields("budget/blast_radius", budget_fields.get("blast_radius", {}), BLAST_RADIUS_FIELDS)
-        targets = blast.get("max_targets")
-        if targets is not None and (not _is_whole_number(targets) or targets < 1):
-            self.add_problem("budget/blast_radius/max_targets", f"{targets!r} is not a positive integer")
+        radius_fields = self._check_fields(
+            "budget/blast_radius", budget_fields.get("blast_radius", {}), BLAST_RADIUS_FIELDS
+        )
+        max_targets = self._read_max_targets(radius_fields.get("max_targets"))
         time_s = self._read_number("budget/time", budget_fields.get("time"), 1, MAX_TIME_S, "seconds")
         target_s = self._read_number(
-            "budget/blast_radius/target_seconds", blast.get("target_seconds"), 1, 1e7, "seconds"
+            "budget/blast_radius/target_seconds", radius_fields.get("target_seconds"), 1, MAX_TARGET_SECONDS, "seconds"
         )
-        share = self._read_number(
+
+        error_budget_percent = self._read_number(
             "budget/error_budget", budget_fields.get("error_budget"), 0.1, 100, "percent of the SLO error budget"
         )
         slo = self._read_slo(budget_fields["slo"]) if "slo" in budget_fields else None
-        if share is not None and slo is None:
+        if error_budget_percent is None:
+            error_budget_percent = 100.0
+        elif slo is None:
             self.add_problem("budget/error_budget", "requires budget/slo, which defines the error budget")
-        return Budget(
-            time_s, targets if _is_whole_number(targets) else None, target_s, slo, 100.0 if share is None else share
-        )
+        return Budget(time_s, max_targets, target_s, slo, error_budget_percent)
+
+    def _read_max_targets(self, value: Any) -> int | None:
+        if value is None:
+            return None
+        is_integer = _is_whole_number(value)
+        if not is_integer or value < 1:
+            self.add_problem("budget/blast_radius/max_targets", f"{value!r} is not a positive integer")
+        return int(value) if is_integer else None
 
     def _read_slo(self, table: Any) -> Slo:
         slo_fields = self._check_fields("budget/slo", table, SLO_FIELDS)
@@ -342,12 +368,19 @@ def order_items(items: Sequence[CampaignItem]) -> list[CampaignItem]:
     A dependency cycle is broken by taking the first remaining item.
     """
     remaining = list(items)
-    campaign_items = list[CampaignItem]()
+    ordered: list[CampaignItem] = []
     while remaining:
-        titles = {i.experiment.title for i in remaining}
-        next_item = next(
-            (i for i in remaining if i.experiment.widens not in titles - {i.experiment.title}), remaining[0]
-        )
-        remaining.remove(next_item)
-        campaign_items.append(next_item)
-    return campaign_items
+        item = _choose_next_item(remaining)
+        remaining.remove(item)
+        ordered.append(item)
+    return ordered
+
+
+def _choose_next_item(remaining: Sequence[CampaignItem]) -> CampaignItem:
+    """Return the first item that does not depend on another remaining experiment, or else the first item."""
+    titles = {item.experiment.title for item in remaining}
+    for item in remaining:
+        other_titles = titles - {item.experiment.title}
+        if item.experiment.widens not in other_titles:
+            return item
+    return remaining[0]

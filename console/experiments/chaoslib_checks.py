@@ -17,6 +17,21 @@ from console.util.safe_output import clean_line
 
 FieldProblem = tuple[str, str]  # (field path such as `method/0/provider`, message)
 
+_HYPOTHESIS = "steady-state-hypothesis"
+# The activity field that a chaoslib error refers to, by a keyword in its message. The first match wins.
+_FIELD_BY_KEYWORD = {
+    "timeout": "timeout",
+    "pause": "pauses",
+    "background": "background",
+    "argument": "provider/arguments",
+    "module": "provider/module",
+    "function": "provider/func",
+    "path": "provider/path",
+    "URL": "provider/url",
+    "provider": "provider",
+    "activity type": "type",
+}
+
 
 def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> list[FieldProblem]:
     """Return all chaoslib validation errors, in file order.
@@ -31,8 +46,8 @@ def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any])
         *_check_variables(experiment, variables),
         *_check_hypothesis(experiment),
         *_check_activities(experiment),
+        *_check_controls(experiment),
     ]
-    problems += _check_controls(experiment)
     return problems or list(_check_whole(experiment, variables))
 
 
@@ -47,12 +62,12 @@ def _run_check(path: str, check: Callable[[], Any]) -> Iterator[FieldProblem]:
 def _describe_error(error: Exception) -> str:
     from chaoslib.exceptions import ChaosException
 
-    words = clean_line(" ".join(str(error).split()), 300)
-    if isinstance(error, ChaosException) and words:
-        return words
+    message = clean_line(" ".join(str(error).split()), 300)
+    if isinstance(error, ChaosException) and message:
+        return message
     if isinstance(error, KeyError):
-        return f"missing field {words}"
-    return f"{type(error).__name__}: {words}" if words else type(error).__name__
+        return f"missing field {message}"
+    return f"{type(error).__name__}: {message}" if message else type(error).__name__
 
 
 def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
@@ -62,7 +77,7 @@ def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
         ("configuration", dict, "a mapping"),
         ("secrets", dict, "a mapping"),
         ("tags", list, "a list"),
-        ("steady-state-hypothesis", dict, "a mapping"),
+        (_HYPOTHESIS, dict, "a mapping"),
         ("method", list, "a list"),
         ("rollbacks", list, "a list"),
         ("controls", list, "a list"),
@@ -76,7 +91,7 @@ def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
         if not isinstance(tag, str) or not tag:
             yield f"tags/{n}", "experiment tags must be a non-empty string"
     for n, block in enumerate(read_list(experiment.get("extensions"))):
-        yield from _run_check(f"extensions/{n}", lambda block=block: validate_extensions({"extensions": [block]}))  # type: ignore[misc]
+        yield from _run_check(f"extensions/{n}", partial(validate_extensions, {"extensions": [block]}))
 
 
 def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[FieldProblem]:
@@ -94,26 +109,23 @@ def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]
         if not isinstance(value, dict) or "type" in value:
             yield from _run_check(f"secrets/{key}", partial(load_secrets, {key: value}, {}, secrets))
             continue
-        beside = secrets.get(key)
+        given_group = secrets.get(key)
         for name, secret in value.items():
-            yield from _run_check(
-                f"secrets/{key}/{name}",
-                lambda n=name, s=secret, b=beside: load_secrets({n: s}, {}, b if isinstance(b, dict) else {}),  # type: ignore[misc]
-            )
+            overrides = given_group if isinstance(given_group, dict) else {}
+            yield from _run_check(f"secrets/{key}/{name}", partial(load_secrets, {name: secret}, {}, overrides))
 
 
 def _check_hypothesis(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     from chaoslib.hypothesis import ensure_hypothesis_is_valid, ensure_hypothesis_tolerance_is_valid
 
-    block = experiment.get("steady-state-hypothesis")
+    block = experiment.get(_HYPOTHESIS)
     if not isinstance(block, dict):
         return
-    at = "steady-state-hypothesis"
-    yield from _run_check(at, lambda: ensure_hypothesis_is_valid({at: {**block, "probes": []}}))
+    yield from _run_check(_HYPOTHESIS, lambda: ensure_hypothesis_is_valid({_HYPOTHESIS: {**block, "probes": []}}))
     if block.get("probes") is not None and not isinstance(block["probes"], list):
-        yield f"{at}/probes", "expected a list"
+        yield f"{_HYPOTHESIS}/probes", "expected a list"
     for n, probe in enumerate(read_list(block.get("probes"))):
-        path = f"{at}/probes/{n}"
+        path = f"{_HYPOTHESIS}/probes/{n}"
         yield from _check_activity(path, probe)
         if not isinstance(probe, dict):
             continue
@@ -121,11 +133,11 @@ def _check_hypothesis(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
             yield path, "hypothesis probe must have a tolerance entry"
             continue
         tolerance = probe["tolerance"]
-        yield from _run_check(f"{path}/tolerance", lambda t=tolerance: ensure_hypothesis_tolerance_is_valid(t))  # type: ignore[misc]
+        yield from _run_check(f"{path}/tolerance", partial(ensure_hypothesis_tolerance_is_valid, tolerance))
 
 
 def _check_activities(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
-    names = {a["name"] for a in _list_referable(experiment) if isinstance(a, dict) and isinstance(a.get("name"), str)}
+    names = _collect_referable_names(experiment)
     for part in ("method", "rollbacks"):
         for n, activity in enumerate(read_list(experiment.get(part))):
             yield from _check_activity(f"{part}/{n}", activity)
@@ -134,9 +146,14 @@ def _check_activities(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
                 yield f"{part}/{n}/ref", f"referenced activity {ref!r} could not be found in the experiment"
 
 
-def _list_referable(experiment: Mapping[str, Any]) -> list[Any]:
-    block = read_mapping(experiment.get("steady-state-hypothesis"))
-    return [*read_list(experiment.get("method")), *read_list(block.get("probes"))]
+def _collect_referable_names(experiment: Mapping[str, Any]) -> set[str]:
+    """Return the activity names that a `ref` can point to: those in the method and the hypothesis."""
+    hypothesis = read_mapping(experiment.get(_HYPOTHESIS))
+    names = set()
+    for activity in (*read_list(experiment.get("method")), *read_list(hypothesis.get("probes"))):
+        if isinstance(activity, dict) and isinstance(activity.get("name"), str):
+            names.add(activity["name"])
+    return names
 
 
 def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
@@ -148,56 +165,63 @@ def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
     if activity.get("provider") is not None and not isinstance(activity["provider"], dict):
         yield f"{path}/provider", "a provider must be a mapping"
         return
-    wrong = [
-        (f"{field_path}{_find_field(message, activity)}", message)
-        for field_path, message in _run_check(path, lambda: ensure_activity_is_valid(activity))
-    ]
-    yield from wrong
-    limit = read_mapping(activity.get("provider")).get("timeout")
-    if not wrong and limit is not None and not isinstance(limit, (int, float, list)):
+    problems = []
+    for _, message in _run_check(path, partial(ensure_activity_is_valid, activity)):
+        problems.append((f"{path}{_find_field(message, activity)}", message))
+    yield from problems
+    timeout = read_mapping(activity.get("provider")).get("timeout")
+    if not problems and timeout is not None and not isinstance(timeout, (int, float, list)):
         # chaoslib would not detect this until it runs the activity, during the fault.
-        yield f"{path}/provider/timeout", f"provider timeout must be a number of seconds, not {limit!r}"
+        yield f"{path}/provider/timeout", f"provider timeout must be a number of seconds, not {timeout!r}"
 
 
 def _find_field(message: str, activity: Mapping[str, Any]) -> str:
     """Guess from an error message which field it refers to, so that the reported line number is accurate."""
-    for words, field in (
-        ("timeout", "timeout"),
-        ("pause", "pauses"),
-        ("background", "background"),
-        ("argument", "provider/arguments"),
-        ("module", "provider/module"),
-        ("function", "provider/func"),
-        ("path", "provider/path"),
-        ("URL", "provider/url"),
-        ("provider", "provider"),
-        ("activity type", "type"),
-    ):
-        holder: Any = activity
-        for name in field.split("/"):
-            holder = holder.get(name) if isinstance(holder, dict) else None
-        if words in message and holder is not None:
+    for keyword, field in _FIELD_BY_KEYWORD.items():
+        if keyword in message and _has_field(activity, field):
             return f"/{field}"
-    return "/provider" if message.startswith("a ") and "activity must have a" in message else ""
+    if message.startswith("a ") and "activity must have a" in message:
+        return "/provider"
+    return ""
+
+
+def _has_field(activity: Mapping[str, Any], path: str) -> bool:
+    value: Any = activity
+    for name in path.split("/"):
+        if not isinstance(value, dict):
+            return False
+        value = value.get(name)
+    return value is not None
 
 
 def _check_controls(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
-    block = read_mapping(experiment.get("steady-state-hypothesis"))
-    holders: list[tuple[str, Any]] = [("", experiment), ("steady-state-hypothesis/", block)]
-    holders += [(f"steady-state-hypothesis/probes/{n}/", p) for n, p in enumerate(read_list(block.get("probes")))]
-    holders += [(f"{p}/{n}/", a) for p in ("method", "rollbacks") for n, a in enumerate(read_list(experiment.get(p)))]
-    declared_controls = [
-        (f"{path}controls/{n}", c)
-        for path, holder in holders
-        for n, c in enumerate(read_list(read_mapping(holder).get("controls")))
-    ]
-    for path, holder in holders:
-        value = read_mapping(holder).get("controls")
-        if path and value is not None and not isinstance(value, list):
-            yield f"{path}controls", "expected a list"
-    names = [c.get("name") for _, c in declared_controls if isinstance(c, dict) and "ref" not in c]
+    declared_controls: list[tuple[str, Any]] = []
+    for prefix, owner in _iterate_control_owners(experiment):
+        controls = read_mapping(owner).get("controls")
+        is_top_level = not prefix  # Already covered by `_check_top_level`.
+        if not is_top_level and controls is not None and not isinstance(controls, list):
+            yield f"{prefix}controls", "expected a list"
+        for n, control in enumerate(read_list(controls)):
+            declared_controls.append((f"{prefix}controls/{n}", control))
+
+    names = []
+    for _, control in declared_controls:
+        if isinstance(control, dict) and "ref" not in control:
+            names.append(control.get("name"))
     for path, control in declared_controls:
         yield from _check_control(path, control, names)
+
+
+def _iterate_control_owners(experiment: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
+    """Yield each part of the file that may declare controls, with its field path prefix."""
+    hypothesis = read_mapping(experiment.get(_HYPOTHESIS))
+    yield "", experiment
+    yield f"{_HYPOTHESIS}/", hypothesis
+    for n, probe in enumerate(read_list(hypothesis.get("probes"))):
+        yield f"{_HYPOTHESIS}/probes/{n}/", probe
+    for part in ("method", "rollbacks"):
+        for n, activity in enumerate(read_list(experiment.get(part))):
+            yield f"{part}/{n}/", activity
 
 
 def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldProblem]:
@@ -210,10 +234,10 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldP
         yield f"{path}/ref", f"control {control['ref']!r} not found"
         return
     inline_control = {k: v for k, v in control.items() if k != "ref"}
-    wrong = list(_run_check(path, lambda: validate_controls({"controls": [inline_control]})))
-    yield from wrong
+    problems = list(_run_check(path, lambda: validate_controls({"controls": [inline_control]})))
+    yield from problems
     provider = control.get("provider")
-    if wrong or not isinstance(provider, dict):
+    if problems or not isinstance(provider, dict):
         return
     if provider.get("type") != "python":
         yield f"{path}/provider", f"unsupported control type {provider.get('type')!r}; only python is supported"
@@ -232,11 +256,10 @@ def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) ->
         k: v for k, v in read_mapping(experiment.get("configuration")).items() if k not in given_configuration
     }
     # Null means that a field is absent, but chaoslib would try to iterate over it.
-    whole_experiment = {k: v for k, v in experiment.items() if v is not None} | {
-        "configuration": kept_configuration,
-        "secrets": {},
-    }
-    block = whole_experiment.get("steady-state-hypothesis")
+    whole_experiment = {k: v for k, v in experiment.items() if v is not None}
+    whole_experiment["configuration"] = kept_configuration
+    whole_experiment["secrets"] = {}
+    block = whole_experiment.get(_HYPOTHESIS)
     if isinstance(block, dict) and block.get("probes") is None:
-        whole_experiment["steady-state-hypothesis"] = {**block, "probes": []}
+        whole_experiment[_HYPOTHESIS] = {**block, "probes": []}
     yield from _run_check("", lambda: ensure_experiment_is_valid(copy.deepcopy(whole_experiment)))

@@ -128,8 +128,12 @@ class OpenedExperiment:
             return {}
         if level == "experiment":
             self.journal |= state or {}
-        of_level = {"experiment": self.journal, "method": self.journal["run"], "rollback": self.journal["rollbacks"]}
-        control.with_state(of_level.get(level, state))
+        state_by_level = {
+            "experiment": self.journal,
+            "method": self.journal["run"],
+            "rollback": self.journal["rollbacks"],
+        }
+        control.with_state(state_by_level.get(level, state))
         control.end(level, self.experiment, context, self.configuration, self.secrets)
         return {}
 
@@ -137,14 +141,18 @@ class OpenedExperiment:
         from chaoslib.caching import lookup_activity
 
         ref = activity.get("ref") if isinstance(activity, Mapping) else None
-        return (lookup_activity(ref) or activity) if ref else activity
+        if not ref:
+            return activity
+        return lookup_activity(ref) or activity
 
     def _build_result(self, run: Mapping[str, Any], activity: Any) -> dict[str, Any]:
         traceback_lines = run.get("exception") or [""]
         result = {k: run.get(k) for k in ("status", "output", "tolerance_met")}
         result["said"] = _ERROR_NAMES.sub("", traceback_lines[-1].strip())
         if self.known_secrets.has_short_secret(activity):
-            result |= {"output": _redact_output(result["output"]), "said": result["said"] and REDACTED_TEXT}
+            result["output"] = _redact_output(result["output"])
+            if result["said"]:
+                result["said"] = REDACTED_TEXT
         return result
 
 
@@ -157,17 +165,19 @@ def find_activity(experiment: Mapping[str, Any], path: str) -> Any:
 def _redact_output(output: Any) -> Any:
     """Redact an output, but keep the exit code or HTTP status that shows whether the action succeeded."""
     if isinstance(output, Mapping) and isinstance(output.get("status"), int):
-        return {k: v if k == "status" else REDACTED_TEXT for k, v in output.items()}
+        redacted: dict[str, Any] = dict.fromkeys(output, REDACTED_TEXT)
+        redacted["status"] = output["status"]
+        return redacted
     return None if output is None else REDACTED_TEXT
 
 
 def _answer_from_sample(probe: Any, sample: Mapping[str, Any]) -> Any:
+    """Replace a built-in probe with one that returns its value from `sample`. Other probes are returned as is."""
     provider = probe.get("provider") if isinstance(probe, Mapping) else None
-    if (
-        not isinstance(provider, Mapping)
-        or provider.get("module") != OWN_PROBES_MODULE
-        or provider.get("func") not in _SAMPLE_FIELDS
-    ):
+    if not isinstance(provider, Mapping):
+        return probe
+    is_built_in = provider.get("module") == OWN_PROBES_MODULE and provider.get("func") in _SAMPLE_FIELDS
+    if not is_built_in:
         return probe
     value = sample.get(_SAMPLE_FIELDS[str(provider["func"])])
     call = {"type": "python", "module": f"{__package__}.chaoslib_child", "func": "given", "arguments": {"value": value}}
@@ -180,7 +190,9 @@ def _shorten_texts(value: Any) -> Any:
         return value[:MAX_TEXT_LENGTH]
     if isinstance(value, Mapping):
         return {str(k): _shorten_texts(v) for k, v in value.items()}
-    return [_shorten_texts(v) for v in value] if isinstance(value, (list, tuple)) else value
+    if isinstance(value, (list, tuple)):
+        return [_shorten_texts(item) for item in value]
+    return value
 
 
 # Request handling
@@ -201,43 +213,42 @@ class ToolkitServer:
         else:
             threading.Thread(target=self._handle_request, args=(question,), daemon=True).start()
 
-    def _handle_request(self, question: Mapping[str, Any]) -> None:
+    def _handle_request(self, request: Mapping[str, Any]) -> None:
         from chaoslib.exceptions import InterruptExecution
 
-        operation: Callable[[Mapping[str, Any]], dict[str, Any]] = getattr(self, f"_{question['op']}")
+        operation: Callable[[Mapping[str, Any]], dict[str, Any]] = getattr(self, f"_{request['op']}")
         try:
-            answer = operation(question)
+            response = operation(request)
         except InterruptExecution as error:
-            answer = {"interrupted": str(error) or "a control interrupted the execution"}
+            response = {"interrupted": str(error) or "a control interrupted the execution"}
         except BaseException as error:  # noqa: BLE001 - a response is needed even if an activity raises SystemExit
-            answer = {"error": _ERROR_NAMES.sub("", f"{error}") or type(error).__name__}
-        line = json.dumps({"id": question["id"], **_shorten_texts(answer)}, default=str)
+            response = {"error": _ERROR_NAMES.sub("", f"{error}") or type(error).__name__}
+        line = json.dumps({"id": request["id"], **_shorten_texts(response)}, default=str)
         with self._lock:
             self._output.write(line + "\n")
             self._output.flush()
 
-    def _check(self, question: Mapping[str, Any]) -> dict[str, Any]:
-        return {"complaints": list_complaints(question["experiment"], question["variables"])}
+    # The operations. `_handle_request` looks each one up by the `op` field of the request.
 
-    def _open(self, question: Mapping[str, Any]) -> dict[str, Any]:
-        play = self._opened_experiment = OpenedExperiment(
-            question["experiment"], question["variables"], question["dry"]
-        )
-        play.start_controls()
-        return {"secrets": play.known_secrets.values, "lost": play.missing_keys}
+    def _check(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        return {"complaints": list_complaints(request["experiment"], request["variables"])}
 
-    def _activity(self, question: Mapping[str, Any]) -> dict[str, Any]:
-        activity = question.get("activity") or find_activity(self._experiment.experiment, question["path"])
-        part = "rollbacks" if str(question.get("path", "")).startswith("rollbacks") else "run"
+    def _open(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        experiment = OpenedExperiment(request["experiment"], request["variables"], request["dry"])
+        self._opened_experiment = experiment
+        experiment.start_controls()
+        return {"secrets": experiment.known_secrets.values, "lost": experiment.missing_keys}
+
+    def _activity(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        activity = request.get("activity") or find_activity(self._experiment.experiment, request["path"])
+        part = "rollbacks" if str(request.get("path", "")).startswith("rollbacks") else "run"
         return self._experiment.run_activity(activity, part)
 
-    def _hypothesis(self, question: Mapping[str, Any]) -> dict[str, Any]:
-        return self._experiment.evaluate_hypothesis(question["sample"], question["when"])
+    def _hypothesis(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        return self._experiment.evaluate_hypothesis(request["sample"], request["when"])
 
-    def _control(self, question: Mapping[str, Any]) -> dict[str, Any]:
-        return self._experiment.apply_controls(
-            question["level"], question["scope"], question["path"], question["state"]
-        )
+    def _control(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        return self._experiment.apply_controls(request["level"], request["scope"], request["path"], request["state"])
 
     def _close(self, _: Mapping[str, Any]) -> dict[str, Any]:
         if self._opened_experiment is not None:
@@ -253,16 +264,17 @@ class ToolkitServer:
 def main() -> None:
     """Serve requests until stdin closes. Activities get an empty stdin, and their stdout is redirected to stderr."""
     sys.path.append(os.getcwd())  # Find local modules, but prefer installed ones.
-    with os.fdopen(os.dup(0)) as questions, os.fdopen(os.dup(1), "w") as answers:
+    with os.fdopen(os.dup(0)) as requests, os.fdopen(os.dup(1), "w") as responses:
         null_fd = os.open(os.devnull, os.O_RDONLY)
         os.dup2(null_fd, 0)
         os.dup2(2, 1)
-        server = ToolkitServer(answers)
-        for line in questions:
+        server = ToolkitServer(responses)
+        for line in requests:
             server.handle_question(json.loads(line))
     os._exit(0)  # Do not wait for threads that activities left running.
 
 
 if __name__ == "__main__":
+    # chaoslib imports this module by name to call `given`. Reuse the running copy instead of loading a second one.
     sys.modules[f"{__package__}.chaoslib_child"] = sys.modules["__main__"]
     main()

@@ -23,9 +23,10 @@ LIB_VERSION = "1.44.0"  # The version whose journal format is written.
 
 def build_journal(run: Run) -> dict[str, Any]:
     """Return the journal as a JSON-serializable dict."""
-    runtime = run.experiment.runtime
-    before = run.steady_before if runtime.asks_before else None
-    zero = run.samples[0].t if run.samples else 0.0
+    origin = run.samples[0].t if run.samples else 0.0
+    method = [activity for activity in run.played if activity.part == "method"]
+    reverts = [_build_revert_activity(mark) for mark in run.marks if mark.what == RunEvent.REVERT_FINISHED]
+    rollbacks = [activity for activity in run.played if activity.part == "rollbacks"]
     return {
         "chaoslib-version": LIB_VERSION,
         "platform": platform.platform(),
@@ -36,23 +37,22 @@ def build_journal(run: Run) -> dict[str, Any]:
         "duration": round(run.ended_wall - run.began_wall, 3),
         "status": _find_status(run),
         "deviated": run.status is Status.REJECTED and not run.failed_fast,
-        "steady_states": {
-            "before": _build_hypothesis_state(run, before, run.hypothesis[0]),
-            "after": _build_hypothesis_state(
-                run, _is_hypothesis_met(run) if runtime.asks_after else None, run.hypothesis[1]
-            ),
-            "during": [_build_hypothesis_state(run, state.met, state) for state in run.during],
-        },
-        "run": [_build_entry(run, p, zero) for p in run.played if p.part == "method"],
-        "rollbacks": [
-            *(
-                _build_entry(run, _build_revert_activity(m), zero)
-                for m in run.marks
-                if m.what == RunEvent.REVERT_FINISHED
-            ),
-            *(_build_entry(run, p, zero) for p in run.played if p.part == "rollbacks"),
-        ],
+        "steady_states": _build_steady_states(run),
+        "run": [_build_entry(run, activity, origin) for activity in method],
+        "rollbacks": [_build_entry(run, activity, origin) for activity in (*reverts, *rollbacks)],
         "chaos-console": _build_facts(run),
+    }
+
+
+def _build_steady_states(run: Run) -> dict[str, Any]:
+    runtime = run.experiment.runtime
+    is_met_before = run.steady_before if runtime.asks_before else None
+    is_met_after = _is_hypothesis_met(run) if runtime.asks_after else None
+    state_before, state_after = run.hypothesis
+    return {
+        "before": _build_hypothesis_state(run, is_met_before, state_before),
+        "after": _build_hypothesis_state(run, is_met_after, state_after),
+        "during": [_build_hypothesis_state(run, state.met, state) for state in run.during],
     }
 
 
@@ -115,10 +115,10 @@ def _build_facts(run: Run) -> RunFacts:
 def _find_status(run: Run) -> str:
     """Return the Chaos Toolkit status. A failed gate or an unmeasured criterion maps to `failed`."""
     state_before = run.hypothesis[0]
-    is_gated = run.steady_before is False and state_before is not None and not state_before.met
-    if run.refused and not is_gated:
+    failed_hypothesis_before = run.steady_before is False and state_before is not None and not state_before.met
+    if run.refused and not failed_hypothesis_before:
         return "aborted"
-    if run.toolkit_status != "completed" or is_gated:
+    if run.toolkit_status != "completed" or failed_hypothesis_before:
         return run.toolkit_status
     return "failed" if run.status is Status.FAILED else "completed"
 
@@ -128,7 +128,7 @@ def _is_hypothesis_met(run: Run) -> bool | None:
     if run.steady_before is not True or run.toolkit_status == "interrupted":
         return None
     state_after = run.hypothesis[1]
-    if state_after is not None and not any(i.injects for i in run.experiment.method):
+    if state_after is not None and not any(step.injects for step in run.experiment.method):
         return state_after.met
     return run.steady_after is not False and run.status is not Status.REJECTED
 
@@ -146,19 +146,15 @@ def _build_hypothesis_state(
     hypothesis = run.experiment.raw.get("steady-state-hypothesis")
     declared_probes: Sequence[Any] = hypothesis.get("probes", ()) if isinstance(hypothesis, Mapping) else ()
     results = probed_state.probes if probed_state is not None else ()
-    return {
-        "steady_state_met": is_met,
-        "probes": [
-            {
-                "activity": probe,
-                "status": "failed" if result.failed else "succeeded",
-                "output": result.message,
-                "tolerance_met": result.met is True,
-            }
-            for probe, result in zip(declared_probes, results, strict=False)
-            if result.met is not None
-        ],
-    }
+    probes = []
+    for probe, result in zip(declared_probes, results, strict=False):
+        if result.met is None:  # Skipped, because an earlier probe failed.
+            continue
+        status = "failed" if result.failed else "succeeded"
+        probes.append(
+            {"activity": probe, "status": status, "output": result.message, "tolerance_met": result.met is True}
+        )
+    return {"steady_state_met": is_met, "probes": probes}
 
 
 def _build_revert_activity(mark: RunMark) -> PlayedActivity:
@@ -175,16 +171,19 @@ def _build_revert_activity(mark: RunMark) -> PlayedActivity:
     )
 
 
-def _build_entry(run: Run, played_activity: PlayedActivity, zero: float) -> dict[str, Any]:
+def _build_entry(run: Run, played_activity: PlayedActivity, origin: float) -> dict[str, Any]:
+    """Return the journal entry for an activity. `origin` is the session time that corresponds to `run.began_wall`."""
     entry: dict[str, Any] = {
         "activity": dict(played_activity.activity),
         "output": played_activity.message,
         "status": "succeeded" if played_activity.succeeded else "failed",
-        "start": _format_iso_time(run.began_wall + played_activity.began - zero),
-        "end": _format_iso_time(run.began_wall + played_activity.ended - zero),
+        "start": _format_iso_time(run.began_wall + played_activity.began - origin),
+        "end": _format_iso_time(run.began_wall + played_activity.ended - origin),
         "duration": round(played_activity.ended - played_activity.began, 3),
     }
-    return entry if played_activity.succeeded else {**entry, "exception": [played_activity.message]}
+    if not played_activity.succeeded:
+        entry["exception"] = [played_activity.message]
+    return entry
 
 
 def _format_iso_time(wall: float) -> str:

@@ -13,7 +13,7 @@ import json
 import os
 import shutil
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from msgspec import to_builtins
@@ -31,6 +31,9 @@ KILL_TIMEOUT_S = 2.0  # A process blocked on a dead mount can survive SIGKILL.
 MAX_STDERR_BYTES_PER_S = 10_000_000
 CHILD_MODULE = f"{__package__}.chaoslib_child"
 _MAX_ANSWER_BYTES = 1 << 26
+_STDERR_CHUNK_BYTES = 1 << 16
+_MAX_ACTIVITY_TIMEOUT_S = 600
+_TIMEOUT_GRACE_S = 5  # chaoslib enforces an activity's own timeout, so give it time to report that first.
 
 
 class ToolkitProcess:
@@ -45,17 +48,17 @@ class ToolkitProcess:
         self._process: asyncio.subprocess.Process | None = None
         self._reader_tasks: list[asyncio.Task[None]] = []
         self._pending_requests: dict[int, asyncio.Future[Mapping[str, Any]]] = {}
-        self._numbers = itertools.count()
+        self._request_ids = itertools.count()
         self._last_error_line = ""
         self._open_lock = asyncio.Lock()
         self._is_open = False
 
     async def list_complaints(self) -> list[tuple[str, str]]:
         """Return chaoslib's validation errors as (field path, message) pairs. Raises RuntimeError on failure."""
-        answer = await self._request(
+        reply = await self._request(
             START_TIMEOUT_S, op="check", experiment=self._experiment, variables=self._get_variables()
         )
-        return [(clean_line(path, 200), _format_line(message)) for path, message in answer["complaints"]]
+        return [(clean_line(path, 200), _format_line(message)) for path, message in reply["complaints"]]
 
     async def open(self) -> tuple[str, ...]:
         """Load the configuration, secrets and controls, and register the secrets for redaction.
@@ -65,16 +68,16 @@ class ToolkitProcess:
         async with self._open_lock:
             if self._is_open and self._alive:
                 return ()
-            answer = await self._request(
+            reply = await self._request(
                 START_TIMEOUT_S + DEADLINE_S,
                 op="open",
                 experiment=self._experiment,
                 variables=self._get_variables(),
                 dry=self._runtime.dry,
             )
-            register_secret(*answer["secrets"])
+            register_secret(*reply["secrets"])
             self._is_open = True
-            return tuple(clean_line(key, 120) for key in answer["lost"])
+            return tuple(clean_line(key, 120) for key in reply["lost"])
 
     async def perform_activity(self, activity: Mapping[str, Any], path: str = "") -> str:
         """Run one activity and return its output as a single line.
@@ -111,8 +114,11 @@ class ToolkitProcess:
         seconds = sum(_get_timeout(p) + _sum_pauses(p) for p in probes if isinstance(p, Mapping))
         state = await self._request(seconds, op="hypothesis", sample=to_builtins(sample), when=phase)
         runs = state.get("probes") or []
-        results = tuple(_build_result(probe, runs[n] if n < len(runs) else None) for n, probe in enumerate(probes))
-        return HypothesisState(bool(state.get("steady_state_met")), results)
+        results = []
+        for index, probe in enumerate(probes):
+            run = runs[index] if index < len(runs) else None  # chaoslib stops at the first probe that fails.
+            results.append(_build_result(probe, run))
+        return HypothesisState(bool(state.get("steady_state_met")), tuple(results))
 
     async def apply_controls(
         self, level: str, scope: str, path: str = "", state: Mapping[str, Any] | None = None
@@ -138,22 +144,23 @@ class ToolkitProcess:
     def _get_variables(self) -> Mapping[str, Any]:
         return dict(self._runtime.variables)
 
-    async def _request(self, seconds: float, **question: Any) -> Mapping[str, Any]:
+    async def _request(self, seconds: float, **fields: Any) -> Mapping[str, Any]:
         process = await self._ensure_started()
-        number = next(self._numbers)
-        answer = self._pending_requests[number] = asyncio.get_running_loop().create_future()
+        request_id = next(self._request_ids)
+        pending_reply = asyncio.get_running_loop().create_future()
+        self._pending_requests[request_id] = pending_reply
         assert process.stdin is not None, "it was started with a pipe"
         try:
-            process.stdin.write(json.dumps({"id": number, **question}, default=str).encode() + b"\n")
-            async with asyncio.timeout(seconds + 5):  # chaoslib enforces the activity's own timeout.
+            process.stdin.write(json.dumps({"id": request_id, **fields}, default=str).encode() + b"\n")
+            async with asyncio.timeout(seconds + _TIMEOUT_GRACE_S):
                 with contextlib.suppress(ConnectionError):  # `_read_responses` reports the process exit.
                     await process.stdin.drain()
-                reply: Mapping[str, Any] = await answer
+                reply: Mapping[str, Any] = await pending_reply
         except TimeoutError as error:
             await self._end_process("the process was killed because another activity did not finish")
             raise RuntimeError(f"timed out after {seconds:g}s") from error
         finally:
-            self._pending_requests.pop(number, None)
+            self._pending_requests.pop(request_id, None)
         if "interrupted" in reply:
             raise RunInterruptedError(_format_line(reply["interrupted"]) or "a control interrupted the execution")
         if "error" in reply:
@@ -197,9 +204,9 @@ class ToolkitProcess:
     async def _read_errors(self, process: asyncio.subprocess.Process) -> None:
         """Drain stderr so that the subprocess never blocks on it. Keep the last line, which may explain an exit."""
         assert process.stderr is not None, "it was started with a pipe"
-        while chunk := await process.stderr.read(1 << 16):
-            words = chunk.decode(errors="replace").strip().rpartition("\n")[2]
-            self._last_error_line = words or self._last_error_line
+        while chunk := await process.stderr.read(_STDERR_CHUNK_BYTES):
+            last_line = chunk.decode(errors="replace").strip().rpartition("\n")[2]
+            self._last_error_line = last_line or self._last_error_line
             await asyncio.sleep(len(chunk) / MAX_STDERR_BYTES_PER_S)
 
     def _fail_all(self, reason: str) -> None:
@@ -230,20 +237,20 @@ class ToolkitProcess:
 async def perform_activity(experiment: Mapping[str, Any], activity: Mapping[str, Any]) -> str:
     """Run one activity in a temporary subprocess. See `ToolkitProcess.perform_activity`."""
     _refuse_missing_command(activity.get("provider"))
-    async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment))) as alone:
-        return await alone.toolkit.perform_activity(activity)
+    async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment))) as closing:
+        return await closing.toolkit.perform_activity(activity)
 
 
 async def evaluate_hypothesis(experiment: Mapping[str, Any], sample: Sample) -> HypothesisState | None:
     """Evaluate the hypothesis in a temporary subprocess. See `ToolkitProcess.evaluate_hypothesis`."""
-    async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment))) as alone:
-        return await alone.toolkit.evaluate_hypothesis(sample)
+    async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment))) as closing:
+        return await closing.toolkit.evaluate_hypothesis(sample)
 
 
 async def list_complaints(experiment: Mapping[str, Any], runtime: Runtime | None = None) -> list[tuple[str, str]]:
     """Validate an experiment in a temporary subprocess. See `ToolkitProcess.list_complaints`."""
-    async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment, runtime))) as alone:
-        return await alone.toolkit.list_complaints()
+    async with contextlib.aclosing(_ClosingToolkit(ToolkitProcess(experiment, runtime))) as closing:
+        return await closing.toolkit.list_complaints()
 
 
 class _ClosingToolkit:
@@ -267,24 +274,34 @@ def _build_result(probe: Any, run: Mapping[str, Any] | None) -> ProbeResult:
 
 def _get_timeout(activity: Mapping[str, Any]) -> float:
     provider = activity.get("provider")
-    inner = provider.get("timeout") if isinstance(provider, Mapping) else None
-    for limit in (inner, activity.get("timeout")):
-        if isinstance(limit, (int, float)) and not isinstance(limit, bool) and 0 < limit <= 600:
-            return float(limit)
+    provider_timeout = provider.get("timeout") if isinstance(provider, Mapping) else None
+    for timeout in (provider_timeout, activity.get("timeout")):
+        if isinstance(timeout, bool) or not isinstance(timeout, (int, float)):
+            continue
+        if 0 < timeout <= _MAX_ACTIVITY_TIMEOUT_S:
+            return float(timeout)
     return DEADLINE_S
 
 
 def _sum_pauses(activity: Mapping[str, Any]) -> float:
     """Return a probe's total pause time in seconds. An unresolved variable counts as `DEADLINE_S`."""
     pauses = activity.get("pauses")
-    all_pauses: Sequence[Any] = list(pauses.values()) if isinstance(pauses, Mapping) else ()
-    return sum(float(p) if isinstance(p, (int, float)) else DEADLINE_S for p in all_pauses)
+    if not isinstance(pauses, Mapping):
+        return 0
+    total_s = 0.0
+    for pause in pauses.values():
+        total_s += float(pause) if isinstance(pause, (int, float)) else DEADLINE_S
+    return total_s
 
 
 def _refuse_missing_command(provider: Any) -> None:
     """Raise RuntimeError if the command does not exist. chaoslib would try to run a command named `None`."""
-    path = provider.get("path") if isinstance(provider, Mapping) and provider.get("type") == "process" else None
-    if isinstance(path, str) and "${" not in path and shutil.which(os.path.expanduser(path)) is None:
+    if not isinstance(provider, Mapping) or provider.get("type") != "process":
+        return
+    path = provider.get("path")
+    if not isinstance(path, str) or "${" in path:  # Variables are substituted later, in the subprocess.
+        return
+    if shutil.which(os.path.expanduser(path)) is None:
         raise RuntimeError(f"{_format_line(path)}: command not found")
 
 
@@ -293,9 +310,10 @@ def _refuse_errors(activity: Mapping[str, Any], output: Any) -> None:
     if activity.get("type") != "action" or not isinstance(output, Mapping):
         return
     status = output.get("status")
-    if "stderr" in output and status:
+    is_process = "stderr" in output
+    if is_process and status:
         raise RuntimeError(f"exit code {status}: {_format_line(output['stderr'])}")
-    if "stderr" not in output and isinstance(status, int) and status >= 400:
+    if not is_process and isinstance(status, int) and status >= 400:
         raise RuntimeError(f"HTTP {status}")
 
 

@@ -7,7 +7,7 @@ mangle unrelated text, so the entire output of any activity that receives it is 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from console.util.secrets import MIN_SECRET_LENGTH
@@ -25,44 +25,59 @@ class ExperimentSecrets:
     def __init__(
         self, configuration: Mapping[str, Any], secrets: Mapping[str, Any], declared_configuration: Mapping[str, Any]
     ) -> None:
-        groups = {k: v if isinstance(v, Mapping) else {k: v} for k, v in secrets.items()}
-        named_secrets = [(str(n), v) for group in groups.values() for n, v in group.items()]
-        named_secrets += [
-            (str(n), v) for n, v in configuration.items() if is_secret(str(n), declared_configuration.get(n))
-        ]
-        self.values = sorted({leaf for _, v in named_secrets for leaf in _iterate_leaves(v)})
-        self._short_names = {
-            n for n, v in named_secrets if any(len(leaf) < MIN_SECRET_LENGTH for leaf in _iterate_leaves(v))
-        }
-        self._short_groups = {k for k, group in groups.items() if self._short_names & {str(n) for n in group}}
-        self._has_short_configuration = bool(self._short_names & {str(n) for n in configuration})
+        # A secret outside any group forms a group of its own.
+        groups: dict[str, Mapping[Any, Any]] = {}
+        for name, value in secrets.items():
+            groups[name] = value if isinstance(value, Mapping) else {name: value}
+
+        named_secrets: list[tuple[Any, Any]] = []
+        for group in groups.values():
+            named_secrets.extend(group.items())
+        for name, value in configuration.items():
+            if is_secret(str(name), declared_configuration.get(name)):
+                named_secrets.append((name, value))
+
+        values: set[str] = set()
+        self._short_names: set[str] = set()
+        for name, value in named_secrets:
+            for leaf in _iterate_leaves(value):
+                values.add(leaf)
+                if len(leaf) < MIN_SECRET_LENGTH:
+                    self._short_names.add(str(name))
+        self.values = sorted(values)
+        self._short_groups = {name for name, group in groups.items() if self._has_short_name(group)}
+        self._has_short_configuration = self._has_short_name(configuration)
+
+    def _has_short_name(self, names: Iterable[Any]) -> bool:
+        """Return whether any of these names belongs to a short secret."""
+        return any(str(name) in self._short_names for name in names)
 
     def has_short_secret(self, activity: Any) -> bool:
         """Return whether an activity receives a secret that is too short to redact from its output."""
         provider = activity.get("provider") if isinstance(activity, Mapping) else None
         if not self._short_names or not isinstance(provider, Mapping):
             return False
+        if self._short_names & _find_variable_names(activity):
+            return True
         groups = provider.get("secrets")
-        requested_groups = {str(g) for g in groups} if isinstance(groups, (list, tuple)) else set()
-        python = provider.get("type") == "python"  # Python activities can read the entire configuration.
-        return bool(
-            self._short_names & _find_variable_names(activity)
-            or requested_groups & self._short_groups
-            or (python and self._has_short_configuration)
-        )
+        if isinstance(groups, (list, tuple)) and any(str(group) in self._short_groups for group in groups):
+            return True
+        # Python activities can read the entire configuration.
+        return provider.get("type") == "python" and self._has_short_configuration
 
 
 def remove_inline_secrets(experiment: Mapping[str, Any]) -> dict[str, Any]:
     """Return a copy of the experiment that is safe to store, with plain-text secrets redacted."""
-    whole_experiment = dict(experiment)
-    if isinstance(whole_experiment.get("secrets"), Mapping):
-        whole_experiment["secrets"] = {k: _hide_value(v) for k, v in whole_experiment["secrets"].items()}
-    if isinstance(whole_experiment.get("configuration"), Mapping):
-        whole_experiment["configuration"] = {
-            k: REDACTED_TEXT if is_secret(str(k), v) and not isinstance(v, Mapping) else v
-            for k, v in whole_experiment["configuration"].items()
-        }
-    return whole_experiment
+    redacted = dict(experiment)
+    if isinstance(redacted.get("secrets"), Mapping):
+        redacted["secrets"] = {name: _hide_value(value) for name, value in redacted["secrets"].items()}
+    if isinstance(redacted.get("configuration"), Mapping):
+        configuration = dict(redacted["configuration"])
+        for name, value in redacted["configuration"].items():
+            if is_secret(str(name), value) and not isinstance(value, Mapping):
+                configuration[name] = REDACTED_TEXT
+        redacted["configuration"] = configuration
+    return redacted
 
 
 def restore_inline_secrets(written_document: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
@@ -70,22 +85,27 @@ def restore_inline_secrets(written_document: Mapping[str, Any], file: Mapping[st
 
     Raises KeyError if the original no longer contains them.
     """
-    return {
-        k: _restore_value(v, file, k) if k in ("secrets", "configuration") else v for k, v in written_document.items()
-    }
+    restored = dict(written_document)
+    for key, value in written_document.items():
+        if key in ("secrets", "configuration"):
+            restored[key] = _restore_value(value, file, key)
+    return restored
 
 
-def _restore_value(value: Any, holder: Any, key: str) -> Any:
+def _restore_value(value: Any, original_parent: Any, key: str) -> Any:
     if isinstance(value, Mapping):
-        return {k: _restore_value(v, holder[key], k) for k, v in value.items()}
-    return holder[key] if value == REDACTED_TEXT else value
+        return {k: _restore_value(v, original_parent[key], k) for k, v in value.items()}
+    return original_parent[key] if value == REDACTED_TEXT else value
 
 
 def _hide_value(value: Any) -> Any:
     if not isinstance(value, Mapping):
         return REDACTED_TEXT
     if "type" in value:  # A reference to a secret, not the secret itself.
-        return {k: REDACTED_TEXT if k == "default" else v for k, v in value.items()}
+        reference = dict(value)
+        if "default" in reference:
+            reference["default"] = REDACTED_TEXT
+        return reference
     return {k: _hide_value(v) for k, v in value.items()}
 
 
@@ -109,9 +129,12 @@ def _iterate_leaves(value: Any) -> Iterator[str]:
 def _find_variable_names(value: Any) -> set[str]:
     """Return the names of all `${name}` and `$name` references in a value."""
     if isinstance(value, str):
-        return {a or b for a, b in _VARIABLE_PATTERN.findall(value)}
+        return {braced or bare for braced, bare in _VARIABLE_PATTERN.findall(value)}
+    names: set[str] = set()
     if isinstance(value, Mapping):
-        return {n for item in value.values() for n in _find_variable_names(item)}
-    if not isinstance(value, (list, tuple)):
-        return set()
-    return {name for item in value for name in _find_variable_names(item)}
+        for item in value.values():
+            names |= _find_variable_names(item)
+    elif isinstance(value, (list, tuple)):
+        for item in value:
+            names |= _find_variable_names(item)
+    return names

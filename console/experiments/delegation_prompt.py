@@ -1,14 +1,13 @@
 """Drafts an experiment file from a request written in Markdown, such as a brief from `brief.py`.
 
-The draft uses what the text states and lists missing fields instead of guessing them. Fields may appear in any order,
-as a heading, as `**Name:** value`, as `- Name: value`, or as a name followed by a list.
+The draft uses what the text states and lists missing fields instead of guessing them. `prompt_fields.py` splits the
+text into fields, and this module interprets them.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from typing import Any
 
 from msgspec import Struct
@@ -22,8 +21,12 @@ from console.util.safe_output import clean_line, strip_unprintable
 from . import criteria
 from .brief import DEFAULT_ABORT, NOBODY_ON_CALL, NOTHING_KNOWN
 from .file_format import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS, RESTORE_PHASE, build_action
+from .prompt_fields import MAX_LINES, PromptFields
 
 MAX_TEXT_LENGTH = 20_000
+_MAX_FULL_TEXT_LENGTH = 50_000  # For searches across the whole request.
+_MAX_TASK_LENGTH = 500
+_DEFAULT_DURATION_S = 60
 _SENTENCE_END = re.compile(r"(?<=[.!?])\s+|\n")
 _PATTERN_BY_FIELD = {
     "injection": r"^(?:please |let's |(?:i|we)(?: want| would like|'d like) to )?((?:inject|add|kill|crash|pause|freeze"
@@ -33,18 +36,6 @@ _PATTERN_BY_FIELD = {
     "environment": r"^(?!.*(?:\bnot\b|n't|\bnever\b))"
     r".*?\b((?:on|in|against) (?:the |our )?(?:staging|production|test)\b.*)",
 }
-MAX_LINES = 500
-MAX_LINE_LENGTH = 2000
-_HEADING = re.compile(r"\s{0,3}#{1,6}\s+(.+)")
-_ITEM_MARK = re.compile(r"(\s*)(?:[-*+]|\d+[.)])\s+(?:\[[ xX]\]\s+)?")
-_LABEL = re.compile(r"([A-Za-z][\w-]*(?: [\w-]+){0,4}):(?:\s+|$)")
-_NEXT_LABEL = re.compile(r"(?<=\.)\s+(?=[A-Z][a-z]+(?: [a-z]+)?: )")  # Splits `Type: Data. Scope: load.`
-_SECTION_NAME = re.compile(
-    r"(?i)context|background|objective|hypothesis|failure injection|safety(?: constraints)?|files|expected output"
-    r"|success criteria|rollback(?: plan)?|abort(?: if| conditions)|blast radius|duration|environment|monitoring"
-)
-_ONE_LINE_LABEL = re.compile(r"(?i)on[ _-]call(?: contact)?")  # These labels never continue on the next line.
-_TITLE_PREFIX = re.compile(r"(?i)^(brief|task|(chaos )?experiment)\s*:\s*")
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b[^.]{0,500}\bshould\b(?:[^.]|\.\d)*", re.IGNORECASE)
 _SECONDS_PATTERN = re.compile(r"\b(\d{1,4}(?:\.\d+)?)[\s-]*(s|sec|seconds?|min|minutes?)\b", re.IGNORECASE)
 _TARGETS_PATTERN = re.compile(
@@ -98,105 +89,8 @@ _INFRASTRUCTURE_FAMILIES = ("process", "network", "resource")
 def find_in_sentences(field: str, text: str) -> list[str]:
     """Return the sentence fragments that state a field: injection, abort, expectation or environment."""
     sentences = (s.strip(" -*.!") for s in _SENTENCE_END.split(text[:MAX_TEXT_LENGTH]))
-    matches = (re.match(_PATTERN_BY_FIELD[field], message, re.IGNORECASE) for message in sentences)
+    matches = (re.match(_PATTERN_BY_FIELD[field], sentence, re.IGNORECASE) for sentence in sentences)
     return [match[1] for match in matches if match]
-
-
-@dataclass
-class PromptField:
-    """A heading or label in a request, with the text under it."""
-
-    name: str
-    heading: PromptField | None = None  # For a label, the heading above it.
-    # `lines` holds all of the field's text, and `items` only the list entries.
-    lines: list[str] = field(default_factory=list)
-    items: list[str] = field(default_factory=list)
-    used: bool = False  # Whether the draft has consumed this field.
-
-    @property
-    def text(self) -> str:
-        """All lines joined into one string."""
-        return " ".join(self.lines)
-
-
-class PromptFields:
-    """Parses a request into its title and fields."""
-
-    def __init__(self, text: str) -> None:
-        self.title = ""
-        self.text = text
-        self._heading = PromptField("")
-        self._fields = [self._heading]
-        self._label: PromptField | None = None  # The label that the next lines may continue.
-        self._label_depth = -1
-        lines = text.splitlines()
-        self.is_cut = len(lines) > MAX_LINES
-        for line in lines[:MAX_LINES]:
-            self._add_line(line[:MAX_LINE_LENGTH].replace("**", "").replace("`", ""))
-
-    def _add_line(self, line: str) -> None:
-        if heading := _HEADING.match(line):
-            name = heading[1].strip(" #")
-            self.title = self.title or ("" if _SECTION_NAME.fullmatch(name) else _TITLE_PREFIX.sub("", name))
-            name, _, value = name.partition(":")
-            is_title = len(self._fields) == 1
-            self._heading = PromptField(name, lines=[value.strip()] if value and not is_title else [])
-            self._label = None
-            self._fields.append(self._heading)
-            return
-        mark = _ITEM_MARK.match(line)
-        text, depth = (line[mark.end() :].strip(), len(mark[1])) if mark else (line.strip(), -1)
-        if not text:
-            self._label = self._label if self._label and not self._label.lines else None
-            return
-        if self._label and depth <= self._label_depth and (mark or _LABEL.match(text)):
-            self._label = None
-        if self._label and self._label.lines and not mark and _ONE_LINE_LABEL.fullmatch(self._label.name):
-            self._label = None
-        for owner in filter(None, (self._heading, self._label)):
-            owner.lines.append(text)
-            if mark:
-                owner.items.append(text)
-        is_nested = self._label is not None
-        for part in _NEXT_LABEL.split(text):
-            if label := _LABEL.match(part):
-                self._fields.append(PromptField(label[1], self._heading, list(filter(None, [part[label.end() :]]))))
-                if not is_nested:
-                    self._label = self._fields[-1]
-                    self._label_depth = depth
-
-    def _find_fields(self, pattern: str, keep: bool = False) -> list[PromptField]:
-        """Return the fields whose full name matches the pattern, ignoring case."""
-        matching_fields = [
-            f for f in self._fields if f.lines and re.fullmatch(pattern, re.sub("[_-]", " ", f.name.lower()))
-        ]
-        for prompt_field in matching_fields:
-            prompt_field.used = prompt_field.used or not keep
-        return matching_fields
-
-    def find_text(self, pattern: str, *, keep: bool = False) -> str:
-        """Return the text of the fields whose name matches the pattern.
-
-        Args:
-            keep: Leave the fields marked as unused, because the caller needs only part of the text.
-        """
-        return " ".join(f.text for f in self._find_fields(pattern, keep))
-
-    def list_entries(self, pattern: str) -> list[str]:
-        """Return the list items of the matching fields. A field without a list is split at semicolons."""
-        entries = (entry for f in self._find_fields(pattern) for entry in f.items or f.text.split(";"))
-        return list(dict.fromkeys(filter(None, (clean_line(entry, 300).strip(" .") for entry in entries))))
-
-    def list_unused(self) -> list[str]:
-        """Return the text that no lookup has consumed, prefixed with its heading."""
-        used_fields = [f for f in self._fields if f.used]
-        taken_lines = {line for f in used_fields for line in (*f.lines, f"{f.name}:", f"{f.name}: {f.lines[0]}")}
-        unused_fields = []
-        for heading in (f for f in self._fields if f.heading is None and not f.used):
-            parts = (part for line in heading.lines if line not in taken_lines for part in _NEXT_LABEL.split(line))
-            if remaining_text := "; ".join(part for part in parts if part not in taken_lines):
-                unused_fields.append(f"{heading.name}: {remaining_text}" if heading.name else remaining_text)
-        return unused_fields
 
 
 class ExperimentDraft(Struct, frozen=True):
@@ -212,49 +106,79 @@ def draft_experiment(text: str) -> ExperimentDraft:
     """Draft an experiment from the text of a request."""
     text = strip_unprintable(text).replace("\N{NO-BREAK SPACE}", " ")  # Common in text pasted from a terminal or chat.
     prompt = PromptFields(text)
-    own_block = _read_required_fields(prompt, " ".join(text[:50_000].split()))
+    full_text = " ".join(text[:_MAX_FULL_TEXT_LENGTH].split())
+    own_block = _read_required_fields(prompt, full_text)
     kind = _find_kind(prompt)
-    derived_fields = {
-        name: value for name, value in _derive_fields(own_block, kind).items() if own_block[name] == FILL_IN
-    }
-    own_block |= derived_fields
+
+    inference_notes = []
+    for name, value in _derive_fields(own_block, kind).items():
+        if own_block[name] == FILL_IN:
+            own_block[name] = value
+            inference_notes.append(f"{name}: not specified; inferred from the fault and its target")
+
     gaps = [f"{name}: {REQUIRED_FIELDS[name]}" for name in REQUIRED_FIELDS if own_block[name] == FILL_IN]
-    own_block |= {name: value for name, value in _read_optional_fields(prompt, gaps).items() if value}
+    optional_fields = _read_optional_fields(prompt, gaps)
+    own_block |= {name: value for name, value in optional_fields.items() if value}
     if kind is None:
         gaps.append(f"method: no fault specified; use one of {', '.join(FAULTS)}")
     if prompt.is_cut:
         gaps.append(f"only the first {MAX_LINES} lines were read")
-    duration = 60 if own_block["duration"] == FILL_IN else own_block["duration"]
-    arguments = {"kind": kind or FILL_IN, "target": own_block["target_component"], "duration": duration}
-    if kind is not None and (params := _find_params(kind, f"{prompt.find_text('fault')} {_find_injection(prompt)}")):
-        arguments["params"] = params
-    task = _TASK_PATTERN.match(text[:500].strip().partition("\n")[0])
-    task_text = task[1] if task else ""
-    title = prompt.title or task_text[:1].upper() + task_text[1:]
-    title = title or (f"{kind} on {arguments['target']}" if FILL_IN not in arguments.values() else "")
+
+    arguments = _build_injection_arguments(prompt, own_block, kind)
+    title = _choose_title(prompt, arguments)
     stated_texts = [
         prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)
     ]
-    outputs = [entry for entry in prompt.list_entries("expected output") if not _FIGURE_PATTERN.search(entry)]
-    unused_fields = list(prompt.list_unused())
-    if outputs:
-        unused_fields.append(f"Expected output: {'; '.join(outputs)}")
+    unused_texts = _list_unused_texts(prompt)  # Must come after all other lookups, which mark fields as used.
+    description = "\n".join(clean_line(part, 2000) for part in (*stated_texts, *unused_texts) if part)
     data = {
         "title": clean_line(title, 200) or FILL_IN,
-        "description": "\n".join(clean_line(part, 2000) for part in (*stated_texts, *unused_fields) if part) or FILL_IN,
+        "description": description or FILL_IN,
         "configuration": {},
         "method": [build_action(f"inject-{kind or 'fault'}", "inject", arguments)],
         "rollbacks": [build_action("revert-all", "revert_all")],
         "runtime": {"rollbacks": {"strategy": "always"}},
         "extensions": [own_block],
     }
+
     gaps += [f"{name}: missing: a string" for name in ("title", "description") if data[name] == FILL_IN]
-    notes = tuple(
+    description_notes = [
         f"kept in the description, enforced only if the file has a matching field: {clean_line(part, 100)}"
-        for part in unused_fields
-    )
-    notes += tuple(f"{name}: not specified; inferred from the fault and its target" for name in derived_fields)
-    return ExperimentDraft(data, tuple(gaps), notes)
+        for part in unused_texts
+    ]
+    return ExperimentDraft(data, tuple(gaps), (*description_notes, *inference_notes))
+
+
+def _build_injection_arguments(prompt: PromptFields, own_block: dict[str, Any], kind: str | None) -> dict[str, Any]:
+    duration = _DEFAULT_DURATION_S if own_block["duration"] == FILL_IN else own_block["duration"]
+    arguments = {"kind": kind or FILL_IN, "target": own_block["target_component"], "duration": duration}
+    if kind is not None:
+        params = _find_params(kind, f"{prompt.find_text('fault')} {_find_injection(prompt)}")
+        if params:
+            arguments["params"] = params
+    return arguments
+
+
+def _choose_title(prompt: PromptFields, injection_arguments: dict[str, Any]) -> str:
+    """Return the request's own title, or else the task in its first line, or else the fault and its target."""
+    if prompt.title:
+        return prompt.title
+    first_line = prompt.text[:_MAX_TASK_LENGTH].strip().partition("\n")[0]
+    if match := _TASK_PATTERN.match(first_line):
+        task = match[1]
+        return task[:1].upper() + task[1:]
+    if FILL_IN in injection_arguments.values():
+        return ""
+    return f"{injection_arguments['kind']} on {injection_arguments['target']}"
+
+
+def _list_unused_texts(prompt: PromptFields) -> list[str]:
+    """Return the parts of the request that no field of the draft represents."""
+    outputs = [entry for entry in prompt.list_entries("expected output") if not _FIGURE_PATTERN.search(entry)]
+    unused_texts = prompt.list_unused()
+    if outputs:
+        unused_texts.append(f"Expected output: {'; '.join(outputs)}")
+    return unused_texts
 
 
 def _derive_fields(own_block: dict[str, Any], kind: str | None) -> dict[str, Any]:
@@ -269,16 +193,15 @@ def _derive_fields(own_block: dict[str, Any], kind: str | None) -> dict[str, Any
 
 def _read_required_fields(prompt: PromptFields, full_text: str) -> dict[str, Any]:
     """Return the required extension fields, with FILL IN for those that the request does not specify."""
-    match = _HYPOTHESIS_PATTERN.search(full_text)
-    hypothesis = prompt.find_text("hypothesis").strip('"') or (match[0] if match else "")
+    hypothesis = _find_hypothesis(prompt, full_text)
     environment = prompt.find_text(r"(\w+ )?environment") or " ".join(find_in_sentences("environment", prompt.text))
-    limit = _find_target_count(prompt, full_text)
+    max_targets = _find_target_count(prompt, full_text)
     stated_fields = {
         "experiment_type": _find_choice(prompt.find_text("(experiment )?type"), EXPERIMENT_TYPES),
         "target_component": _find_target(prompt),
-        "hypothesis": hypothesis and f"{clean_line(hypothesis, 1000).strip(' .')}.",
+        "hypothesis": hypothesis,
         "environment": _find_choice(environment, ENVIRONMENTS),
-        "blast_radius": limit and {"max_targets": limit},
+        "blast_radius": {"max_targets": max_targets} if max_targets else None,
         "duration": _find_duration(prompt, full_text),
         "rollback_plan": prompt.list_entries(r"rollback( \w+)?"),
     }
@@ -287,66 +210,102 @@ def _read_required_fields(prompt: PromptFields, full_text: str) -> dict[str, Any
 
 def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, Any]:
     """Return the optional fields. Each condition that cannot be parsed is added to `gaps`."""
+    abort_entries = _read_abort_conditions(prompt, gaps)
+    success_criteria = _read_success_criteria(prompt, gaps)
+    on_call = prompt.find_text("on call( contact)?").strip(" .")
+    fields = {
+        "abort_if": abort_entries,
+        "success_criteria": success_criteria,
+        "on_call": "" if on_call == NOBODY_ON_CALL else clean_line(on_call, 300),
+    }
+    for name in ("known_issues", "recent_changes", "monitoring"):
+        entries = prompt.list_entries(name.replace("_", " "))
+        fields[name] = [entry for entry in entries if entry != NOTHING_KNOWN]
+    return fields
 
-    def parse_all(name: str, entries: list[str], parse: Callable[[str], object]) -> list[str]:
-        understood = []
-        joint = r",? or " if name == "abort_if" else r",? and "  # Each part is then an independent condition.
-        for entry in (part for entry_text in entries for part in _split_conditions(entry_text, joint)):
-            condition = _translate_condition(entry)
+
+def _read_abort_conditions(prompt: PromptFields, gaps: list[str]) -> list[str | dict[str, str]]:
+    """Return the `abort_if` entries: first those for the fault phase, then those for after the restore."""
+    entries = [entry for entry in prompt.list_entries(r"abort( \w+)?") if entry != DEFAULT_ABORT]
+    if not entries:
+        entries = find_in_sentences("abort", prompt.text)
+
+    fault_entries = []
+    restore_entries = []
+    for entry in entries:
+        if _AFTER_RESTORE.search(entry):
+            restore_entries.append(_AFTER_RESTORE.sub("", entry))
+        else:
+            fault_entries.append(entry)
+    restore_entries += prompt.list_entries("abort after the restore if")
+
+    during_fault = _translate_entries("abort_if", fault_entries, abort_conditions.parse_condition, gaps)
+    after_restore = _translate_entries("abort_if", restore_entries, abort_conditions.parse_condition, gaps)
+    return [*during_fault, *({"if": condition, "phase": RESTORE_PHASE} for condition in after_restore)]
+
+
+def _read_success_criteria(prompt: PromptFields, gaps: list[str]) -> list[str]:
+    outputs = [entry for entry in prompt.list_entries("expected output") if _FIGURE_PATTERN.search(entry)]
+    entries = prompt.list_entries("success criteria") or outputs or find_in_sentences("expectation", prompt.text)
+    return _translate_entries("success_criteria", entries, criteria.parse_criterion, gaps)
+
+
+def _translate_entries(name: str, entries: list[str], parse: Callable[[str], object], gaps: list[str]) -> list[str]:
+    """Translate the entries for the field `name` to conditions. Those that `parse` rejects are added to `gaps`."""
+    # Any abort condition stops a run, and all criteria must pass, so each part is an independent condition.
+    separator = r",? or " if name == "abort_if" else r",? and "
+    conditions = []
+    for entry in entries:
+        for part in _split_conditions(entry, separator):
+            condition = _translate_condition(part)
             try:
                 parse(condition)
             except ValueError as error:
-                gaps.append(f"{name}: {clean_line(str(error).replace(condition, entry), 300)}")
+                message = str(error).replace(condition, part)  # Quote the author's wording.
+                gaps.append(f"{name}: {clean_line(message, 300)}")
             else:
-                understood.append(condition)
-        return understood
-
-    aborts = [entry for entry in prompt.list_entries(r"abort( \w+)?") if entry != DEFAULT_ABORT]
-    aborts = aborts or find_in_sentences("abort", prompt.text)
-    early_aborts = [entry for entry in aborts if not _AFTER_RESTORE.search(entry)]
-    late_aborts = [_AFTER_RESTORE.sub("", entry) for entry in aborts if entry not in early_aborts]
-    late_aborts += prompt.list_entries("abort after the restore if")
-    outputs = [entry for entry in prompt.list_entries("expected output") if _FIGURE_PATTERN.search(entry)]
-    expected = prompt.list_entries("success criteria") or outputs
-    expected = expected or find_in_sentences("expectation", prompt.text)
-    on_call = prompt.find_text("on call( contact)?").strip(" .")
-    return {
-        "abort_if": [
-            *parse_all("abort_if", early_aborts, abort_conditions.parse_condition),
-            *(
-                {"if": c, "phase": RESTORE_PHASE}
-                for c in parse_all("abort_if", late_aborts, abort_conditions.parse_condition)
-            ),
-        ],
-        "success_criteria": parse_all("success_criteria", expected, criteria.parse_criterion),
-        "on_call": "" if on_call == NOBODY_ON_CALL else clean_line(on_call, 300),
-        **{
-            name: [entry for entry in prompt.list_entries(name.replace("_", " ")) if entry != NOTHING_KNOWN]
-            for name in ("known_issues", "recent_changes", "monitoring")
-        },
-    }
+                conditions.append(condition)
+    return conditions
 
 
-def _split_conditions(text: str, joint: str) -> list[str]:
+def _split_conditions(text: str, separator: str) -> list[str]:
     """Split text into separate conditions, but only if every part contains a number."""
-    parts = re.split(joint, text)
-    return parts if all(re.search(r"\d", _write_times_in_digits(part)) for part in parts) else [text]
+    parts = re.split(separator, text)
+    if all(re.search(r"\d", _write_times_in_digits(part)) for part in parts):
+        return parts
+    return [text]
+
+
+def _find_hypothesis(prompt: PromptFields, full_text: str) -> str:
+    """Return the hypothesis field, or else the first "when ... should ..." sentence, or an empty string."""
+    match = _HYPOTHESIS_PATTERN.search(full_text)
+    hypothesis = prompt.find_text("hypothesis").strip('"')
+    if not hypothesis and match:
+        hypothesis = match[0]
+    if not hypothesis:
+        return ""
+    return clean_line(hypothesis, 1000).strip(" .") + "."
 
 
 def _find_injection(prompt: PromptFields) -> str:
-    return prompt.find_text(_INJECTION_FIELD) or " ".join(find_in_sentences("injection", prompt.text)[:1])
+    if text := prompt.find_text(_INJECTION_FIELD):
+        return text
+    sentences = find_in_sentences("injection", prompt.text)
+    return sentences[0] if sentences else ""
 
 
 def _find_params(kind: str, text: str) -> dict[str, int]:
     """Return the fault's first parameter if the text contains exactly one number with that parameter's unit."""
-    for param in FAULTS[kind].params[:1]:
-        unit = re.escape(param.unit.partition(" ")[0])
-        if (
-            unit not in ("", "s")
-            and len(numbers := set(re.findall(rf"(?<![\w.,])(\d{{1,6}}) ?{unit}(?!\w)", text))) == 1
-        ):
-            return {param.name: int(numbers.pop())}
-    return {}
+    if not FAULTS[kind].params:
+        return {}
+    param = FAULTS[kind].params[0]
+    unit = re.escape(param.unit.partition(" ")[0])
+    if unit in ("", "s"):  # A bare number could be anything, and a time could be the duration.
+        return {}
+    numbers = set(re.findall(rf"(?<![\w.,])(\d{{1,6}}) ?{unit}(?!\w)", text))
+    if len(numbers) != 1:
+        return {}
+    return {param.name: int(numbers.pop())}
 
 
 def _translate_condition(text: str) -> str:
@@ -362,24 +321,37 @@ def _write_times_in_digits(text: str) -> str:
 
 
 def _to_seconds(time: re.Match[str]) -> float:
-    seconds = float(time[1]) * (60 if time[2].lower().startswith("m") else 1)
+    seconds = float(time[1])
+    if time[2].lower().startswith("m"):
+        seconds *= 60
     return int(seconds) if seconds.is_integer() else seconds
 
 
 def _find_choice(text: str, choices: tuple[str, ...]) -> str:
     """Return the choice that the text starts with, or the only one that it mentions."""
-    places = {choice: at for choice in choices if (at := _find_word(choice.lower(), text.lower())) >= 0}
-    return next((choice for choice, position in places.items() if position == 0 or len(places) == 1), "")
+    mentioned = []
+    for choice in choices:
+        position = _find_word(choice.lower(), text.lower())
+        if position == 0:
+            return choice
+        if position is not None:
+            mentioned.append(choice)
+    return mentioned[0] if len(mentioned) == 1 else ""
 
 
 def _find_duration(prompt: PromptFields, full_text: str) -> float | None:
     """Return the fault duration in seconds. A duration field takes precedence over any other time in the text."""
     duration_match = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ ?s of fault", _write_times_in_digits(full_text))
     stated_duration = prompt.find_text(r"(\w+ )?duration")
-    first_lasting = duration_match[0] if duration_match else ""
-    texts = [stated_duration] if stated_duration else [prompt.find_text(_INJECTION_FIELD), first_lasting]
-    times = (_SECONDS_PATTERN.search(_write_times_in_digits(text)) for text in texts)
-    return next((_to_seconds(time) for time in times if time), None)
+    if stated_duration:
+        texts = [stated_duration]
+    else:
+        duration_phrase = duration_match[0] if duration_match else ""
+        texts = [prompt.find_text(_INJECTION_FIELD), duration_phrase]
+    for text in texts:
+        if time := _SECONDS_PATTERN.search(_write_times_in_digits(text)):
+            return _to_seconds(time)
+    return None
 
 
 def _find_target_count(prompt: PromptFields, full_text: str) -> int | None:
@@ -391,13 +363,19 @@ def _find_target_count(prompt: PromptFields, full_text: str) -> int | None:
 
 def _find_kind(prompt: PromptFields) -> str | None:
     """Return the first fault type mentioned in the fault field, injection section, title or objective."""
-    names = {**{name: name for name in FAULTS}, **_KIND_BY_SYNONYM}
+    kind_by_name = {**{name: name for name in FAULTS}, **_KIND_BY_SYNONYM}
     # The failure types `latency` and `crash` are broad categories, so prefer any more specific term.
     injection = _find_injection(prompt)
     without_class = re.sub(r"(?i)failure type: (latency|crash)\b", "", injection)
     for text in (prompt.find_text("fault"), without_class, injection, prompt.title, prompt.find_text("objective")):
-        if places := [(at, kind) for name, kind in names.items() if (at := _find_word(name, text.lower())) >= 0]:
-            return str(min(places)[1])  # A plain str, because it is written to a file.
+        mentions = []
+        for name, kind in kind_by_name.items():
+            position = _find_word(name, text.lower())
+            if position is not None:
+                mentions.append((position, kind))
+        if mentions:
+            _, first_kind = min(mentions)
+            return str(first_kind)  # A plain str, because it is written to a file.
     return None
 
 
@@ -406,15 +384,16 @@ def _find_target(prompt: PromptFields) -> str:
     text = prompt.find_text("target|(target )?component", keep=True) or _find_injection(prompt)
     component = _COMPONENT_PATTERN.search(text)
     # Also match natural phrasing, such as `the store with the most leaders`.
-    spoken = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(" the ", " ")
-    named_roles = [r for r in ROLES_BY_SELECTOR if _find_word(r, spoken) >= 0]
-    if not named_roles and not component:
-        named_roles = [r for r in ROLES_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]
-    if named_roles:
-        return max(named_roles, key=len)
+    phrase = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(" the ", " ")
+    selectors = [name for name in ROLES_BY_SELECTOR if _find_word(name, phrase) is not None]
+    if not selectors and not component:
+        selectors = [name for name in ROLES_BY_SELECTOR if _find_word(name.replace("-", " "), phrase) is not None]
+    if selectors:
+        return max(selectors, key=len)
     return component[0].lower().replace("-", "") if component else ""
 
 
-def _find_word(word: str, text: str) -> int:
+def _find_word(word: str, text: str) -> int | None:
+    """Return the position of a whole word in the text, or None if it does not occur."""
     match = re.search(rf"(?<![\w-]){re.escape(word)}(?![\w-])", text)
-    return match.start() if match else -1
+    return match.start() if match else None

@@ -71,9 +71,17 @@ def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocum
 def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
     """Return a validated experiment with a `lab` block that describes this scratch lab."""
     lab = {"stores": spec.stores, "version": spec.version, "set": list(spec.settings)}
-    lab |= {key: count for key, count in (("tidb", spec.tidb), ("zones", spec.zones)) if count}
-    blocks = map(read_mapping, data["extensions"])
-    return {**data, "extensions": [{**b, "lab": lab} if b.get("name") == EXTENSION_NAME else b for b in blocks]}
+    if spec.tidb:
+        lab["tidb"] = spec.tidb
+    if spec.zones:
+        lab["zones"] = spec.zones
+
+    extensions = []
+    for block in map(read_mapping, data["extensions"]):
+        if block.get("name") == EXTENSION_NAME:
+            block = {**block, "lab": lab}
+        extensions.append(block)
+    return {**data, "extensions": extensions}
 
 
 def build_action(name: str, function: str, arguments: Mapping[str, Any] | None = None) -> dict[str, Any]:

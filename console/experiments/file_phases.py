@@ -36,20 +36,22 @@ class FileHypothesis:
 
     async def evaluate_repeatedly(self) -> None:
         """Evaluate the hypothesis periodically until canceled. With `fail_fast`, the first failure stops the method."""
-        run_state = self._state
+        state = self._state
         while True:
             try:
-                state = await self._context.evaluate_hypothesis(run_state.samples[-1], "during")
+                result = await self._context.evaluate_hypothesis(state.samples[-1], "during")
             except RuntimeError as error:
-                run_state.interrupted = str(error) if isinstance(error, RunInterruptedError) else ""
-                run_state.broken = run_state.broken or f"failed to test the hypothesis: {error}"
-                return self._stop()
-            if state is None:
-                return None
-            run_state.during.append(state)
-            if not state.met and self._runtime.fail_fast:
-                run_state.failed_fast = state.why or "the hypothesis did not hold"
-                return self._stop()
+                state.interrupted = str(error) if isinstance(error, RunInterruptedError) else ""
+                state.broken = state.broken or f"failed to test the hypothesis: {error}"
+                self._stop()
+                return
+            if result is None:  # The file has no hypothesis.
+                return
+            state.during.append(result)
+            if not result.met and self._runtime.fail_fast:
+                state.failed_fast = result.why or "the hypothesis did not hold"
+                self._stop()
+                return
             await self._context.sleep(self._runtime.frequency_s)
 
     async def evaluate_after(self) -> None:
@@ -59,33 +61,39 @@ class FileHypothesis:
         `evaluate_again`, which gives the cluster time to recover.
         """
         state = self._state
-        due = self._runtime.asks_after and state.hypothesis_due and state.steady_before is True
-        if not due or state.refusal is not None or state.aborted or state.interrupted or state.broken:
+        is_due = self._runtime.asks_after and state.hypothesis_due and state.steady_before is True
+        was_stopped = state.aborted or state.interrupted or state.broken
+        if not is_due or was_stopped or state.refusal is not None:
             return
-        if self._injects and state.began is not None and not state.experiment.rollbacks:
+        has_reverted_fault = self._injects and state.began is not None
+        if has_reverted_fault and not state.experiment.rollbacks:
             return
         state.deviated = "; ".join(await self._evaluate_once(AFTER_METHOD))
 
     async def evaluate_again(self) -> list[str]:
         """Return why the hypothesis fails after the revert. Empty once it holds, or if it is skipped."""
-        state = self._state.hypothesis[AFTER_METHOD]
-        if not self._runtime.asks_after or not self._injects or (state is not None and state.met):
+        if not self._runtime.asks_after or not self._injects:
             return []
-        reason = await self._evaluate_once(AFTER_METHOD)
-        self._state.deviated = "; ".join(reason)
-        return reason
+        last_result = self._state.hypothesis[AFTER_METHOD]
+        if last_result is not None and last_result.met:
+            return []
+        reasons = await self._evaluate_once(AFTER_METHOD)
+        self._state.deviated = "; ".join(reasons)
+        return reasons
 
     async def _evaluate_once(self, when: int) -> list[str]:
-        words = ("before", "after")[when]
+        phase = "before" if when == BEFORE_METHOD else "after"
         try:
-            state = await self._context.evaluate_hypothesis(self._state.samples[-1], words)
+            result = await self._context.evaluate_hypothesis(self._state.samples[-1], phase)
         except RunInterruptedError as error:
             self._state.interrupted = str(error)
             return [f"interrupted: {error}"]
         except RuntimeError as error:
             return [f"failed to test the hypothesis: {error}"]
-        self._state.hypothesis[when] = state
-        return [state.why or "out of tolerance"] if state is not None and not state.met else []
+        self._state.hypothesis[when] = result
+        if result is None or result.met:
+            return []
+        return [result.why or "out of tolerance"]
 
 
 def must_play(strategy: str, status: str, deviated: bool) -> bool:
@@ -96,7 +104,9 @@ def must_play(strategy: str, status: str, deviated: bool) -> bool:
     """
     if strategy == "deviated":
         return deviated
-    return strategy == "always" or (strategy == "default" and status not in ("failed", "interrupted"))
+    if strategy == "default":
+        return status not in ("failed", "interrupted")
+    return strategy == "always"
 
 
 class FileRollbacks:
@@ -115,16 +125,22 @@ class FileRollbacks:
         is_untouched = state.refusal is not None and state.began is None
         if not state.hypothesis_due or is_untouched:
             return
-        always = "; injected faults are always reverted" if state.injections else ""
         if not must_play(strategy, state.toolkit_status, bool(state.deviated)):
             if steps or strategy != "default":
-                reason = f"skipped the file's rollbacks: strategy {strategy}, {state.toolkit_status}"
-                self._mark(RunEvent.ROLLBACKS, f"{reason}{'' if state.deviated else ', not deviated'}{always}")
+                self._mark(RunEvent.ROLLBACKS, self._describe_skip(strategy))
             return
         await self._apply_controls("before")
         for step in steps:
             state.reverts += (await self._play_step(step),)
         await self._apply_controls("after")
+
+    def _describe_skip(self, strategy: str) -> str:
+        message = f"skipped the file's rollbacks: strategy {strategy}, {self._state.toolkit_status}"
+        if not self._state.deviated:
+            message += ", not deviated"
+        if self._state.injections:
+            message += "; injected faults are always reverted"
+        return message
 
     async def _apply_controls(self, scope: str) -> None:
         try:
@@ -133,8 +149,8 @@ class FileRollbacks:
             self._state.minor_failures.append(f"controls {scope} the rollbacks: {error}")
 
     async def _play_step(self, step: Step) -> Revert:
-        before, after = get_pauses(step, self._state.experiment.runtime.dry)
-        await self._context.sleep(before)
+        before_s, after_s = get_pauses(step, self._state.experiment.runtime.dry)
+        await self._context.sleep(before_s)
         number = next(self._state.numbers)
         began = self._context.now()
         try:
@@ -147,6 +163,7 @@ class FileRollbacks:
         self._state.played[number] = PlayedActivity(
             "rollbacks", activity=step.raw, succeeded=complete, message=result, began=began, ended=self._context.now()
         )
-        await self._context.sleep(after)
-        self._mark(RunEvent.ROLLBACK, f"{step.name}: {outcome.value}{f', {result}' if result else ''}")
+        await self._context.sleep(after_s)
+        detail = f", {result}" if result else ""
+        self._mark(RunEvent.ROLLBACK, f"{step.name}: {outcome.value}{detail}")
         return Revert("", "rollback", step.name, outcome, result or "done")

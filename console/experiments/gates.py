@@ -17,7 +17,7 @@ from console.model.run_values import Gate
 
 from .run_state import RunState
 
-_GateVerdict = tuple[bool | None, str]
+_GateVerdict = tuple[bool | None, str]  # (passed, message)
 
 
 class RunEnding(Struct, frozen=True):
@@ -76,7 +76,10 @@ def find_blast_radius(state: RunState) -> tuple[tuple[str, ...], tuple[str, ...]
     intended_components = tuple(sorted({i.component for i in state.injections}))
     if not intended_components and state.began is not None:
         intended_components = (state.experiment.target,)
-    return intended_components, tuple(sorted({c for i in state.incidents.values() for c in i.components}))
+    affected_components: set[str] = set()
+    for incident in state.incidents.values():
+        affected_components.update(incident.components)
+    return intended_components, tuple(sorted(affected_components))
 
 
 def describe_blast_radius(state: RunState) -> str:
@@ -92,18 +95,26 @@ def _evaluate_rollback(state: RunState, run_ending: RunEnding | None) -> _GateVe
         return complete and state.steady_after is not False, f"{state.rollback}: {details}"
     if state.reverts:
         return complete, state.rollback.value
-    return None, f"{len(state.injections)} injected, nothing reverted yet" if state.injections else "nothing injected"
+    if state.injections:
+        return None, f"{len(state.injections)} injected, nothing reverted yet"
+    return None, "nothing injected"
 
 
 def _evaluate_data(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
-    if state.failed_verification is not None:
-        return False if state.failed_verification.shows_damage else None, state.failed_verification.summarize()
+    verification = state.failed_verification
+    if verification is not None:
+        if verification.shows_damage:
+            return False, verification.summarize()
+        return None, verification.summarize()
+
     passed, message = _evaluate_canary(state, run_ending)
-    if (check := state.evaluate_check()) is None:
+    check = state.evaluate_check()
+    if check is None:
         return passed, message
+    is_proven_valid = not check.is_running and check.analysis.verdict is Verdict.VALID
     if check.analysis.verdict is Verdict.VIOLATED:
         passed = False
-    elif passed and (check.is_running or check.analysis.verdict is not Verdict.VALID):
+    elif passed and not is_proven_valid:
         passed = None
     return passed, f"{format_analysis(check.analysis)}; canary: {message}"
 
@@ -115,21 +126,27 @@ def _evaluate_canary(state: RunState, run_ending: RunEnding | None) -> _GateVerd
         return True, f"not checked: {state.unchecked}"
     if run_ending is not None:
         return state.canary if state.began is not None else (True, "nothing was injected")
-    is_canary_written = state.began is not None and state.canary[0] is None
-    return state.canary[0], "records written; verified at the end" if is_canary_written else state.canary[1]
+    passed, message = state.canary
+    if state.began is not None and passed is None:
+        return None, "records written; verified at the end"
+    return passed, message
 
 
 def _evaluate_hypothesis(
     state: RunState, verdicts: Sequence[CriterionVerdict], run_ending: RunEnding | None
 ) -> _GateVerdict:
-    held_count = sum(v.passed is True for v in verdicts)
+    passed_count = sum(v.passed is True for v in verdicts)
     if run_ending is not None:
-        criteria_text = f"{held_count} of {len(verdicts)} criteria passed" if verdicts else "based on steady state only"
+        criteria_text = (
+            f"{passed_count} of {len(verdicts)} criteria passed" if verdicts else "based on steady state only"
+        )
         is_tested = state.began is not None or not state.experiment.breaks
         return is_tested and not run_ending.stopped, run_ending.stopped or criteria_text
     if state.began is None:
         return None, "nothing injected yet"
-    return None, f"{held_count} of {len(verdicts)} criteria pass so far" if verdicts else "based on steady state only"
+    if not verdicts:
+        return None, "based on steady state only"
+    return None, f"{passed_count} of {len(verdicts)} criteria pass so far"
 
 
 def _evaluate_measurement(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
@@ -137,7 +154,8 @@ def _evaluate_measurement(state: RunState, run_ending: RunEnding | None) -> _Gat
         if state.began is None:
             # A method that changes nothing passes. A method that never started is unmeasured.
             harmless = not state.experiment.breaks and not run_ending.stopped
-            return harmless or None, "not measured: nothing was injected"
+            passed = True if harmless else None
+            return passed, "not measured: nothing was injected"
         has_fault_phase = any(s.phase == "fault" for s in state.samples)
         return has_fault_phase, f"{len(state.samples)} samples per component; {describe_blast_radius(state)}"
     intended, deviated = find_blast_radius(state)
@@ -151,9 +169,6 @@ def _evaluate_measurement(state: RunState, run_ending: RunEnding | None) -> _Gat
 def _evaluate_safety(run_ending: RunEnding | None) -> _GateVerdict:
     if run_ending is None:
         return None, "target container labels are rechecked at the end"
-    production = [e for e in run_ending.environments if e.lower() in ("production", "prod")]
-    named_environments = sorted(e for e in run_ending.environments if e != "none")
-    return (
-        not production,
-        f"container environment labels: {', '.join(named_environments) or 'none is production'}",
-    )
+    has_production = any(label.lower() in ("production", "prod") for label in run_ending.environments)
+    labels = sorted(label for label in run_ending.environments if label != "none")
+    return not has_production, f"container environment labels: {', '.join(labels) or 'none is production'}"

@@ -111,8 +111,11 @@ def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> l
     """Recommend PD settings that shorten a transaction stall, if a PD failover explains it."""
     pd = elections.pd
     recommendation = recommend_for_pd(elections)
+    if pd is None or recommendation is None:
+        return []
     # A PD leader that was not also the etcd leader is replaced as soon as its lease expires.
-    if pd is None or recommendation is None or not pd.effective_lease_s <= (stall_s or 0.0) <= pd.max_outage_s:
+    matches_failover = pd.effective_lease_s <= (stall_s or 0.0) <= pd.max_outage_s
+    if not matches_failover:
         return []
     return [f"{recommendation.describe()}. {_TUNE_HINT}"]
 

@@ -56,25 +56,34 @@ def read_percent(kind: str, arguments: Mapping[str, Any]) -> tuple[float | None,
 
 def mark_peaks(steps: Sequence[Step | None]) -> tuple[list[Step | None], dict[int, str]]:
     """Mark the steps that measure a peak. Return all steps, and any ordering errors keyed by step index."""
-    shares = [n for n, s in enumerate(steps) if s is not None and s.percent is not None]
-    if not shares:
+    percent_indexes = [n for n, step in enumerate(steps) if step is not None and step.percent is not None]
+    if not percent_indexes:
         return list(steps), {}
-    marked_steps: list[Step | None] = []
-    wrong: dict[int, str] = {}
-    is_measured = False
-    open_step = ""
+
+    marked_steps = list(steps)
+    errors: dict[int, str] = {}
+    has_peak = False
+    active_step_name = ""  # The latest injection since the last `revert_all`.
     for n, step in enumerate(steps):
-        if step is not None and n < shares[-1] and _is_unthrottled(step):
-            step = replace(step, peak=True)
-            is_measured = True
-        if n in shares and not is_measured:
-            wrong[n] = f"requires a measured peak: add an earlier {OVERLOAD_KIND} step without a rate"
-        elif n in shares and open_step:
-            wrong[n] = f"{open_step!r} is still active: add a revert_all step in between"
-        if step is not None and (step.reverts or step.injects) and not step.reverted_kind:
-            open_step = "" if step.reverts else step.name
-        marked_steps.append(step)
-    return marked_steps, wrong
+        if step is None:
+            continue
+        if n < percent_indexes[-1] and _is_unthrottled(step):
+            marked_steps[n] = replace(step, peak=True)
+            has_peak = True
+
+        if step.percent is not None:
+            if not has_peak:
+                errors[n] = f"requires a measured peak: add an earlier {OVERLOAD_KIND} step without a rate"
+            elif active_step_name:
+                errors[n] = f"{active_step_name!r} is still active: add a revert_all step in between"
+
+        if step.reverted_kind:  # Reverting a single fault type may leave others active.
+            continue
+        if step.reverts:
+            active_step_name = ""
+        elif step.injects:
+            active_step_name = step.name
+    return marked_steps, errors
 
 
 def _is_unthrottled(step: Step) -> bool:
@@ -114,35 +123,45 @@ class LoadMeter:
     def find_missing(self, cluster: Cluster) -> str:
         """Describe a missing measurement, or return an empty string if all are available."""
         serving_stores = list_serving_stores(cluster)
-        none = [n for n in serving_stores if n not in self._metrics_by_store and not _has_request_count(cluster, n)]
-        if none or not serving_stores:
-            return f"no request counters from {', '.join(none) or 'any store'}"
-        undersampled_stores = [
-            n
-            for n in serving_stores
-            if n not in self._metrics_by_store or self._metrics_by_store[n][0].at >= self._metrics_by_store[n][1].at
+        without_counters = [
+            name
+            for name in serving_stores
+            if name not in self._metrics_by_store and not _has_request_count(cluster, name)
         ]
+        if without_counters or not serving_stores:
+            return f"no request counters from {', '.join(without_counters) or 'any store'}"
+        undersampled_stores = [name for name in serving_stores if not self._has_two_scrapes(name)]
         if undersampled_stores:
             return f"fewer than two request counter samples from {', '.join(undersampled_stores)}"
         return "" if self._list_intervals(cluster) else "the workload reported no interval"
 
+    def _has_two_scrapes(self, store: str) -> bool:
+        if store not in self._metrics_by_store:
+            return False
+        first, last = self._metrics_by_store[store]
+        return first.at < last.at
+
     def measure_requests(self, cluster: Cluster) -> float:
         """Return the total requests per second of all serving stores. Requires `find_missing` to be empty."""
-        pairs = [self._metrics_by_store[n] for n in list_serving_stores(cluster)]
-        return sum((b.values[_REQUEST_COUNT] - a.values[_REQUEST_COUNT]) / (b.at - a.at) for a, b in pairs)
+        rates = []
+        for name in list_serving_stores(cluster):
+            first, last = self._metrics_by_store[name]
+            requests = last.values[_REQUEST_COUNT] - first.values[_REQUEST_COUNT]
+            rates.append(requests / (last.at - first.at))
+        return sum(rates)
 
     def measure_client(self, cluster: Cluster) -> ClientMeasures:
         """Return the monitored client's metrics for the measured period. Requires `find_missing` to be empty."""
         intervals = self._list_intervals(cluster)
         count = sum(i.count for i in intervals)
         errors = sum(i.errors for i in intervals)
-        spent = sum(i.count * i.mean_us for i in intervals if i.mean_us is not None)
+        total_us = sum(i.count * i.mean_us for i in intervals if i.mean_us is not None)
         timed_count = sum(i.count for i in intervals if i.mean_us is not None)
-        return ClientMeasures(
-            count / sum(i.seconds for i in intervals),
-            spent / timed_count / 1000 if timed_count else None,
-            100 * errors / (count + errors) if count + errors else None,
-        )
+        attempts = count + errors
+        ops = count / sum(i.seconds for i in intervals)
+        latency_ms = total_us / timed_count / 1000 if timed_count else None
+        errors_percent = 100 * errors / attempts if attempts else None
+        return ClientMeasures(ops, latency_ms, errors_percent)
 
     def _list_intervals(self, cluster: Cluster) -> list[Interval]:
         """Return the intervals that lie entirely within the measured period."""
@@ -208,8 +227,8 @@ class LoadRamp:
 
     def choose_rate(self, step: Step) -> float:
         """Return the rate in ops/s at which the second client must run to reach the step's percentage of peak load."""
-        share = (step.percent or 0.0) / 100 * self._peak
-        rate = max(MIN_RATE, float(round(share - self._client_ops)))
+        target_ops = (step.percent or 0.0) / 100 * self._peak
+        rate = max(MIN_RATE, float(round(target_ops - self._client_ops)))
         self._offered_ops = self._client_ops + rate
         return rate
 

@@ -30,20 +30,24 @@ def recognize_tool(data: Any) -> str:
     """Return the name of the other chaos tool that this content belongs to, or an empty string."""
     if list_proxies(data):
         return TOXI_PROXY
-    objects = list_objects(data)
-    return next((tool for _, thing in objects if (tool := find_tool_of_object(thing))), "")
+    for _, resource in list_objects(data):
+        if tool := find_tool_of_object(resource):
+            return tool
+    return ""
 
 
 def describe_content(data: Any) -> str:
     """Return the tool name and object kinds, such as `Chaos Mesh (PodChaos)`, or an empty string."""
     tool = recognize_tool(data)
-    kinds = [str(thing.get("kind")) for _, thing in list_objects(data) if find_tool_of_object(thing)]
+    kinds = [str(resource.get("kind")) for _, resource in list_objects(data) if find_tool_of_object(resource)]
     return f"{tool} ({', '.join(dict.fromkeys(kinds))})" if kinds else tool
 
 
 def find_tool_of_object(thing: Any) -> str:
     """Return the chaos tool that a Kubernetes object belongs to, or an empty string."""
-    return _TOOL_BY_API_GROUP.get(str(read_mapping(thing).get("apiVersion")).partition("/")[0], "")
+    api_version = str(read_mapping(thing).get("apiVersion"))
+    api_group = api_version.partition("/")[0]
+    return _TOOL_BY_API_GROUP.get(api_group, "")
 
 
 def list_objects(data: Any) -> list[tuple[str, Any]]:
@@ -66,7 +70,9 @@ def list_proxies(data: Any) -> list[tuple[str, Any]]:
         proxies = [("", data)]
     else:
         proxies = [(str(name), proxy) for name, proxy in read_mapping(data).items()]
-    return proxies if proxies and all(_is_proxy(proxy) for _, proxy in proxies) else []
+    if all(_is_proxy(proxy) for _, proxy in proxies):
+        return proxies
+    return []
 
 
 def _is_proxy(data: Any) -> bool:
@@ -119,12 +125,12 @@ def parse_document(raw_bytes: bytes, source: str, document_kind: str = "an exper
 def select_experiment(documents: Sequence[FileDocument], document_kind: str = "an experiment") -> ExperimentDocument:
     """Return the single document. Raises ReadingError for multiple documents, another tool's file or a non-mapping."""
     source = documents[0].source
-    descriptions = (describe_content(document.data) for document in documents)
-    if other_description := next(filter(None, descriptions), ""):
-        raise OtherToolError(
-            f"{source}: this file is for {other_description}, not {document_kind} for Chaos Console; convert it with "
-            f"`chaos-console experiment import {shlex.quote(source)} --out NEW.yaml`"
-        )
+    for document in documents:
+        if other_tool := describe_content(document.data):
+            raise OtherToolError(
+                f"{source}: this file is for {other_tool}, not {document_kind} for Chaos Console; convert it with "
+                f"`chaos-console experiment import {shlex.quote(source)} --out NEW.yaml`"
+            )
     if len(documents) > 1:
         raise ReadingError(
             f"{documents[1].locate_field()}: unexpected second document; {document_kind} must be a single document"
@@ -173,12 +179,14 @@ def _decode_documents(text: str) -> list[tuple[Any, Any]]:
     except ValueError:
         return yaml_text.decode_yaml_documents(text, caps.EXPERIMENT_FILE)
     try:
-        return [(data, yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)[1])]
+        _, node = yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)
     except ValueError:
         return [(data, None)]
+    return [(data, node)]
 
 
 def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
+    """Add the line number of a YAML node and of all its descendants to `lines`, keyed by field path."""
     import yaml
 
     if len(path) > MAX_PATH_LENGTH:
@@ -186,14 +194,14 @@ def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
     lines.setdefault(path, node.start_mark.line + 1)
     if isinstance(node, yaml.MappingNode):
         for key, value in node.value:
-            inner = f"{path}/{key.value}".lstrip("/")
-            lines[inner] = key.start_mark.line + 1
-            _note_lines(value, inner, lines)
+            child_path = f"{path}/{key.value}".lstrip("/")
+            lines[child_path] = key.start_mark.line + 1
+            _note_lines(value, child_path, lines)
     elif isinstance(node, yaml.SequenceNode):
         for n, value in enumerate(node.value):
-            inner = f"{path}/{n}".lstrip("/")
-            lines[inner] = value.start_mark.line + 1
-            _note_lines(value, inner, lines)
+            child_path = f"{path}/{n}".lstrip("/")
+            lines[child_path] = value.start_mark.line + 1
+            _note_lines(value, child_path, lines)
 
 
 class FileProblem(Struct, frozen=True):
@@ -224,12 +232,11 @@ def add_complaints(
     """
     own_problems = [] if isinstance(check_result, Experiment) else list(check_result)
     named_fields = [p.field for p in own_problems]
-    toolkit_problems = [
-        FileProblem(document.locate_field(path), path or "file", message)
-        for path, message in complaints
-        if not any(_is_nested(path, field) for field in named_fields)
-    ]
-    return sort_by_line([*own_problems, *toolkit_problems]) if own_problems or toolkit_problems else check_result
+    problems = list(own_problems)
+    for path, message in complaints:
+        if not any(_is_nested(path, field) for field in named_fields):
+            problems.append(FileProblem(document.locate_field(path), path or "file", message))
+    return sort_by_line(problems) if problems else check_result
 
 
 def _is_nested(path: str, field: str) -> bool:

@@ -1,25 +1,27 @@
 """Runs the phases of an experiment: steady state, injection, observation, revert and recovery.
 
-The clock and the cluster are accessed only through `RunContext`. `analysis.py` evaluates the result.
+The clock and the cluster are accessed only through `RunContext`. The first and last phases are in
+`baseline_phase.py` and `recovery_phase.py`, and `analysis.py` evaluates the result.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from console.impact.attribution import summarize_span
-from console.impact.lag import (
-    measure_lag,
-)
+from console.impact.lag import measure_lag
 from console.impact.measurement import list_fault_times, measure_impact
 from console.model import abort_conditions
 from console.model.application import Period
+from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT, CheckState, format_counts
 from console.model.election_settings import find_slowest, read_raft_settings
 from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.incident import Incident
 from console.model.measures import describe_load
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
@@ -29,23 +31,25 @@ from console.observe.supervised_source import run_meanwhile
 from console.util.formatting import pluralize
 
 from . import criteria
+from .baseline_phase import BaselinePhase
 from .file_phases import FileHypothesis, FileRollbacks
 from .load_ramp import SETTLE_S, LoadNotMeasuredError, LoadRamp
-from .run_conditions import describe_catch_up, describe_drift, list_lost_majorities
-from .run_state import RunContext, RunInterruptedError, RunState
+from .recovery_phase import RecoveryPhase
+from .run_state import POLL_S, RunContext, RunInterruptedError, RunState
 from .runtime_block import get_pauses, is_dry
 
-POLL_S = 1.0
-MAX_WARM_UP_S = 40.0  # A client may report only every 10s, and a rate needs two reports.
-MAX_SETTLING_S = 120.0  # Extra time that the baseline may wait for a stable rate.
 ABORT_GRACE_S = 1.0  # Real time that an aborted method gets to stop before its faults are reverted.
-CALM_SAMPLES = 3  # Consecutive steady samples required for recovery.
 MONITORING_METRIC = "stale"  # The only metric that measures the console rather than the cluster.
 DEFAULT_ABORT_CONDITIONS = (f"{MONITORING_METRIC} > 20s",)
 
 
 StepListener = Callable[[str, str], None]
 SampleListener = Callable[[RunState], None]
+
+
+class _ActivityStart(NamedTuple):
+    number: int  # The activity's position in start order.
+    began: float
 
 
 class Execution:
@@ -77,6 +81,8 @@ class Execution:
         self._dry = experiment.runtime.dry
         self._is_impact_final = False
         self._ramp = LoadRamp(context.now, context.cluster, self._wait_for, self.state.loads)
+        self._baseline = BaselinePhase(self.state, context, self._file, self._ramp, self._wait_for, self._add_mark)
+        self._recovery = RecoveryPhase(self.state, context, self._file, self._add_mark)
 
     async def run(self) -> RunState:
         """Run all phases. Injections are always reverted, even on cancellation."""
@@ -84,7 +90,7 @@ class Execution:
         async with run_meanwhile("experiment samples", self._sample_repeatedly()):
             try:
                 is_ready = await self._apply_controls("experiment", "before") and await self._start_check()
-                if is_ready and await self._measure_baseline():
+                if is_ready and await self._baseline.run():
                     await self._run_fault_phase()
                 is_completed = True
             finally:
@@ -108,12 +114,14 @@ class Execution:
         await self._rollbacks.play_all()
         if has_reverted:
             self._add_mark(RunEvent.REVERT_FINISHED, state.rollback.value)
-        if completed and state.began is not None and not state.has_destroyed_lab:
-            await self._recover()
-        if completed and state.check is not None:  # Otherwise the check stops with the session.
-            await self._stop_check(state.check)
+
         if completed:
+            if state.began is not None and not state.has_destroyed_lab:
+                await self._recover()
+            if state.check is not None:  # In an interrupted run, the check stops with the session.
+                await self._stop_check(state.check)
             await self._note_crashes()
+
         end_fields = {"status": state.toolkit_status, "deviated": bool(state.deviated)}
         try:
             await self._context.apply_controls("experiment", "after", state=end_fields)
@@ -126,9 +134,11 @@ class Execution:
             self._add_mark(RunEvent.WAITING, f"up to {state.experiment.recovery_s:g}s for the cluster to settle")
         self._is_impact_final = True  # Stopping the check switches the traffic source and discards its samples.
         state.check = await self._context.stop_check() or check_state
-        self._add_mark(RunEvent.CHECKED, format_counts((state.evaluate_check() or state.check).analysis))
+        evaluated_check = state.evaluate_check() or state.check
+        self._add_mark(RunEvent.CHECKED, format_counts(evaluated_check.analysis))
         for result in state.check.oracles:
-            self._add_mark(RunEvent.NOT_CHECKED if result.violations is None else RunEvent.CHECKED, result.message)
+            event = RunEvent.NOT_CHECKED if result.violations is None else RunEvent.CHECKED
+            self._add_mark(event, result.message)
 
     async def _note_crashes(self) -> None:
         """Record any unexpected server crashes.
@@ -142,8 +152,8 @@ class Execution:
         is_partly_applied = state.refusal is not None and state.refusal.code == RefusalCode.NOT_APPLIED
         allows_kills = has_own_actions or is_partly_applied
         state.crashes = await self._context.list_crashes(state.list_ordered_ends(), allows_kills=allows_kills)
-        for crash in state.crashes[:1]:
-            self._add_mark(RunEvent.CRASHED, crash.summary)
+        if state.crashes:
+            self._add_mark(RunEvent.CRASHED, state.crashes[0].summary)
 
     async def _apply_controls(self, level: str, scope: str, step: Step | None = None, message: str = "") -> bool:
         """Apply the file's controls. Return False if they failed or interrupted the run.
@@ -151,11 +161,12 @@ class Execution:
         Args:
             message: The step's failure message, if it failed.
         """
-        after = step is not None and scope == "after"
-        status = "failed" if message else "succeeded"
-        state = {"status": status, "output": message or None} if after else None
+        step_result = None
+        if step is not None and scope == "after":
+            status = "failed" if message else "succeeded"
+            step_result = {"status": status, "output": message or None}
         try:
-            await self._context.apply_controls(level, scope, step, state)
+            await self._context.apply_controls(level, scope, step, step_result)
         except RunInterruptedError as error:
             self.state.interrupted = str(error)
             return self._report_failure(f"controls {scope} the {level}", f"interrupted: {error}")
@@ -188,26 +199,31 @@ class Execution:
         # cluster is steady.
         incidents = [i for i in context.list_incidents() if i.components != (CHECKED_COMPONENT,)]
         cluster = context.cluster()
-        if (
-            state.check
-            and state.check.is_running
-            and cluster.consistency
-            and cluster.consistency.run == state.check.run
-        ):
-            state.check = cluster.consistency
+        state.refresh_check(cluster)
         state.samples.append(criteria.take_sample(cluster, context.now(), state.phase, incidents, context.level()))
         state.effect_watch.add_cluster(
             cluster, injected=state.phase != "baseline", reverted=state.revert_began is not None
         )
         self._ramp.add_metrics()
         if state.began is not None:
-            state.raft = find_slowest(read_raft_settings(cluster))
-            state.incidents |= {i.id: i for i in incidents if i.ended is None or i.opened >= state.began}
-            fault_times = list_fault_times(incidents, [Period(state.began, math.inf)])
-            if not self._is_impact_final:
-                state.impact = summarize_span(measure_impact(cluster, fault_times), state.began)
-            if cluster.workload.by_application and cluster.reads.find_present_round(cluster.t) is not None:
-                state.application_lag_s = measure_lag(cluster, Period(state.began, cluster.t))
+            self._record_impact(cluster, incidents, state.began)
+        self._check_abort_conditions(cluster)
+
+    def _record_impact(self, cluster: Cluster, incidents: Sequence[Incident], began: float) -> None:
+        """Record the incidents and client impact since the first injection, which was at `began`."""
+        state = self.state
+        state.raft = find_slowest(read_raft_settings(cluster))
+        for incident in incidents:
+            if incident.ended is None or incident.opened >= began:
+                state.incidents[incident.id] = incident
+        fault_times = list_fault_times(incidents, [Period(began, math.inf)])
+        if not self._is_impact_final:
+            state.impact = summarize_span(measure_impact(cluster, fault_times), began)
+        if cluster.workload.by_application and cluster.reads.find_present_round(cluster.t) is not None:
+            state.application_lag_s = measure_lag(cluster, Period(began, cluster.t))
+
+    def _check_abort_conditions(self, cluster: Cluster) -> None:
+        state = self.state
         watch = self._watches.get(state.phase)
         if watch is None or self._stop.is_set():
             return
@@ -221,18 +237,20 @@ class Execution:
 
     def _find_abort_reason(self, tripped_condition: abort_conditions.TrippedCondition | None) -> str:
         """Return the tripped abort condition or the session's halt reason, or an empty string to continue."""
-        if self.state.phase == "recovery":
-            return f"abort condition after the restore: {tripped_condition}" if tripped_condition is not None else ""
-        return (
-            f"abort condition: {tripped_condition}"
-            if tripped_condition is not None
-            else self._context.find_halt_reason()
-        )
+        is_recovering = self.state.phase == "recovery"
+        if tripped_condition is None:
+            return "" if is_recovering else self._context.find_halt_reason()
+        if is_recovering:
+            return f"abort condition after the restore: {tripped_condition}"
+        return f"abort condition: {tripped_condition}"
 
     async def _wait_for(self, seconds: float) -> bool:
         """Sleep for `seconds`. Return False early if the run is stopped."""
         end = self._context.now() + seconds
-        while not self._stop.is_set() and (remaining_s := end - self._context.now()) > 0:
+        while not self._stop.is_set():
+            remaining_s = end - self._context.now()
+            if remaining_s <= 0:
+                break
             await self._context.sleep(min(remaining_s, POLL_S / 2))
         return not self._stop.is_set()
 
@@ -252,79 +270,6 @@ class Execution:
         self._add_mark(RunEvent.CHECKING, "consistency check clients are running")
         return True
 
-    async def _measure_baseline(self) -> bool:
-        """Measure the baseline. Return False, which prevents injection, unless the cluster was steady throughout."""
-        state = self.state
-        experiment = self.state.experiment
-        self._add_mark(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
-        warm = self._context.now() + MAX_WARM_UP_S
-        while not self._context.cluster().workload.intervals and self._context.now() < warm:
-            await self._context.sleep(POLL_S / 2)
-        first = len(state.samples)
-        self._ramp.begin()
-        await self._wait_for(experiment.baseline_s)
-        await self._wait_for_unsure_incidents()
-        state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
-        if not state.unsteady:
-            first = await self._wait_for_steady_rate(first)
-            await self._wait_for_unsure_incidents()
-            state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
-            if drift := describe_drift(state.samples[first:]):
-                state.unsteady.append(f"{drift}, even after {MAX_SETTLING_S:g}s")
-        if not state.unsteady:
-            state.unsteady += await self._file.evaluate_before()
-        state.steady_before = not state.unsteady
-        del state.samples[:first]
-        if state.unsteady:
-            self._add_mark(RunEvent.REFUSED, "not steady: " + "; ".join(state.unsteady))
-            return False
-        return not (experiment.canary and experiment.breaks) or await self._write_canary()
-
-    async def _wait_for_unsure_incidents(self) -> None:
-        """Wait until any open, unconfirmed incident has ended or been confirmed, for at most `MAX_SETTLING_S`."""
-        deadline = self._context.now() + MAX_SETTLING_S
-        while any(sample.deviating for sample in self.state.samples[-1:]) and self._context.now() < deadline:
-            is_sure = any(incident.sure and incident.ended is None for incident in self._context.list_incidents())
-            if is_sure or not await self._wait_for(POLL_S):
-                return
-
-    async def _wait_for_steady_rate(self, first_index: int) -> int:
-        """Slide the baseline window until throughput is stable or time runs out. Return its first sample index."""
-        samples = self.state.samples
-        length = len(samples) - first_index
-        deadline = self._context.now() + MAX_SETTLING_S
-        has_reported = False
-        while self._context.now() < deadline and not self._context.find_halt_reason():
-            window = samples[first_index:]
-            reason = describe_catch_up(window, self._context.cluster().workload) or describe_drift(window)
-            if reason is None:
-                break
-            if not has_reported:
-                self._add_mark(RunEvent.SETTLING, f"{reason}; waiting for a stable baseline")
-                has_reported = True
-            await self._context.sleep(POLL_S)
-            first_index = len(samples) - length
-        return first_index
-
-    async def _write_canary(self) -> bool:
-        """Write the canary records. Return False if that fails and the run requires them.
-
-        If no client is available to write them, the run continues unless the file explicitly requests the canary.
-        """
-        state = self.state
-        written, missing = await self._context.write_canary()
-        if written:
-            return True
-        if written is None and not state.experiment.needs_canary:
-            state.unchecked = missing
-            self._add_mark(RunEvent.NOT_CHECKED, f"data integrity: {missing}")
-            return True
-        state.canary = None, missing
-        remedy = "skip this check with `--no-canary`, or `canary: false` in the file"
-        state.refusal = Refusal(RefusalCode.NO_CANARY, f"{missing}; {remedy}")
-        self._add_mark(RunEvent.REFUSED, state.refusal.reason)
-        return False
-
     async def _run_fault_phase(self) -> None:
         state = self.state
         experiment = self.state.experiment
@@ -334,10 +279,13 @@ class Execution:
             self._watches["recovery"] = abort_conditions.start_watch(experiment.abort_after, before)
         state.phase = "fault"
         state.stores = frozenset(before.stores)
-        peaks = experiment.breaks and any(step.peak for step in experiment.method)
-        if peaks and not await self._calibrate():
+        needs_calibration = experiment.breaks and any(step.peak for step in experiment.method)
+        if needs_calibration and not await self._calibrate():
             return
-        probe_task = asyncio.create_task(self._file.evaluate_repeatedly()) if experiment.runtime.asks_during else None
+
+        probe_task = None
+        if experiment.runtime.asks_during:
+            probe_task = asyncio.create_task(self._file.evaluate_repeatedly())
         abort_task = asyncio.create_task(self._revert_when_stopped(), name="revert on abort")
         try:
             await self._run_method()
@@ -359,8 +307,8 @@ class Execution:
         state = self.state
         if not await self._apply_online_settings() or not await self._apply_controls("method", "before"):
             return
-        async with asyncio.TaskGroup() as beside:
-            await self._run_steps(beside)
+        async with asyncio.TaskGroup() as background_tasks:
+            await self._run_steps(background_tasks)
         if state.began is not None and not state.broken and state.refusal is None:
             await self._wait_for(state.began + state.experiment.duration_s - self._context.now())
         await self._apply_controls("method", "after")
@@ -378,7 +326,8 @@ class Execution:
     async def _run_steps(self, background_tasks: asyncio.TaskGroup) -> None:
         """Run the steps in order. `background` steps run concurrently and are awaited at the end of the method."""
         for step in self.state.experiment.method:
-            if not await self._wait_for(get_pauses(step, self._dry)[0]):
+            before_s, _ = get_pauses(step, self._dry)
+            if not await self._wait_for(before_s):
                 return
             if self.state.broken:  # A background action has failed.
                 return
@@ -400,27 +349,31 @@ class Execution:
         dry = is_dry(step.raw, self._dry)
         if step.acts and state.began is None and not dry:
             state.began = self._context.now()
-        begun = next(state.numbers), self._context.now()
+        start = self._start_activity()
         try:
             message = await self._context.perform_activity(step)
         except RunInterruptedError as error:
             state.interrupted = str(error)
             return self._report_failure(step.name, f"interrupted: {error}")
         except RuntimeError as error:
-            self._record_activity(step, begun, str(error), succeeded=False)
+            self._record_activity(step, start, str(error), succeeded=False)
             if step.acts:
                 return self._report_failure(step.name, str(error))
             state.minor_failures.append(f"probe {step.name} failed: {error}")
             self._add_mark(RunEvent.FAILED, f"{step.name}: {error}")
             return True
-        self._record_activity(step, begun, message)
-        self._add_mark(RunEvent.ACTIVITY, f"{step.name}: {'left out of this dry run' if dry else message}")
+        self._record_activity(step, start, message)
+        detail = "left out of this dry run" if dry else message
+        self._add_mark(RunEvent.ACTIVITY, f"{step.name}: {detail}")
         return True
 
-    def _record_activity(self, step: Step, start: tuple[int, float], message: str, succeeded: bool = True) -> None:
-        number, began = start
-        self.state.played[number] = PlayedActivity(
-            "method", activity=step.raw, succeeded=succeeded, message=message, began=began, ended=self._context.now()
+    def _start_activity(self) -> _ActivityStart:
+        return _ActivityStart(next(self.state.numbers), self._context.now())
+
+    def _record_activity(self, step: Step, start: _ActivityStart, message: str, succeeded: bool = True) -> None:
+        ended = self._context.now()
+        self.state.played[start.number] = PlayedActivity(
+            "method", activity=step.raw, succeeded=succeeded, message=message, began=start.began, ended=ended
         )
 
     async def _run_step(self, step: Step) -> bool:
@@ -429,10 +382,11 @@ class Execution:
             return await self._perform_activity(step)
         if not await self._apply_controls("activity", "before", step):
             return False
-        begun = next(self.state.numbers), self._context.now()
-        result = await self._run_own_step(step)
-        self._record_activity(step, begun, self.state.marks[-1].message, result)
-        return await self._apply_controls("activity", "after", step, self.state.broken) and result
+        start = self._start_activity()
+        succeeded = await self._run_own_step(step)
+        self._record_activity(step, start, self.state.marks[-1].message, succeeded)
+        controls_succeeded = await self._apply_controls("activity", "after", step, self.state.broken)
+        return succeeded and controls_succeeded
 
     async def _run_own_step(self, step: Step) -> bool:
         if is_dry(step.raw, self._dry):
@@ -443,6 +397,7 @@ class Execution:
         return await self._revert_between(step)
 
     def _report_failure(self, name: str, reason: str) -> bool:
+        """Record a failure that stops the method. Always returns False, so that callers can return the result."""
         self.state.broken = f"{name}: {reason}"
         self._add_mark(RunEvent.FAILED, self.state.broken)
         return False
@@ -461,13 +416,18 @@ class Execution:
             self.state.reverted_at.setdefault(revert.injection, self._context.now())
         name = f"{step.name} ({step.reverted_kind})" if step.reverted_kind else step.name
         self._add_mark(RunEvent.STEP_REVERTED, f"{name}: {self.state.rollback.value}")
-        is_reverted = self.state.rollback is Outcome.COMPLETE
-        return is_reverted or self._report_failure(step.name, f"rollback {self.state.rollback.value}")
+        if self.state.rollback is not Outcome.COMPLETE:
+            return self._report_failure(step.name, f"rollback {self.state.rollback.value}")
+        return True
 
     async def _hold_step(self, step: Step) -> bool:
         """Wait for the step's pause, and for its measurement if it is a load step."""
-        if not await self._wait_for(get_pauses(step, self._dry)[1]) or not step.measured or is_dry(step.raw, self._dry):
-            return not self._stop.is_set()
+        _, after_s = get_pauses(step, self._dry)
+        if not await self._wait_for(after_s):
+            return False
+        if not step.measured or is_dry(step.raw, self._dry):
+            return True
+
         try:
             load = await self._ramp.measure_step(step)
         except LoadNotMeasuredError as error:
@@ -481,7 +441,9 @@ class Execution:
     async def _inject(self, step: Step) -> bool:
         state = self.state
         duration = step.duration_s if step.duration_s is not None else state.experiment.duration_s
-        params = step.params if step.percent is None else {**step.params, "rate": self._ramp.choose_rate(step)}
+        params = step.params
+        if step.percent is not None:
+            params = {**params, "rate": self._ramp.choose_rate(step)}
         request = InjectionRequest(
             step.kind, step.target, params, duration, allow_quorum_loss=state.experiment.allow_quorum_loss
         )
@@ -492,15 +454,21 @@ class Execution:
             state.refusal = result
             self._add_mark(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
             return False
+
         state.injections += result
-        called_at = min((i.called for i in result if i.called is not None), default=began)
-        state.began = called_at if state.began is None else state.began
+        if state.began is None:
+            call_times = [injection.called for injection in result if injection.called is not None]
+            state.began = min(call_times, default=began)
         self._ramp.begin(SETTLE_S)
         if state.check is not None and state.experiment.stale_reads:
             self._context.set_stale_reads(on=True)
-        weight = describe_load(before, (i.component for i in result))
-        until_then = f"; before the fault: {weight}" if weight else ""
-        self._add_mark(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in result)}{until_then}")
+
+        components = [injection.component for injection in result]
+        message = f"{step.kind} on {', '.join(components)}"
+        load = describe_load(before, components)
+        if load:
+            message += f"; before the fault: {load}"
+        self._add_mark(RunEvent.INJECTED, message)
         return True
 
     async def _revert(self) -> bool:
@@ -519,40 +487,8 @@ class Execution:
         self.state.reverts = await self._context.revert(reason)
         return True
 
-    def _describe_open_incidents(self) -> list[str]:
-        """Describe the diagnosis of each open incident, since its cause may be unrelated to the run's faults."""
-        diagnoses = (self._context.find_diagnosis(i.id) for i in self._context.list_incidents() if i.ended is None)
-        return [f"the diagnosis is {fault} of {component}" for fault, component, _ in filter(None, diagnoses)]
-
     async def _recover(self) -> None:
-        """Wait until the steady state holds for `CALM_SAMPLES` consecutive samples.
-
-        Gives up when the recovery time runs out or a recovery-phase abort condition trips.
-        """
-        state = self.state
-        experiment = self.state.experiment
-        state.phase = "recovery"
-        self._stop = asyncio.Event()
+        self.state.phase = "recovery"
+        self._stop = asyncio.Event()  # An abort of the method must not also end the wait for recovery.
         self._take_sample()
-        first = len(state.samples) - 1
-        end = self._context.now() + experiment.recovery_s
-        baseline = [sample for sample in state.samples if sample.phase == "baseline"]
-        while True:
-            await self._context.sleep(POLL_S)
-            recent = [s for s in state.samples[first:] if s.phase == "recovery"][-CALM_SAMPLES:]
-            state.unsteady_after = criteria.list_deviations(recent, experiment.limits)
-            state.unsteady_after += list_lost_majorities(recent, baseline)
-            if len(recent) == CALM_SAMPLES and not state.unsteady_after:
-                state.unsteady_after = await self._file.evaluate_again()
-            if len(recent) == CALM_SAMPLES and not state.unsteady_after:
-                state.recovered = recent[0].t
-                break
-            if self._stop.is_set() or self._context.now() > end:
-                break
-        state.steady_after = state.recovered is not None
-        if state.unsteady_after:
-            state.unsteady_after += self._describe_open_incidents()
-        message = "; ".join(state.unsteady_after) or "steady state restored"
-        self._add_mark(RunEvent.RECOVERED if state.steady_after else RunEvent.NOT_RECOVERED, message)
-        if experiment.canary and experiment.breaks and not state.unchecked:
-            state.canary = await self._context.read_canary()
+        await self._recovery.run(self._stop)

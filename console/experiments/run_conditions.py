@@ -63,7 +63,8 @@ def describe_bad_sight(cluster: Cluster) -> str:
     if is_console_starved(cluster):
         return describe_console_delay(cluster)
     if is_unobservable(cluster):
-        return next(reason.text for reason in find_reasons(cluster, ()) if reason.kind == UNKNOWN_STATE)
+        reasons = [reason.text for reason in find_reasons(cluster, ()) if reason.kind == UNKNOWN_STATE]
+        return reasons[0]
     return ""
 
 
@@ -73,13 +74,13 @@ def describe_blindness(samples: Sequence[Sample]) -> str | None:
     for index in range(1, len(samples)):
         gap_s = samples[index].t - samples[index - 1].t
         # After a stall, the console may take one sample before it detects its own delay.
-        stood_still = gap_s >= STARVED_S and any(sample.bad_sight for sample in samples[index : index + 2])
-        if samples[index].bad_sight or stood_still:
+        was_stalled = gap_s >= STARVED_S and any(sample.bad_sight for sample in samples[index : index + 2])
+        if samples[index].bad_sight or was_stalled:
             seconds += gap_s
     if seconds < STARVED_S:
         return None
-    reason = next(sample.bad_sight for sample in samples if sample.bad_sight)
-    return f"monitoring was degraded for {seconds:.0f}s ({reason})"
+    reasons = [sample.bad_sight for sample in samples if sample.bad_sight]
+    return f"monitoring was degraded for {seconds:.0f}s ({reasons[0]})"
 
 
 def list_lost_majorities(samples: Sequence[Sample], baseline: Sequence[Sample]) -> list[str]:
@@ -87,10 +88,16 @@ def list_lost_majorities(samples: Sequence[Sample], baseline: Sequence[Sample]) 
 
     These are degraded monitoring, and half or more of the stores or PD members being unhealthy.
     """
-    reasons = [sample.bad_sight for sample in samples if sample.bad_sight][:1]
-    for field, words in (("stores", "stores"), ("members", "PD members")):
-        before = max((getattr(sample, field) or 0 for sample in baseline), default=0)
-        counts = [count for sample in samples if (count := getattr(sample, field)) is not None]
-        if before and counts and 2 * min(counts) <= before:
-            reasons.append(f"only {min(counts)} of {before} {words} are healthy")
+    reasons = []
+    for sample in samples:
+        if sample.bad_sight:
+            reasons.append(sample.bad_sight)
+            break
+
+    for field, label in (("stores", "stores"), ("members", "PD members")):
+        baseline_count = max((getattr(sample, field) or 0 for sample in baseline), default=0)
+        counts = [getattr(sample, field) for sample in samples]
+        lowest_count = min((count for count in counts if count is not None), default=None)
+        if baseline_count and lowest_count is not None and 2 * lowest_count <= baseline_count:
+            reasons.append(f"only {lowest_count} of {baseline_count} {label} are healthy")
     return reasons

@@ -42,6 +42,8 @@ from console.model.vocabulary import ClientErrorKind
 from console.util.quantity import parse_size
 from console.util.structs import replace
 
+POLL_S = 1.0  # The interval between the samples of a run.
+
 
 class EffectWatch:
     """Tracks a fault's effects on stores and client connections.
@@ -73,25 +75,33 @@ class EffectWatch:
             began: The time of the first injection.
         """
         load = self._latest_cluster.workload
+        secret_lines = None
+        if load.last_line is not None and load.last_line > self._cluster_before.t:  # The client log is being read.
+            secret_lines = load.secret_lines - self._cluster_before.workload.secret_lines
+
+        # A region can appear in both PD lists, so the counts must not be added up.
         counts = self._latest_cluster.regions.counts
-        is_log_read = load.last_line is not None and load.last_line > self._cluster_before.t
-        connections = (
-            ConnectionErrors(
-                *key,
-                lines=sum(burst.count for burst in bursts.values()),
-                first_s=max(0.0, min(bursts) - began),
-                last_s=max(0.0, bursts[max(bursts)].at - began),
-            )
-            for key, bursts in self._bursts.items()
-        )
+        short_counts = [counts[check] for check in ("miss-peer", "down-peer") if check in counts]
         return RunEffects(
             stores=_compare_stores(self._cluster_before, self._cluster_under_fault),
-            connections=tuple(sorted(connections, key=lambda errors: errors.first_s)),
-            secret_lines=load.secret_lines - self._cluster_before.workload.secret_lines if is_log_read else None,
-            # A region can appear in both PD lists.
-            short_regions=max((counts[check] for check in ("miss-peer", "down-peer") if check in counts), default=None),
+            connections=self._summarize_connection_errors(began),
+            secret_lines=secret_lines,
+            short_regions=max(short_counts, default=None),
             lost_replicas=_count_lost_replicas(self._cluster_before, self._cluster_under_fault),
         )
+
+    def _summarize_connection_errors(self, began: float) -> tuple[ConnectionErrors, ...]:
+        summaries = []
+        for key, burst_by_start in self._bursts.items():
+            last_burst = burst_by_start[max(burst_by_start)]
+            summary = ConnectionErrors(
+                *key,
+                lines=sum(burst.count for burst in burst_by_start.values()),
+                first_s=max(0.0, min(burst_by_start) - began),
+                last_s=max(0.0, last_burst.at - began),
+            )
+            summaries.append(summary)
+        return tuple(sorted(summaries, key=lambda errors: errors.first_s))
 
 
 def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[StoreEffect, ...]:
@@ -100,10 +110,10 @@ def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tu
     for health in evaluate_components(cluster_under_fault, Role.STORE):
         store = cluster_under_fault.stores.get(health.name)
         pd = store.pd if store is not None else None
-        # A store never holds two replicas of one region.
-        has_room = (
-            pd is not None and (pd.regions or 0) < (cluster_under_fault.regions.total or 0) and not is_leaving(pd)
-        )
+        has_room = False
+        if pd is not None and not is_leaving(pd):
+            # A store never holds two replicas of one region.
+            has_room = (pd.regions or 0) < (cluster_under_fault.regions.total or 0)
         effects.append(
             StoreEffect(
                 store=health.name,
@@ -117,14 +127,20 @@ def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tu
 
 
 def _count_lost_replicas(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[int, int] | None:
+    """Return the replicas on lost stores before and at the end of the fault, or None if none is lost or known."""
     lost_stores = {
         h.name for h in evaluate_components(cluster_under_fault, Role.STORE) if h.condition is Condition.LOST
     }
-    first, last = (
-        [s.pd.regions or 0 for s in cluster.stores.values() if s.name in lost_stores and s.pd]
-        for cluster in (cluster_before, cluster_under_fault)
-    )
-    return (sum(first), sum(last)) if lost_stores and len(last) == len(lost_stores) else None
+    counts_before = _list_region_counts(cluster_before, lost_stores)
+    counts_under_fault = _list_region_counts(cluster_under_fault, lost_stores)
+    if not lost_stores or len(counts_under_fault) != len(lost_stores):
+        return None
+    return sum(counts_before), sum(counts_under_fault)
+
+
+def _list_region_counts(cluster: Cluster, names: set[str]) -> list[int]:
+    """Return the region count of each of these stores that PD reports on."""
+    return [store.pd.regions or 0 for store in cluster.stores.values() if store.name in names and store.pd]
 
 
 def _measure_use(store: Store | None) -> StoreUse:
@@ -268,11 +284,12 @@ class RunState:
 
     def list_ordered_ends(self) -> list[OrderedEnd]:
         """Return the periods in which process exits are expected: from each injection until its revert is verified."""
-        put_back = next((mark.t for mark in self.marks if mark.what == RunEvent.REVERT_FINISHED), math.inf)
+        revert_ends = [mark.t for mark in self.marks if mark.what == RunEvent.REVERT_FINISHED]
+        revert_ended = revert_ends[0] if revert_ends else math.inf
         ordered_ends = []
         for injection in self.injections:
             called_at = injection.called or self.began or 0.0
-            until = self.reverted_at.get(injection.id, put_back)
+            until = self.reverted_at.get(injection.id, revert_ended)
             ordered_ends += list_ordered_ends(injection, called_at, until)
         if self.revert_began is None:
             return ordered_ends
@@ -289,6 +306,13 @@ class RunState:
         has_failed = self.verification is not None and self.verification.status is DataStatus.FAILED
         return self.verification if has_failed else None
 
+    def refresh_check(self, cluster: Cluster) -> None:
+        """Update this run's consistency check from a cluster snapshot, while the check is running."""
+        if not self.check or not self.check.is_running:
+            return
+        if cluster.consistency and cluster.consistency.run == self.check.run:
+            self.check = cluster.consistency
+
     def evaluate_check(self) -> CheckState | None:
         """Return the consistency check with its verdict for the fault period, or None if the run has no check.
 
@@ -296,9 +320,9 @@ class RunState:
         """
         if self.check is None:
             return None
-        analysis = self.check.evaluate_window(
-            math.inf if self.began is None else self.began, math.inf if self.revert_began is None else self.revert_began
-        )
+        window_start = math.inf if self.began is None else self.began
+        window_end = math.inf if self.revert_began is None else self.revert_began
+        analysis = self.check.evaluate_window(window_start, window_end)
         return replace(self.check, analysis=analysis)
 
     @property
@@ -331,5 +355,9 @@ class RunState:
     @property
     def rollback(self) -> Outcome:
         """The worst outcome of all reverts, or COMPLETE if there was nothing to revert."""
-        outcomes = [r.outcome for r in self.reverts]
-        return next((o for o in (Outcome.FAILED, Outcome.PARTIAL) if o in outcomes), Outcome.COMPLETE)
+        outcomes = [revert.outcome for revert in self.reverts]
+        if Outcome.FAILED in outcomes:
+            return Outcome.FAILED
+        if Outcome.PARTIAL in outcomes:
+            return Outcome.PARTIAL
+        return Outcome.COMPLETE

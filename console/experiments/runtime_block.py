@@ -71,7 +71,11 @@ def is_dry(activity: Mapping[str, Any], dry: str) -> bool:
     """
     if "dry" in activity:  # chaoslib never skips an activity that has its own `dry` field.
         return False
-    return dry == "activities" or (dry in ("actions", "probes") and dry == f"{activity.get('type')}s")
+    if dry == "actions":
+        return activity.get("type") == "action"
+    if dry == "probes":
+        return activity.get("type") == "probe"
+    return dry == "activities"
 
 
 def get_pauses(step: Step, dry: str) -> tuple[float, float]:

@@ -33,6 +33,8 @@ def build_file(
 ) -> dict[str, Any]:
     """Build the experiment file for a schedule. Each foreground fault is reverted before the next one starts."""
     method = _build_method(schedule)
+    duration_s = sum(step["pauses"]["after"] for step in method)
+    oracle_criteria = [f"{oracle} = 0" for oracle in oracles]
     block = {
         "name": EXTENSION_NAME,
         "experiment_type": "Infrastructure",
@@ -40,12 +42,12 @@ def build_file(
         "hypothesis": "When these faults run in sequence, the system should lose no writes and serve no stale reads.",
         "environment": "test",
         "blast_radius": {"max_targets": 1},
-        "duration": sum(step["pauses"]["after"] for step in method),
+        "duration": duration_s,
         "baseline_s": BASELINE_S,
         "steady_state": {"latency_ms": STEADY_LATENCY_MS},
         "consistency": STALE_READS if stale_reads else True,
         "rollback_plan": ["revert the injections and verify it", "wait for steady state"],
-        "success_criteria": ["violations = 0", *(f"{oracle} = 0" for oracle in oracles)],
+        "success_criteria": ["violations = 0", *oracle_criteria],
     }
     return {
         "title": title,

@@ -28,19 +28,24 @@ async def shrink(faults: Sequence[FaultT], still_fails: Callable[[list[FaultT]],
     part_count = 2
     while len(kept_indexes) > 1:
         parts = _split(kept_indexes, part_count)
-        if part := await find_failing(parts):
-            kept_indexes = part
+        if failing_part := await find_failing(parts):
+            kept_indexes = failing_part
             part_count = 2
-        elif failing_subset := await find_failing(
-            [tuple(index for index in kept_indexes if index not in part) for part in parts]
-        ):
-            kept_indexes = failing_subset
+            continue
+
+        complements = [_exclude(kept_indexes, part) for part in parts]
+        if failing_complement := await find_failing(complements):
+            kept_indexes = failing_complement
             part_count = max(part_count - 1, 2)
         elif part_count < len(kept_indexes):
             part_count = min(2 * part_count, len(kept_indexes))
         else:
             break
     return [faults[index] for index in kept_indexes]
+
+
+def _exclude(indexes: _Indexes, excluded: _Indexes) -> _Indexes:
+    return tuple(index for index in indexes if index not in excluded)
 
 
 def _split(indexes: _Indexes, count: int) -> list[_Indexes]:

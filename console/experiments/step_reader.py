@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from console.boundary.shapes import read_mapping
+from console.boundary.shapes import read_list, read_mapping
 from console.model.experiment import (
     MAX_DURATION_S,
     Step,
@@ -32,12 +32,10 @@ class StepReader:
     add_problem: Callable[[str, str], None]  # Called with the field path and the message.
 
     def read_method(self) -> tuple[Step, ...]:
-        method = self.data.get("method")
-        read_steps = [
-            self._read_step(n, raw_step) for n, raw_step in enumerate(method if isinstance(method, list) else ())
-        ]
-        steps, wrong = load_ramp.mark_peaks(read_steps)
-        for n, message in wrong.items():
+        raw_steps = read_list(self.data.get("method"))
+        read_steps = [self._read_step(n, raw_step) for n, raw_step in enumerate(raw_steps)]
+        steps, errors = load_ramp.mark_peaks(read_steps)
+        for n, message in errors.items():
             self.add_problem(f"method/{n}/provider/arguments/{load_ramp.PERCENT_ARGUMENT}", message)
         return tuple(step for step in steps if step is not None)
 
@@ -48,14 +46,12 @@ class StepReader:
         if not isinstance(raw, dict) or not isinstance(provider, dict) or not raw.get("name"):
             self.add_problem(path, "an activity requires a type, a name and a provider, or a ref to another activity")
             return None
-        pauses = self.substitution(raw.get("pauses"))
-        pauses = {} if pauses is None else pauses
-        before, after = (
-            _read_seconds(pauses.get(k)) if isinstance(pauses, dict) else None for k in ("before", "after")
-        )
-        if before is None or after is None:
+        pauses = _read_pauses(self.substitution(raw.get("pauses")))
+        if pauses is None:
             self.add_problem(f"{path}/pauses", "before and after must be numbers of seconds")
             return None
+
+        before, after = pauses
         own_function = provider.get("func") if provider.get("module") == ACTIONS_MODULE else ""
         step = Step(
             str(raw["name"]), raw, before_s=before, after_s=after, reverts=own_function == "revert_all", path=path
@@ -79,58 +75,66 @@ class StepReader:
             return raw_step
         hypothesis = self.data.get("steady-state-hypothesis")
         probes = hypothesis.get("probes") if isinstance(hypothesis, dict) else None
-        method = self.data.get("method")
-        activities = [*(method if isinstance(method, list) else ()), *(probes if isinstance(probes, list) else ())]
-        activity = next((a for a in activities if isinstance(a, dict) and a.get("name") == raw_step["ref"]), None)
-        if activity is None:
-            self.add_problem(path, f"ref {raw_step['ref']!r}: activity not found")
-            return {"name": "?", "provider": {}}
-        return {**activity, **{k: v for k, v in raw_step.items() if k != "ref"}}
+        for activity in (*read_list(self.data.get("method")), *read_list(probes)):
+            if isinstance(activity, dict) and activity.get("name") == raw_step["ref"]:
+                overrides = {name: value for name, value in raw_step.items() if name != "ref"}
+                return {**activity, **overrides}
+        self.add_problem(path, f"ref {raw_step['ref']!r}: activity not found")
+        return {"name": "?", "provider": {}}  # A placeholder that causes no further problems.
 
     def read_rollbacks(self) -> tuple[Step, ...]:
         """Return the third-party rollbacks. The protocol reverts the console's injections itself."""
-        listed_rollbacks = self.data.get("rollbacks")
-        steps = [
-            self._read_step(n, raw_step, "rollbacks")
-            for n, raw_step in enumerate(listed_rollbacks if isinstance(listed_rollbacks, list) else ())
-        ]
-        return tuple(s for s in steps if s is not None and s.raw["provider"].get("module") != ACTIONS_MODULE)
+        steps = []
+        for n, raw_step in enumerate(read_list(self.data.get("rollbacks"))):
+            step = self._read_step(n, raw_step, "rollbacks")
+            if step is not None and step.raw["provider"].get("module") != ACTIONS_MODULE:
+                steps.append(step)
+        return tuple(steps)
 
     def _read_injection(self, path: str, step: Step, arguments: Any) -> Step | None:
-        at = f"{path}/provider/arguments"
+        path = f"{path}/provider/arguments"
         if not isinstance(arguments, dict):
-            self.add_problem(at, "expected a mapping with kind and target")
+            self.add_problem(path, "expected a mapping with kind and target")
             return None
-        fault = FAULTS.get(str(arguments.get("kind")))
+        kind = arguments.get("kind")
+        fault = FAULTS.get(str(kind))
         if fault is None:
-            self.add_problem(f"{at}/kind", f"unknown fault type {arguments.get('kind')!r}; see `chaos-console faults`")
+            self.add_problem(f"{path}/kind", f"unknown fault type {kind!r}; see `chaos-console faults`")
             return None
-        params = arguments.get("params") or {}
-        parameters = {p.name: p for p in fault.params}
-        if isinstance(params, dict):
-            params = {k: read_quantity(v, parameters[k].unit) if k in parameters else v for k, v in params.items()}
-        if isinstance(params, dict):
-            for name, value in params.items():
-                if name not in parameters or not isinstance(value, (int, float)):
-                    self.add_problem(
-                        f"{at}/params",
-                        (f"{fault.kind} accepts these numeric parameters: {', '.join(parameters) or 'none'}"),
-                    )
-                elif message := parameters[name].check(float(value)):
-                    self.add_problem(f"{at}/params/{name}", message)
+        params = self._read_params(f"{path}/params", fault.kind, arguments.get("params"))
+
         duration = read_quantity(arguments.get("duration"), "s")
-        if duration is not None and not (isinstance(duration, (int, float)) and 1 <= duration <= MAX_DURATION_S):
-            self.add_problem(f"{at}/duration", f"{duration!r} is not a number of seconds from 1 to {MAX_DURATION_S:g}")
+        is_valid_duration = isinstance(duration, (int, float)) and 1 <= duration <= MAX_DURATION_S
+        if duration is not None and not is_valid_duration:
+            message = f"{duration!r} is not a number of seconds from 1 to {MAX_DURATION_S:g}"
+            self.add_problem(f"{path}/duration", message)
             return None
+
         target = str(arguments.get("target") or self.default_target)
         percent, message = load_ramp.read_percent(fault.kind, arguments)
         if message:
-            self.add_problem(f"{at}/{load_ramp.PERCENT_ARGUMENT}", message)
-        given_params = params if isinstance(params, dict) else {}
+            self.add_problem(f"{path}/{load_ramp.PERCENT_ARGUMENT}", message)
         if percent is not None:
-            given_params = {**given_params, "rate": load_ramp.MIN_RATE}  # Placeholder until the peak is known.
+            params["rate"] = load_ramp.MIN_RATE  # Placeholder until the peak is known.
         seconds = None if duration is None else float(duration)
-        return replace(step, kind=fault.kind, target=target, params=given_params, duration_s=seconds, percent=percent)
+        return replace(step, kind=fault.kind, target=target, params=params, duration_s=seconds, percent=percent)
+
+    def _read_params(self, path: str, kind: str, raw_params: Any) -> dict[str, Any]:
+        """Return a fault's parameters, with values such as `100ms` converted to numbers. Reports invalid ones."""
+        if not isinstance(raw_params, dict):
+            return {}
+        accepted = {parameter.name: parameter for parameter in FAULTS[kind].params}
+        params = dict(raw_params)
+        for name, value in raw_params.items():
+            if name in accepted:
+                params[name] = read_quantity(value, accepted[name].unit)
+
+        for name, value in params.items():
+            if name not in accepted or not isinstance(value, (int, float)):
+                self.add_problem(path, f"{kind} accepts these numeric parameters: {', '.join(accepted) or 'none'}")
+            elif message := accepted[name].check(float(value)):
+                self.add_problem(f"{path}/{name}", message)
+        return params
 
 
 def read_quantity(value: Any, unit: str) -> Any:
@@ -141,6 +145,19 @@ def read_quantity(value: Any, unit: str) -> Any:
         return value
 
 
+def _read_pauses(pauses: Any) -> tuple[float, float] | None:
+    """Return the seconds to pause before and after an activity, or None if they are invalid."""
+    if pauses is None:
+        return 0.0, 0.0
+    if not isinstance(pauses, dict):
+        return None
+    before = _read_seconds(pauses.get("before"))
+    after = _read_seconds(pauses.get("after"))
+    if before is None or after is None:
+        return None
+    return before, after
+
+
 def _read_seconds(value: Any) -> float | None:
     if value is None:
         return 0.0
@@ -149,4 +166,6 @@ def _read_seconds(value: Any) -> float | None:
             value = float(value)
         except ValueError:
             return None
-    return float(value) if isinstance(value, (int, float)) and not isinstance(value, bool) and value >= 0 else None
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        return None
+    return float(value) if value >= 0 else None

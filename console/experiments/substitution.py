@@ -73,4 +73,6 @@ def _has_variable(value: Any) -> bool:
         return "$" in value
     if isinstance(value, Mapping):
         return any(_has_variable(v) for v in value.values())
-    return any(_has_variable(v) for v in value) if isinstance(value, (list, tuple)) else False
+    if isinstance(value, (list, tuple)):
+        return any(_has_variable(v) for v in value)
+    return False

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary import text_file
+from console.boundary.shapes import read_list
 from console.model import abort_conditions
 from console.model.exit_codes import ExitCode
 from console.model.experiment import (
@@ -26,12 +27,15 @@ from console.model.scratch import ScratchSpec, ScratchSpecError, ServerSetting, 
 from console.util.formatting import find_nearest
 
 from . import criteria
+from .criterion_metrics import CHECK_METRICS
 from .file_format import EXTENSION_NAME, FAULT_PHASE, FILL_IN, KNOWN_FIELDS, REQUIRED_FIELDS, RESTORE_PHASE, STALE_READS
 from .parser import REFUSED_CODE, ExperimentDocument, FileProblem, sort_by_line
 from .runtime_block import read_runtime
 from .step_reader import StepReader, read_quantity
 from .substitution import Substitution
 
+_DEFAULT_BASELINE_S = 12.0
+_DEFAULT_RECOVERY_S = 120.0
 _UNIT_BY_ENDING = {"_ms": "ms", "_percent": "%", "_s": "s"}  # By suffix of a steady-state limit name.
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b.+\bshould\b.+", re.IGNORECASE | re.DOTALL)
 
@@ -62,9 +66,9 @@ class _Validator:
         self.problems: list[FileProblem] = []
         self.own_path, own_block = self._find_extension()
         self.own_block = _convert_quantities(own_block)
-        self.runtime, wrong = read_runtime(self.data, overrides)
+        self.runtime, runtime_problems = read_runtime(self.data, overrides)
         self.substitution = Substitution(self.data, self.runtime.variables)
-        for path, message in wrong:
+        for path, message in runtime_problems:
             self.add_problem(path, message)
 
     def add_problem(self, path: str, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
@@ -77,12 +81,14 @@ class _Validator:
 
     def _append_problem(self, path: str, message: str, exit_code: ExitCode, code: str) -> None:
         is_in_own_block = self.own_path and path.partition("/")[0] in self.own_block
-        location = self.document.locate_field(f"{self.own_path}/{path}" if is_in_own_block else path or self.own_path)
+        if is_in_own_block:
+            location = self.document.locate_field(f"{self.own_path}/{path}")
+        else:
+            location = self.document.locate_field(path or self.own_path)
         self.problems.append(FileProblem(location, path or "extensions", message, exit_code, code))
 
     def _find_extension(self) -> tuple[str, Mapping[str, Any]]:
-        extensions = self.data.get("extensions")
-        for n, block in enumerate(extensions if isinstance(extensions, list) else ()):
+        for n, block in enumerate(read_list(self.data.get("extensions"))):
             if isinstance(block, dict) and block.get("name") == EXTENSION_NAME:
                 return f"extensions/{n}", block
         return "", {}
@@ -100,7 +106,7 @@ class _Validator:
             value = self.own_block.get(name)
             if value in (None, "", [], {}) or value == FILL_IN:
                 self._add_missing(name, description)
-        self._check_required()
+        self._check_own_block()
         self._check_known("", self.own_block, KNOWN_FIELDS)
         reader = StepReader(
             data=self.data,
@@ -112,14 +118,38 @@ class _Validator:
         rollbacks = reader.read_rollbacks()
         return None if self.problems else self._build_experiment(steps, rollbacks)
 
-    def _check_required(self) -> None:
+    def _check_own_block(self) -> None:
         own_block = self.own_block
         self._check_choice("experiment_type", EXPERIMENT_TYPES)
         self._check_choice("environment", ENVIRONMENTS)
         self._check_choice("scope", EXPERIMENT_SCOPES)
         hypothesis = own_block.get("hypothesis")
-        if hypothesis and (not isinstance(hypothesis, str) or not _HYPOTHESIS_PATTERN.search(hypothesis)):
+        is_testable = isinstance(hypothesis, str) and _HYPOTHESIS_PATTERN.search(hypothesis)
+        if hypothesis and not is_testable:
             self.add_problem("hypothesis", 'must have the form "When ..., the system should ..." to be testable')
+        self._check_safety_rules()
+
+        self._check_number("duration", 1, MAX_DURATION_S)
+        self._check_number("baseline_s", 2, 300)
+        self._check_number("recovery_s", 5, 600)
+        if own_block.get("blast_radius") is not None and self._read_max_targets() is None:
+            self.add_problem("blast_radius", "expected only {max_targets: N}, where N is a positive integer")
+        for name in ("rollback_plan", *CONTEXT_LABELS):
+            self._read_texts(name)
+        self._check_each("success_criteria", criteria.parse_criterion, criteria.CriterionError)
+        consistency = own_block.get("consistency")
+        if consistency not in (None, True, False, STALE_READS):
+            self.add_problem("consistency", f"{consistency!r} is not one of true, false, {STALE_READS}")
+        self._check_abort_conditions()
+        self._check_limits()
+        self._read_lab()
+        self._read_online_settings()
+        for n, file in enumerate(self._read_texts("files")):
+            if not text_file.has_file(Path(self.document.source).parent / file):
+                self.add_problem("files", f"entry {n + 1}: {file} does not exist")
+
+    def _check_safety_rules(self) -> None:
+        own_block = self.own_block
         if own_block.get("environment") == "production":
             self.add_problem(
                 "environment", "fault injection is never allowed in production", REFUSED_CODE, "ENV_PRODUCTION"
@@ -138,34 +168,16 @@ class _Validator:
                 REFUSED_CODE,
                 "SECURITY",
             )
-        self._check_number("duration", 1, MAX_DURATION_S)
-        self._check_number("baseline_s", 2, 300)
-        self._check_number("recovery_s", 5, 600)
-        if own_block.get("blast_radius") is not None and self._read_max_targets() is None:
-            self.add_problem("blast_radius", "expected only {max_targets: N}, where N is a positive integer")
-        for name in ("rollback_plan", *CONTEXT_LABELS):
-            self._read_texts(name)
-        self._check_each("success_criteria", criteria.parse_criterion, criteria.CriterionError)
-        if (consistency_field := own_block.get("consistency")) not in (None, True, False, STALE_READS):
-            self.add_problem("consistency", f"{consistency_field!r} is not one of true, false, {STALE_READS}")
-        self._check_abort_conditions()
-        self._check_limits()
-        self._read_lab()
-        self._read_online_settings()
-        for n, file in enumerate(self._read_texts("files")):
-            if not text_file.has_file(Path(self.document.source).parent / file):
-                self.add_problem("files", f"entry {n + 1}: {file} does not exist")
 
     def _check_known(self, field_path: str, block: Mapping[Any, Any], known_fields: Collection[str]) -> None:
         """Report unknown fields, which are probably misspelled and would be ignored."""
         for name in block:
             if name not in known_fields:
                 nearest_name = find_nearest(str(name), known_fields)
-                hint = (
-                    f"did you mean {nearest_name}?"
-                    if nearest_name
-                    else (f"valid fields: {', '.join(sorted(known_fields))}")
-                )
+                if nearest_name:
+                    hint = f"did you mean {nearest_name}?"
+                else:
+                    hint = f"valid fields: {', '.join(sorted(known_fields))}"
                 self.add_problem(f"{field_path}{name}", f"unknown field; {hint}")
 
     def _check_choice(self, name: str, allowed_values: Sequence[str]) -> None:
@@ -182,18 +194,19 @@ class _Validator:
 
     def _read_texts(self, name: str) -> list[str]:
         value = self.own_block.get(name)
-        value = [] if value is None else value
+        if value is None:
+            return []
         if not isinstance(value, list) or not all(isinstance(v, str) and v.strip() for v in value):
             self.add_problem(name, "expected a list of strings")
             return []
         return value
 
-    def _check_each(self, name: str, parse: Callable[[str], Any], error: type[Exception]) -> None:
+    def _check_each(self, name: str, parse: Callable[[str], Any], error_type: type[Exception]) -> None:
         for n, text in enumerate(self._read_texts(name)):
             try:
                 parse(text)
-            except error as why:
-                self.add_problem(name, f"entry {n + 1}: {why}")
+            except error_type as error:
+                self.add_problem(name, f"entry {n + 1}: {error}")
 
     def _check_abort_conditions(self) -> None:
         """Check that each entry is a condition, or `{if: CONDITION, phase: fault | after_restore}`."""
@@ -203,17 +216,19 @@ class _Validator:
             return
         for n, entry in enumerate(conditions):
             try:
-                abort_conditions.parse_condition(_read_condition(entry)[0])
-            except (abort_conditions.AbortError, ValueError) as why:
-                self.add_problem("abort_if", f"entry {n + 1}: {why}")
+                condition, _ = _read_condition(entry)
+                abort_conditions.parse_condition(condition)
+            except (abort_conditions.AbortError, ValueError) as error:
+                self.add_problem("abort_if", f"entry {n + 1}: {error}")
 
     def _list_abort_conditions(self, phase: str) -> tuple[str, ...]:
         entries = [_read_condition(e) for e in self.own_block.get("abort_if") or ()]
-        return tuple(text for text, of in entries if of == phase)
+        return tuple(condition for condition, entry_phase in entries if entry_phase == phase)
 
     def _check_limits(self) -> None:
         limits = self.own_block.get("steady_state")
-        limits = {} if limits is None else limits
+        if limits is None:
+            return
         limit_names = set(SteadyStateLimits.__struct_fields__)
         if not isinstance(limits, dict):
             self.add_problem("steady_state", f"expected any of {', '.join(sorted(limit_names))}")
@@ -238,11 +253,15 @@ class _Validator:
             return ()
 
     def _read_max_targets(self) -> int | None:
-        blast = self.own_block.get("blast_radius")
-        if isinstance(blast, dict) and not set(blast) <= {"max_targets"}:
+        """Return the limit from `blast_radius: N` or `blast_radius: {max_targets: N}`, or None if it is invalid."""
+        value = self.own_block.get("blast_radius")
+        if isinstance(value, dict):
+            if set(value) != {"max_targets"}:
+                return None
+            value = value["max_targets"]
+        if isinstance(value, bool) or not isinstance(value, int) or value < 1:
             return None
-        value = blast.get("max_targets") if isinstance(blast, dict) else blast
-        return value if isinstance(value, int) and not isinstance(value, bool) and value >= 1 else None
+        return value
 
     def _build_experiment(self, steps: tuple[Step, ...], rollbacks: tuple[Step, ...]) -> Experiment:
         own_block = self.own_block
@@ -268,16 +287,16 @@ class _Validator:
             abort_if=self._list_abort_conditions(FAULT_PHASE),
             abort_after=self._list_abort_conditions(RESTORE_PHASE),
             limits=SteadyStateLimits(**{k: float(v) for k, v in (own_block.get("steady_state") or {}).items()}),
-            baseline_s=_get_or_default(own_block.get("baseline_s"), 12.0),
-            recovery_s=_get_or_default(own_block.get("recovery_s"), 120.0),
+            baseline_s=_get_or_default(own_block.get("baseline_s"), _DEFAULT_BASELINE_S),
+            recovery_s=_get_or_default(own_block.get("recovery_s"), _DEFAULT_RECOVERY_S),
             allow_quorum_loss=bool(own_block.get("allow_quorum_loss", False)),
-            tags=tuple(str(t) for t in data.get("tags") or ()) if isinstance(data.get("tags"), list) else (),
+            tags=tuple(str(tag) for tag in read_list(data.get("tags"))),
             on_call=str(own_block.get("on_call") or ""),
             approved_by=str(own_block.get("approved_by") or ""),
             files=tuple(own_block.get("files") or ()),
             canary=own_block.get("canary") is not False,
             needs_canary=own_block.get("canary") is True,
-            consistency=bool(own_block.get("consistency") or metrics & criteria.CHECK_METRICS.keys()),
+            consistency=bool(own_block.get("consistency") or metrics & CHECK_METRICS.keys()),
             stale_reads=own_block.get("consistency") == STALE_READS,
             widens=resolve_title(str(own_block.get("widens") or "")),
             lab=self._read_lab(),
@@ -289,13 +308,21 @@ class _Validator:
 
 def _convert_quantities(own_block: Mapping[str, Any]) -> dict[str, Any]:
     """Return the block with values such as `5m`, `100ms` and `10%` converted to numbers in each field's unit."""
-    times = ("duration", "baseline_s", "recovery_s")
-    block = {name: read_quantity(v, "s") if name in times else v for name, v in own_block.items()}
+    block = dict(own_block)
+    for name in ("duration", "baseline_s", "recovery_s"):
+        if name in block:
+            block[name] = read_quantity(block[name], "s")
     limits = block.get("steady_state")
     if isinstance(limits, dict):
-        units = {name: unit for name in limits for end, unit in _UNIT_BY_ENDING.items() if str(name).endswith(end)}
-        block["steady_state"] = {name: read_quantity(v, units.get(name, "")) for name, v in limits.items()}
+        block["steady_state"] = {name: read_quantity(value, _find_unit(str(name))) for name, value in limits.items()}
     return block
+
+
+def _find_unit(limit_name: str) -> str:
+    for suffix, unit in _UNIT_BY_ENDING.items():
+        if limit_name.endswith(suffix):
+            return unit
+    return ""
 
 
 def _get_or_default(value: Any, otherwise: float) -> float:
@@ -315,4 +342,7 @@ def _read_condition(entry: Any) -> tuple[str, str]:
 
 
 def _find_failure_type(steps: Sequence[Step]) -> str:
-    return next((FAULTS[s.kind].failure_type for s in steps if s.injects), "none")
+    for step in steps:
+        if step.injects:
+            return FAULTS[step.kind].failure_type
+    return "none"

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from console.experiments.criteria import RunMeasures, parse_criterion
+from console.experiments.criteria import parse_criterion
+from console.experiments.criterion_metrics import RunMeasures
 from console.experiments.outage import summarize_outage
 from console.model.experiment import Sample
 from console.util.formatting import compact_units

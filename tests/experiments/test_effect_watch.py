@@ -5,7 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from console.cluster import fold
-from console.experiments.criteria import RunMeasures, parse_criterion
+from console.experiments.criteria import parse_criterion
+from console.experiments.criterion_metrics import RunMeasures
 from console.experiments.run_state import EffectWatch
 from console.model.cluster import Cluster
 from console.model.observation import Observation

@@ -2,7 +2,7 @@
 
 import pytest
 
-from console.experiments.criteria import RunMeasures, _find_longest_move
+from console.experiments.criterion_metrics import RunMeasures, _find_longest_move
 from console.model.experiment import Sample
 
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from console.experiments.criteria import RunMeasures, parse_criterion
+from console.experiments.criteria import parse_criterion
+from console.experiments.criterion_metrics import RunMeasures
 from console.model.experiment import Sample
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from console.experiments.criteria import measure_baseline
+from console.experiments.criterion_metrics import measure_baseline
 from console.model.cluster import Cluster, Probe
 from console.model.experiment import Status
 from console.model.observation import Reach

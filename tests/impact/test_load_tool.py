@@ -8,7 +8,8 @@ from collections import Counter
 import pytest
 
 from console.cluster.fold import fold
-from console.experiments.criteria import RunMeasures, parse_criterion, take_sample
+from console.experiments.criteria import parse_criterion, take_sample
+from console.experiments.criterion_metrics import RunMeasures
 from console.impact.attribution import ImpactSummary, summarize_span
 from console.impact.measurement import measure_impact
 from console.impact.periods import ImpactType

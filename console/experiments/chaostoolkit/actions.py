@@ -37,7 +37,10 @@ def revert(kind: str, configuration: Mapping[str, Any] | None = None, secrets: M
     """Revert and verify all injections of one fault type. Other faults stay active."""
     del secrets
     ids = [injection["id"] for injection in console(["injections"], configuration) if injection["kind"] == kind]
-    return [result for injection_id in ids for result in _run_revert([injection_id], configuration)]
+    results = []
+    for injection_id in ids:
+        results += _run_revert([injection_id], configuration)
+    return results
 
 
 def revert_all(configuration: Mapping[str, Any] | None = None, secrets: Mapping[str, Any] | None = None) -> Any:

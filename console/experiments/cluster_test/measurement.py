@@ -40,28 +40,35 @@ def measure_fault(
         is_series: Whether the fault is a rolling restart. If so, the recovery time is the longest interruption.
     """
     summary = _summarize(impact, fault)
-    during = replace(summary, periods=tuple(each for each in _list_felt(summary) if each.began < fault.ended))
+    periods = tuple(period for period in _list_workload_periods(summary) if period.began < fault.ended)
+    during = replace(summary, periods=periods)
     samples = _list_samples(impact)
-    fault_samples = [each for each in samples if fault.began < each.t <= fault.ended]
-    final_samples = [each for each in fault_samples if each.t > fault.ended - FINAL_WINDOW_S]
+    fault_samples = [sample for sample in samples if fault.began < sample.t <= fault.ended]
+    final_samples = [sample for sample in fault_samples if sample.t > fault.ended - FINAL_WINDOW_S]
 
-    baseline_samples = [each for each in samples if fault.began - BASELINE_S < each.t <= fault.began]
+    baseline_samples = [sample for sample in samples if fault.began - BASELINE_S < sample.t <= fault.began]
     expected_share = _find_expected_share(capacity, baseline_samples, final_samples)
     required_ops = RECOVERED_SHARE * expected_share * (baseline_ops or 0.0)
     error_spans = _list_error_spans(during.periods)
     disruptions = merge_periods([*_list_disruptions(during.periods, samples, required_ops, impact.t), *error_spans])
     recovery_s = _find_recovery_s(disruptions, fault, is_series=is_series)
     is_failing = any(_is_still_failing(span, fault) for span in error_spans)
+    if is_failing and not is_series:
+        recovery_s = None
+
+    final_ops = None
+    if final_samples:
+        final_ops = statistics.fmean(sample.ops for sample in final_samples)
     return ScenarioMeasurement(
         is_measured=_is_measured(impact, fault, fault_samples) and bool(baseline_ops),
         is_felt=bool(during.periods),
         outage_s=_find_longest(during, ImpactType.STALLED, fault),
-        recovery_s=None if is_failing and not is_series else recovery_s,
+        recovery_s=recovery_s,
         blocked_s=_find_longest(summary, ImpactType.BLOCKED, fault),
         reverted_s=fault.seconds,
         baseline_ops=baseline_ops,
-        lowest_ops=min((each.ops for each in fault_samples), default=None),
-        final_ops=statistics.fmean(each.ops for each in final_samples) if final_samples else None,
+        lowest_ops=min((sample.ops for sample in fault_samples), default=None),
+        final_ops=final_ops,
         capacity=capacity,
         errors=during.errors,
         error_codes=during.error_codes,
@@ -73,21 +80,24 @@ def measure_fault(
 def add_rejoin(measurement: ScenarioMeasurement, impact: ClientImpact, fault: Period) -> ScenarioMeasurement:
     """Add the impact that began after the revert, and the samples for the chart."""
     summary = _summarize(impact, fault)
-    after = replace(summary, periods=tuple(each for each in _list_felt(summary) if each.began >= fault.ended))
-    shown = (each for each in _list_samples(impact) if each.t >= fault.began - CHART_LEAD_S)
+    periods = tuple(period for period in _list_workload_periods(summary) if period.began >= fault.ended)
+    after = replace(summary, periods=periods)
+    chart_samples = (sample for sample in _list_samples(impact) if sample.t >= fault.began - CHART_LEAD_S)
+    stalls = after.select(ImpactType.STALLED)
     return replace(
         measurement,
         rejoin=summarize_impact(after, names_clients=False) if after.periods else "",
-        rejoin_outage_s=max((period.seconds for period in after.select(ImpactType.STALLED)), default=0.0),
-        samples=tuple((round(each.t - fault.began, 1), round(each.ops, 1)) for each in shown),
+        rejoin_outage_s=max((period.seconds for period in stalls), default=0.0),
+        samples=tuple((round(sample.t - fault.began, 1), round(sample.ops, 1)) for sample in chart_samples),
     )
 
 
 def _summarize(impact: ClientImpact, fault: Period) -> ImpactSummary:
-    return summarize_faults(impact, [FaultSpan("", fault.began, is_exact=True)])[""]
+    fault_id = ""  # There is only one fault, so it needs no name.
+    return summarize_faults(impact, [FaultSpan(fault_id, fault.began, is_exact=True)])[fault_id]
 
 
-def _list_felt(summary: ImpactSummary) -> list[ImpactPeriod]:
+def _list_workload_periods(summary: ImpactSummary) -> list[ImpactPeriod]:
     """Return the impact periods observed by the workload, excluding those observed by read probes."""
     return [period for period in summary.periods if period.source is not Source.PROBES]
 
@@ -134,10 +144,10 @@ def _list_disruptions(
 
 def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
     """Return the intervals of a slowdown that are below `required_ops`, averaging neighbors to filter out noise."""
-    inside = [each for each in samples if period.began < each.t <= period.ended]
+    inside = [sample for sample in samples if period.began < sample.t <= period.ended]
     shortfalls = []
     for sample in inside:
-        nearby_ops = statistics.fmean(each.ops for each in inside if abs(each.t - sample.t) <= HOLD_S / 2)
+        nearby_ops = statistics.fmean(other.ops for other in inside if abs(other.t - sample.t) <= HOLD_S / 2)
         if max(sample.ops, nearby_ops) < required_ops:
             shortfalls.append(Period(sample.t - sample.seconds, sample.t))
     return shortfalls
@@ -175,6 +185,7 @@ def _has_many_errors(period: ImpactPeriod) -> bool:
 
 
 def _find_recovery_s(disruptions: Sequence[Period], fault: Period, *, is_series: bool) -> float | None:
+    """Return the seconds until the last disruption ended, or None if it lasted until the revert."""
     if not disruptions:
         return 0.0
     if is_series:
@@ -199,7 +210,7 @@ def add_worst_restart(series: ScenarioMeasurement, restarts: Sequence[ScenarioMe
     measurements = [series, *restarts]
     return replace(
         series,
-        outage_s=max(each.outage_s for each in measurements),
-        recovery_s=max(each.recovery_s or 0.0 for each in measurements),
-        blocked_s=max(each.blocked_s for each in measurements),
+        outage_s=max(measurement.outage_s for measurement in measurements),
+        recovery_s=max(measurement.recovery_s or 0.0 for measurement in measurements),
+        blocked_s=max(measurement.blocked_s for measurement in measurements),
     )

@@ -58,7 +58,8 @@ async def _plan_scenario(
         return _decide(scenario, None, ScenarioVerdict.SKIP, f"Not applicable: {ABSENCE_BY_SCOPE[scenario.scope]}.")
 
     # The cluster must survive the loss of any target, not just the one that the test would pick.
-    if failure := await _find_design_failure(harness, scenario, _split_restart(scenario, targets), quorums, duration_s):
+    groups = _split_restart(scenario, targets)
+    if failure := await _find_design_failure(harness, scenario, groups, quorums, duration_s):
         return failure
 
     refusal = await _preview(harness, scenario, targets[0], duration_s)
@@ -82,9 +83,16 @@ async def _find_design_failure(
     harness: RunHarness, scenario: Scenario, targets: list[ScenarioTarget], quorums: Quorums, duration_s: float
 ) -> PlannedScenario | None:
     """Return a failure if losing any one target would make the cluster unavailable. The scenario is then not run."""
-    losses = [(target, loss) for target in targets for loss in quorums.find_losses(target.servers)]
-    losses.sort(key=lambda pair: pair[1].role is not Role.PD)  # Losing PD stops every region.
-    for target, loss in losses:
+    pd_losses = []
+    other_losses = []
+    for target in targets:
+        for loss in quorums.find_losses(target.servers):
+            if loss.role is Role.PD:
+                pd_losses.append((target, loss))
+            else:
+                other_losses.append((target, loss))
+
+    for target, loss in (*pd_losses, *other_losses):  # PD comes first, because losing it stops every region.
         if loss.held_count <= loss.tolerance:
             # The target alone does not break quorum, but other voters are currently unavailable. They may only be
             # lagging, so fail only if the guard also refuses.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import Enum, auto
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -83,16 +84,18 @@ class ScenarioTarget(Struct, frozen=True):
 def list_targets(scenario: Scenario, cluster: Cluster) -> list[ScenarioTarget]:
     """Return every possible target, starting with the one that the workload depends on most."""
     if scenario.scope is Scope.EVERY_SERVER:
-        servers = tuple(name for role in RESTART_ORDER for name in _list_servers(cluster, role))
+        servers = tuple(_list_all_servers(cluster))
         return [ScenarioTarget(f"{len(servers)} servers", "all", servers)] if servers else []
 
     if scenario.scope in _DOMAIN_TYPE_BY_SCOPE:
-        domains = [each for each in list_domains(cluster) if each.type is _DOMAIN_TYPE_BY_SCOPE[scenario.scope]]
+        domains = [domain for domain in list_domains(cluster) if domain.type is _DOMAIN_TYPE_BY_SCOPE[scenario.scope]]
         domains.sort(key=lambda domain: _rank_domain(domain, cluster), reverse=True)
-        unlocated = {name for role in RESTART_ORDER for name in _list_servers(cluster, role)}
+        unlocated = set(_list_all_servers(cluster))
         for domain in domains:
             unlocated -= domain.servers
-        return [ScenarioTarget(each.title, each.selector, _sort(each.servers), _sort(unlocated)) for each in domains]
+        return [
+            ScenarioTarget(domain.title, domain.selector, _sort(domain.servers), _sort(unlocated)) for domain in domains
+        ]
 
     names = _list_servers(cluster, _ROLE_BY_SCOPE[scenario.scope])
     if scenario.scope is Scope.PD_LEADER:
@@ -106,19 +109,35 @@ def _list_servers(cluster: Cluster, role: Role) -> list[str]:
     return [name for name in list_components(cluster, role) if name in cluster.instances]
 
 
+def _list_all_servers(cluster: Cluster) -> list[str]:
+    """Return all servers that the platform can control, in restart order."""
+    names = []
+    for role in RESTART_ORDER:
+        names += _list_servers(cluster, role)
+    return names
+
+
 def _sort(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(names, key=natural_sort_key))
 
 
-def _measure_load(name: str, cluster: Cluster) -> tuple[float, int]:
-    """Return a server's request rate and leader count."""
-    if (store := cluster.stores.get(name)) is not None:
+class _ServerLoad(NamedTuple):
+    """How much the workload depends on a server. Compares by request rate first."""
+
+    requests_per_s: float = 0.0
+    leaders: int = 0
+
+
+def _measure_load(name: str, cluster: Cluster) -> _ServerLoad:
+    store = cluster.stores.get(name)
+    if store is not None:
         rate = store.metrics.rates.get("grpc_n", 0.0) if store.metrics else 0.0
-        return rate, (store.pd.leaders or 0) if store.pd else 0
+        leaders = store.pd.leaders if store.pd else None
+        return _ServerLoad(rate, leaders or 0)
     server = cluster.sql_servers.get(name)
     if server is not None and server.metrics is not None:
-        return server.metrics.rates.get("sql_n", 0.0), 0
-    return 0.0, 0
+        return _ServerLoad(server.metrics.rates.get("sql_n", 0.0))
+    return _ServerLoad()
 
 
 def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, float]:
@@ -127,8 +146,9 @@ def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, fl
     has_pd_leader = has_tidb(cluster) and cluster.leader in domain.servers
     has_sql_server = not domain.servers.isdisjoint(list_components(cluster, Role.TIDB))
     # A store that PD has evicted as slow, for example after an earlier scenario, serves no requests.
-    has_leaders = any(_measure_load(name, cluster)[1] for name in stores)
-    return has_leaders, has_sql_server, has_pd_leader, sum(_measure_load(name, cluster)[0] for name in stores)
+    has_leaders = any(_measure_load(name, cluster).leaders for name in stores)
+    requests_per_s = sum(_measure_load(name, cluster).requests_per_s for name in stores)
+    return has_leaders, has_sql_server, has_pd_leader, requests_per_s
 
 
 def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float) -> list[InjectionRequest]:

@@ -166,7 +166,7 @@ class ScenarioRun:
         async def hold(injections: Sequence[Injection]) -> None:
             nonlocal has_ended_early
             self._injections += injections
-            began = min(each.called or self._session.now() for each in injections)
+            began = min(injection.called or self._session.now() for injection in injections)
             servers = f" ({', '.join(target.servers)})" if len(target.servers) > 1 else ""
             self._progress.report("injected", f"{request.kind} on {target.title}{servers}")
             await self._watch.watch_failover(began, baseline_ops, capacity, self._has_fault_ended)
@@ -181,8 +181,8 @@ class ScenarioRun:
             raise NotRunError("the fault was reverted before the scenario finished")
 
     def _has_fault_ended(self) -> bool:
-        active_ids = {each.id for each in self._harness.actor.live if not each.state.undone}
-        return any(each.id not in active_ids for each in self._injections)
+        active_ids = {injection.id for injection in self._harness.actor.live if not injection.state.undone}
+        return any(injection.id not in active_ids for injection in self._injections)
 
     async def _restart_servers(
         self, requests: Sequence[InjectionRequest], baseline_ops: float | None, capacity: float
@@ -223,7 +223,8 @@ class ScenarioRun:
         A timeout is not an error here. It is reflected in the check's verdict.
         """
         check = self._session.consistency
-        rate = min(MAX_CHECK_RATE, max(MIN_CHECK_RATE, CHECK_SHARE * (self._watch.baseline_ops or 0.0)))
+        preferred_rate = CHECK_SHARE * (self._watch.baseline_ops or 0.0)
+        rate = min(MAX_CHECK_RATE, max(MIN_CHECK_RATE, preferred_rate))
         try:
             await check.start(CheckRequest(rate=rate))
         except RefusedError as error:
@@ -253,8 +254,10 @@ class ScenarioRun:
 
     async def _find_crash(self) -> str:
         now = self._session.now()
-        expected = [end for each in self._injections for end in list_ordered_ends(each, self._fault.began, now)]
-        crashes = await self._session.list_crashes(self._fault.began, expected, allows_kills=False)
+        expected_exits = []
+        for injection in self._injections:
+            expected_exits += list_ordered_ends(injection, self._fault.began, now)
+        crashes = await self._session.list_crashes(self._fault.began, expected_exits, allows_kills=False)
         return crashes[0].summary if crashes else ""
 
 
@@ -267,13 +270,9 @@ def _add_target_facts(evidence: ScenarioEvidence, target: ScenarioTarget, before
     if evidence.scenario.scope is Scope.EVERY_SERVER:
         return evidence
     has_store = any(name in before.stores for name in target.servers)
-    return replace(
-        evidence,
-        sql_targets=sql_targets,
-        unlocated=target.unlocated,
-        raft=find_slowest(read_raft_settings(before)) if has_store else None,
-        pd=read_pd_settings(before) if before.leader in target.servers else None,
-    )
+    raft = find_slowest(read_raft_settings(before)) if has_store else None
+    pd = read_pd_settings(before) if before.leader in target.servers else None
+    return replace(evidence, sql_targets=sql_targets, unlocated=target.unlocated, raft=raft, pd=pd)
 
 
 async def run_scenarios(
@@ -290,7 +289,7 @@ async def run_scenarios(
     """
     progress = ProgressReporter(harness, listener)
     watch = ClusterWatch(harness, report.rto_s)
-    total = repeats * sum(each.result is None for each in plan)
+    total = repeats * sum(planned.result is None for planned in plan)
     number = 0
     async with run_meanwhile("progress", progress.report_periodically(watch.describe_state, reports_restarts=False)):
         for planned in plan:

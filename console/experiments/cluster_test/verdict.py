@@ -120,7 +120,9 @@ def _diagnose_delay(evidence: ScenarioEvidence) -> tuple[str, str]:
 
 def _format_cause(sentence: str) -> str:
     clause = sentence.removesuffix(".")
-    return f": {clause if clause.startswith('PD') else clause[0].lower() + clause[1:]}"
+    if not clause.startswith("PD"):
+        clause = clause[0].lower() + clause[1:]
+    return f": {clause}"
 
 
 def _recommend_proxy_setting(kind: FaultWord) -> str:

@@ -79,7 +79,9 @@ class ClusterWatch:
         if not traffic.baseline_ops or traffic.span.seconds < STABLE_S:
             return "the workload has no baseline"
         for period in reversed(impact.periods):
-            if period.type not in _HARMLESS_TYPES and (period.is_ongoing or period.ended > impact.t - STABLE_S):
+            if period.type in _HARMLESS_TYPES:
+                continue
+            if period.is_ongoing or period.ended > impact.t - STABLE_S:
                 return f"{period.source.subject}: {label_period(period)}"
         return ""
 

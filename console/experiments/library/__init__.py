@@ -23,7 +23,10 @@ def list_finding_files() -> list[Path]:
 
 def find_experiment(name: str) -> Path | None:
     """Return the experiment file with this name, excluding the extension, or None."""
-    return next((path for path in (*list_files(), *list_finding_files()) if path.stem == name), None)
+    for path in (*list_files(), *list_finding_files()):
+        if path.stem == name:
+            return path
+    return None
 
 
 def list_campaign_files() -> list[Path]:
@@ -33,4 +36,7 @@ def list_campaign_files() -> list[Path]:
 
 def find_campaign(name: str) -> Path | None:
     """Return the campaign file with this name, excluding the extension, or None."""
-    return next((path for path in list_campaign_files() if path.stem == name), None)
+    for path in list_campaign_files():
+        if path.stem == name:
+            return path
+    return None

@@ -38,7 +38,8 @@ class ProgressReporter:
             await clock.sleep(POLL_S)
             servers = [each for each in self._harness.session.cluster.instances.values() if each.role in roles]
             for server in servers if reports_restarts else ():
-                if server.service not in restarted and max(server.died_at or 0.0, server.started_at or 0.0) > began:
+                last_change = max(server.died_at or 0.0, server.started_at or 0.0)
+                if server.service not in restarted and last_change > began:
                     restarted.append(server.service)
                     self.report("restarting", f"{server.service} ({len(restarted)} of {len(servers)})")
             if clock.now() - self._reported_at >= MAX_SILENCE_S:

@@ -32,8 +32,12 @@ class RegionCoverage(Struct, frozen=True):
         if not self.regions:
             return self.note
         counts = f"{pluralize(self.regions, 'region')}, with leaders on {pluralize(self.leader_stores or 0, 'store')}"
-        caveat = "; cross-region transactions were not tested" if self.regions == 1 else ""
-        return f"app data spans {counts}{caveat}{f' ({self.note})' if self.note else ''}"
+        description = f"app data spans {counts}"
+        if self.regions == 1:
+            description += "; cross-region transactions were not tested"
+        if self.note:
+            description += f" ({self.note})"
+        return description
 
 
 class RegionSpreader:
@@ -67,12 +71,16 @@ class RegionSpreader:
             covered = list_covered_regions(sample, await list_regions(lab.pd))
         except (PlatformError, TimeoutError) as error:
             return RegionCoverage(note=f"not split: {str(error) or 'the key scan timed out'}")
-        notes = (
-            problem,
-            "" if scratch.is_temporary else "may include data from other clients in this lab",
-            "only the first keys were sampled" if sample.is_truncated else "",
-        )
-        return RegionCoverage(len(covered), len({region.leader for region in covered}), "; ".join(filter(None, notes)))
+
+        notes = []
+        if problem:
+            notes.append(problem)
+        if not scratch.is_temporary:
+            notes.append("may include data from other clients in this lab")
+        if sample.is_truncated:
+            notes.append("only the first keys were sampled")
+        leader_stores = {region.leader for region in covered}
+        return RegionCoverage(len(covered), len(leader_stores), "; ".join(notes))
 
     async def _sample_keys(self, ranges: Sequence[KeyRange]) -> KeySample:
         client = self._harness.session.reading.create_client()

@@ -9,7 +9,8 @@ from collections.abc import Callable, Sequence
 from console.experiments.application_advice import list_advice
 from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.criteria import CRITERION_METRICS, LAG_METRIC, Criterion, evaluate_verification, take_sample
+from console.experiments.criteria import Criterion, evaluate_verification, take_sample
+from console.experiments.criterion_metrics import CRITERION_METRICS, LAG_METRIC
 from console.faults.scratch.record import ScratchRecord
 from console.model.application import DataStatus
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
@@ -19,13 +20,10 @@ from console.model.run_values import RunEvent
 from console.util.structs import replace
 
 from .evidence import read_versions
-from .experiment import (
-    create_run_id,
-    store_run,
-    write_run_files,
-)
+from .experiment import create_run_id, store_run
 from .harness import RunHarness
 from .rerun_command import describe_conditions, list_cluster_options
+from .run_files import write_run_files
 from .session_application import list_application_options
 
 SAMPLE_PERIOD_S = 1.0
@@ -69,7 +67,8 @@ class TrialRecord:
     def begin_fault(self, t: float, injections: Sequence[Injection]) -> None:
         """Record the injections and their start time."""
         self.injections = injections
-        self.add_mark(RunEvent.INJECTED, f"{self.fault.kind} on {', '.join(each.component for each in injections)}", t)
+        components = ", ".join(injection.component for injection in injections)
+        self.add_mark(RunEvent.INJECTED, f"{self.fault.kind} on {components}", t)
 
     def begin_revert(self) -> None:
         self.marks.append(RunMark(self.session.now(), RunEvent.REVERT_STARTED))
@@ -97,14 +96,15 @@ async def store_trial(record: TrialRecord, trial: FaultTrial) -> FaultTrial:
 
 
 def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | None) -> Run:
-    session = record.session
     harness = record.harness
-    application = session.application.settings
+    application = record.session.application.settings
     assert application is not None
-    fault = session.tracker.latest_injected if record.injections else None
-    seen = () if fault is None else tuple((lane, t - fault.began) for lane, t in fault.lanes if t is not None)
+    detection_times = _list_detection_times(record)
     command = ["chaos-console app test --only", trial.fault, *list_cluster_options(harness, scratch)]
-    targets = tuple(sorted(each.component for each in record.injections))
+    targets = tuple(sorted(injection.component for injection in record.injections))
+    deviated: set[str] = set()
+    for sample in record.samples:
+        deviated.update(sample.deviating)
     stall = f"The app stalled for {trial.longest_stall_s:.0f}s"
     return Run(
         id=record.run_id,
@@ -120,13 +120,10 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         verdicts=(_build_lag_verdict(trial, application.within), evaluate_verification(trial.data)),
         marks=tuple(record.marks),
         intended=targets,
-        deviated=tuple(sorted({name for sample in record.samples for name in sample.deviating})),
-        detection_s=min((seconds for _, seconds in seen), default=None),
-        seen=seen,
-        unexpected=(
-            *(f"app output: {line}" for line in (*trial.panics, *trial.output, *trial.control_output)),
-            *(f"verify output: {line}" for line in trial.data.output if trial.data.status is DataStatus.FAILED),
-        ),
+        deviated=tuple(sorted(deviated)),
+        detection_s=min((seconds for _, seconds in detection_times), default=None),
+        seen=detection_times,
+        unexpected=_list_unexpected_output(trial),
         advice=tuple(list_advice([trial])),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in record.reverts),
         steady_before=True,
@@ -137,6 +134,21 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         outage_s=round(trial.longest_stall_s, 1),
         outage=stall if trial.stalls else "",
     )
+
+
+def _list_detection_times(record: TrialRecord) -> tuple[tuple[str, float], ...]:
+    """Return each source that detected the fault, with the seconds that it took."""
+    fault = record.session.tracker.latest_injected if record.injections else None
+    if fault is None:
+        return ()
+    return tuple((source, t - fault.began) for source, t in fault.lanes if t is not None)
+
+
+def _list_unexpected_output(trial: FaultTrial) -> tuple[str, ...]:
+    lines = [f"app output: {line}" for line in (*trial.panics, *trial.output, *trial.control_output)]
+    if trial.data.status is DataStatus.FAILED:
+        lines += [f"verify output: {line}" for line in trial.data.output]
+    return tuple(lines)
 
 
 def _build_experiment(record: TrialRecord, trial: FaultTrial, within_s: float) -> Experiment:
@@ -150,7 +162,7 @@ def _build_experiment(record: TrialRecord, trial: FaultTrial, within_s: float) -
         hypothesis=hypothesis,
         environment=record.harness.mode.value.lower(),
         max_targets=max(1, len(record.injections)),
-        duration_s=max((each.expires_wall - each.began_wall for each in record.injections), default=0.0),
+        duration_s=max((injection.expires_wall - injection.began_wall for injection in record.injections), default=0.0),
         rollback_plan=(),
         method=(),
         raw={"title": title, "description": hypothesis, "method": []},
@@ -179,8 +191,11 @@ def _build_lag_verdict(trial: FaultTrial, within_s: float) -> CriterionVerdict:
     meaning = CRITERION_METRICS[LAG_METRIC].help
     if trial.verdict is Survival.NOT_JUDGED or trial.lag_s is None:
         return CriterionVerdict(criterion, "not measured", None, meaning)
-    actual = f"{trial.lag_s:g}s{' or more' if trial.application_back_s is None else ''}"
-    is_in_time = trial.verdict is Survival.SURVIVED or (
-        trial.verdict is Survival.VERIFY_FAILED and trial.lag_s <= within_s
-    )
+    actual = f"{trial.lag_s:g}s"
+    if trial.application_back_s is None:
+        actual += " or more"
+    if trial.verdict is Survival.VERIFY_FAILED:  # This verdict is about the data, so judge the lag separately.
+        is_in_time = trial.lag_s <= within_s
+    else:
+        is_in_time = trial.verdict is Survival.SURVIVED
     return CriterionVerdict(criterion, actual, is_in_time, meaning)

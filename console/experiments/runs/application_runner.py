@@ -66,7 +66,9 @@ class ApplicationTest:
     @property
     def tables(self) -> list[str] | None:
         """The tables that a SQL app uses, or None for a KV app."""
-        return None if self._sql is None else [table.name for table in self._sql.tables]
+        if self._sql is None:
+            return None
+        return [table.name for table in self._sql.tables]
 
     async def prepare(self) -> None:
         """Wait for the app, split its data, and measure the baseline. Raises NotReadyError."""
@@ -81,9 +83,12 @@ class ApplicationTest:
         if is_scratch and self._sql is None:
             self._progress.report("warm-up", "app ready; sampling its keys")
             await self._watch.warm_up()
-        self.coverage = await self._spreader.split_regions((ALL_KEYS,) if self._sql is None else self._sql.key_ranges)
+
+        key_ranges = (ALL_KEYS,) if self._sql is None else self._sql.key_ranges
+        self.coverage = await self._spreader.split_regions(key_ranges)
         if is_scratch:
             self._progress.report("regions", self.coverage.describe())
+
         self._progress.report("baseline", f"measuring for {STEADY_S:g}s")
         try:
             await self._watch.measure_baseline()
@@ -100,7 +105,8 @@ class ApplicationTest:
         if application.sql_probe is None:
             return
         self._progress.report("warm-up", "app ready; identifying its tables")
-        sql = self._sql = SqlTargets(self._harness, application.sql_probe)
+        sql = SqlTargets(self._harness, application.sql_probe)
+        self._sql = sql
         try:
             await sql.identify_tables()
         except PlatformError as error:
@@ -109,8 +115,10 @@ class ApplicationTest:
             raise await application.explain_failure("it exited")
         if sql.tables:
             self._progress.report("tables", sql.describe())
-        if sql.are_tables_proven or not sql.tables:
-            self.probe_uses_cluster = bool(sql.tables)
+        if not sql.tables:
+            self.probe_uses_cluster = False
+        elif sql.are_tables_proven:
+            self.probe_uses_cluster = True
         if not application.sql_probe.endpoint:
             self._progress.report("warning", "without --sql HOST:PORT, a proxy's failover time counts against the app")
 
@@ -137,20 +145,24 @@ class ApplicationTest:
                 )
                 async with run_meanwhile("progress", progress), self._session.application.control_verification():
                     trial = await self._play_until_noticed(fault)
-            yield replace(trial, refused="") if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen else trial
+            if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen:
+                trial = replace(trial, refused="")
+            yield trial
 
     async def _find_requirement(self, fault: ApplicationFault) -> str:
         """Describe an unmet requirement for a fault, or return an empty string."""
         if fault.needs_scratch and await self._harness.find_scratch() is None:
             return "requires a scratch lab"
-        if fault.needs_sql and (self._sql is None or not self._count_sql_servers()):
+        if not fault.needs_sql:
+            return ""
+        if self._sql is None or not self._count_sql_servers():
             return "requires a SQL app, and TiDB servers that the console manages"
-        if fault.needs_sql and fault.fails_over and self._count_sql_servers() == 1:
+        if fault.fails_over and self._count_sql_servers() == 1:
             return "requires a second TiDB server to fail over to"
         return ""
 
     def _count_sql_servers(self) -> int:
-        return sum(each.role is Role.TIDB for each in self._session.cluster.instances.values())
+        return sum(instance.role is Role.TIDB for instance in self._session.cluster.instances.values())
 
     async def _play_until_noticed(self, fault: ApplicationFault) -> FaultTrial:
         """Run a fault, and repeat it if it missed the app."""
@@ -163,8 +175,10 @@ class ApplicationTest:
         return trial
 
     async def _play_fault(self, fault: ApplicationFault) -> FaultTrial:
-        if fault.selector == BUSIEST_STORE and (problem := await self._spreader.spread_leaders()):
-            self._progress.report("regions", f"leaders remain unbalanced: {problem}")
+        if fault.selector == BUSIEST_STORE:
+            problem = await self._spreader.spread_leaders()
+            if problem:
+                self._progress.report("regions", f"leaders remain unbalanced: {problem}")
         try:
             await self._watch.wait_for_steady_state()
         except UnsteadyError as error:
@@ -176,6 +190,7 @@ class ApplicationTest:
             selector = await self._find_target(fault)
         except PlatformError as error:
             return FaultTrial(fault.name, Survival.NOT_JUDGED, f"nothing was injected: {error}")
+
         record = TrialRecord(self._harness, fault, self._progress.report)
         hang_watch = self._session.application.watch_hangs() if fault.needs_sql else contextlib.nullcontext()
         with use_correlation_id(record.run_id):
@@ -183,11 +198,16 @@ class ApplicationTest:
                 trial = await self._run_trial(fault, selector, record)
             if trial.verdict is Survival.NOT_PLAYED:
                 return trial
-            trial = await self._run_control(self._check_probe(fault, trial))
-            return await store_trial(record, await self._verify_data(trial, record))
+            trial = self._check_probe(fault, trial)
+            trial = await self._run_control(trial)
+            trial = await self._verify_data(trial, record)
+            return await store_trial(record, trial)
 
     async def _run_trial(self, fault: ApplicationFault, selector: str, record: TrialRecord) -> FaultTrial:
+        """Inject the fault, hold it, revert it, wait for the recovery, and judge the app."""
         session = self._session
+        # `hold` sets these just before the revert. `injected` starts when the injection was requested, and `held` when
+        # it had been applied.
         doubt = ""
         held_error = ""
         held_error_kind = ProbeErrorKind.OTHER
@@ -196,7 +216,8 @@ class ApplicationTest:
         async def hold(injections: Sequence[Injection]) -> None:
             nonlocal doubt, injected, held, held_error, held_error_kind
             applied_at = session.now()
-            began = min(applied_at if each.called is None else each.called for each in injections)
+            call_times = [applied_at if injection.called is None else injection.called for injection in injections]
+            began = min(call_times)
             record.begin_fault(began, injections)
             try:
                 await self._hold_fault(fault, injections, record)
@@ -211,6 +232,7 @@ class ApplicationTest:
         cycle = await self._harness.run_fault(self._build_request(fault, selector), hold, "test finished")
         if isinstance(cycle, Refusal):
             return await self._refuse(fault, cycle)
+
         record.end_revert(cycle.reverts)
         rollback = find_worst_outcome(cycle.reverts)
         if rollback is not Outcome.COMPLETE:
@@ -218,6 +240,7 @@ class ApplicationTest:
             doubt = doubt or self._stop_reason
         elif not await self._watch.watch_recovery(lambda: False):
             doubt = doubt or f"cluster recovery was not observed after the revert{self._watch.describe_sql_error()}"
+
         cluster_down = held if fault.needs_scratch else None
         trial = evaluate_trial(
             fault, session.cluster, injected, doubt, baseline=self._watch.baseline, cluster_down=cluster_down
@@ -228,11 +251,13 @@ class ApplicationTest:
             error = held_error
             error_kind = held_error_kind
         is_down = trial.verdict is Survival.CRASHED or trial.application_back_s is None
+        targets = ",".join(injection.component for injection in cycle.injections)
+        began_wall = self._harness.clock.wall() - (session.now() - injected.began)
         return replace(
             trial,
-            target=",".join(each.component for each in cycle.injections),
-            began_wall=round(self._harness.clock.wall() - (session.now() - injected.began), 1),
-            error=trial.error and error,
+            target=targets,
+            began_wall=round(began_wall, 1),
+            error=error if trial.error else "",
             error_kind=error_kind,
             output=session.application.list_last_lines() if is_down else (),
             rollback=rollback,
@@ -259,7 +284,7 @@ class ApplicationTest:
     def _find_busiest_store(self) -> str:
         stores = self._session.cluster.stores.values()
         rates = {store.name: store.metrics.rates.get("grpc_n", 0.0) for store in stores if store.metrics is not None}
-        return max(sorted(rates), key=rates.__getitem__, default="store-with-most-leaders")
+        return max(sorted(rates), key=lambda name: rates[name], default="store-with-most-leaders")
 
     async def _refuse(self, fault: ApplicationFault, refusal: Refusal) -> FaultTrial:
         """Return the result of a fault that was not injected. A partly applied fault is reverted."""
@@ -273,7 +298,8 @@ class ApplicationTest:
         actor = self._harness.actor
 
         def has_ended() -> bool:
-            return not any(each.id == injections[0].id and not each.state.undone for each in actor.injections)
+            active_ids = {injection.id for injection in actor.injections if not injection.state.undone}
+            return injections[0].id not in active_ids
 
         if not fault.fails_over:
             await self._harness.wait_until(has_ended, DOWN_S)
@@ -304,7 +330,9 @@ class ApplicationTest:
         If the app still fails after the restart, the outage cannot be attributed to the fault, and the test stops.
         """
         application = self._session.application
-        if self._stop_reason or (is_serving(self._watch.application) and trial.verdict is not Survival.NEVER):
+        if self._stop_reason:
+            return trial
+        if is_serving(self._watch.application) and trial.verdict is not Survival.NEVER:
             return trial
         if not application.can_restart:
             self._stop_reason = "the app is stuck, and the console can only restart a command given after `--`"

@@ -51,7 +51,10 @@ class SqlTargets:
     @property
     def key_ranges(self) -> list[KeyRange]:
         """The key ranges of the app's rows and indexes."""
-        return [encode_table_range(table_id) for table in self.tables for table_id in table.ids]
+        ranges: list[KeyRange] = []
+        for table in self.tables:
+            ranges.extend(encode_table_range(table_id) for table_id in table.ids)
+        return ranges
 
     def describe(self) -> str:
         """Describe the app's tables in one line."""
@@ -63,10 +66,11 @@ class SqlTargets:
                     "another, or put {pd} in the command of a KV app"
                 )
             return f"the probe touches no table, so it can pass while the data is unavailable; {remedy}"
-        names = [table.name for table in self.tables]
-        more = [f"{len(names) - MAX_NAMED_TABLES} more"] if len(names) > MAX_NAMED_TABLES else []
+        names = [table.name for table in self.tables[:MAX_NAMED_TABLES]]
+        if len(self.tables) > MAX_NAMED_TABLES:
+            names.append(f"{len(self.tables) - MAX_NAMED_TABLES} more")
         subject = "the probe uses" if self.are_tables_proven else "the probe and other clients use"
-        return f"{subject} {join_words([*names[:MAX_NAMED_TABLES], *more])}"
+        return f"{subject} {join_words(names)}"
 
     async def identify_tables(self) -> None:
         """Identify the app's tables by comparing SQL statements while the probes run and while they are paused.
@@ -79,13 +83,13 @@ class SqlTargets:
         assert session.cluster.application is not None
         elapsed = Period(began, session.now())
         probe_rate = count_probes(session.cluster.application, elapsed).passed / elapsed.seconds
-        probes = round(probe_rate * sum(period.seconds for period in probing))
+        probe_count = round(probe_rate * sum(period.seconds for period in probing))
         async with session.application.pause_probes():
             paused = await self._measure_activity(PAUSED_S)
-        found = find_probe_tables(probing, paused, probes)
+        probe_tables = find_probe_tables(probing, paused, probe_count)
         async with self._probe.inspect() as connection:
-            self.tables = await sql_catalog.find_tables(connection, found.names)
-        self.are_tables_proven = found.is_proven and bool(self.tables)
+            self.tables = await sql_catalog.find_tables(connection, probe_tables.names)
+        self.are_tables_proven = probe_tables.is_proven and bool(self.tables)
         self.has_seen_statements = any(period.counts for period in probing)
         self._probe.table = self.tables[0].quoted_name if self.tables else ""
         self.driver = await self._identify_driver()
@@ -97,7 +101,8 @@ class SqlTargets:
         began = clock.now()
         await clock.sleep(seconds)
         async with self._probe.inspect() as connection:
-            return SqlActivity(await sql_catalog.count_statements(connection) - before, clock.now() - began)
+            after = await sql_catalog.count_statements(connection)
+            return SqlActivity(after - before, clock.now() - began)
 
     async def _identify_driver(self) -> SqlDriver:
         """Return the SQL driver if all clients use the same one. This is used only to make advice more specific."""
@@ -139,19 +144,26 @@ class SqlTargets:
         app.
         """
         lab = self._harness.actor.lab
-        leaders = {region.leader for each in self.key_ranges for region in await list_regions_in(lab.pd, each)}
+        leaders = set()
+        for key_range in self.key_ranges:
+            for region in await list_regions_in(lab.pd, key_range):
+                leaders.add(region.leader)
+
         with self._probe.suspend_reads():
             before = await self._count_requests()
             await self._harness.clock.sleep(AIMING_S)
             requests = await self._count_requests() - before
         stores = self._harness.session.cluster.stores.values()
-        counts = {each.name: requests[each.pd.id] for each in stores if each.pd and each.pd.id in leaders}
+        counts = {store.name: requests[store.pd.id] for store in stores if store.pd and store.pd.id in leaders}
         if not counts:
             raise PlatformError("PD reports no leader for the regions of the app's tables")
-        return max(sorted(counts), key=counts.__getitem__)
+        return max(sorted(counts), key=lambda name: counts[name])
 
     async def _count_requests(self) -> Counter[int]:
-        return sum(await asyncio.gather(*map(self._read_requests, await self._probe.list_servers())), Counter[int]())
+        """Return the requests that all TiDB servers have sent so far, by store ID."""
+        servers = await self._probe.list_servers()
+        counts_per_server = await asyncio.gather(*map(self._read_requests, servers))
+        return sum(counts_per_server, Counter[int]())
 
     async def _read_requests(self, server: InstanceFacts) -> Counter[int]:
         lab = self._harness.actor.lab

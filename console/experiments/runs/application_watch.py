@@ -68,13 +68,15 @@ class ApplicationWatch:
         began = self._session.now()
         store_rates = deque[float](maxlen=int(CALM_S / POLL_S))  # Earlier rates include the key scan.
 
-        def is_steady() -> bool:
+        def is_finished() -> bool:
             if rates := self._list_store_request_rates():
                 store_rates.append(sum(rates))
+            if self._measured.end:  # The app has exited, so there is nothing left to wait for.
+                return True
             window = self._find_last_window(began)
-            return bool(self._measured.end) or (window is not None and not self._find_baseline_problem(window))
+            return window is not None and not self._find_baseline_problem(window)
 
-        await self._harness.wait_until(is_steady, MAX_STEADYING_S)
+        await self._harness.wait_until(is_finished, MAX_STEADYING_S)
         window = self._find_last_window(began) or Period(began, self._measured.t)
         if problem := self._find_baseline_problem(window):
             raise UnsteadyError(problem)
@@ -88,21 +90,24 @@ class ApplicationWatch:
         application = self._measured
         counts = count_probes(application, window)
         middle = window.began + window.seconds / 2
-        early_s, late_s = (
-            self._measure_latency(Period(*half)) for half in ((window.began, middle), (middle, window.ended))
-        )
+        early_s = self._measure_latency(Period(window.began, middle))
+        late_s = self._measure_latency(Period(middle, window.ended))
         has_stalled = bool(clip_periods(list_stalls(application), window))
         if application.end:
             return "it exited"
         if counts.failed and application.error_kind is ProbeErrorKind.RATE_LIMITED:
             return "it rate-limits the probes; allow four requests per second"
         mean_s = self._measure_latency(Period(0.0, window.ended))  # An overloaded app may no longer pass any probe.
-        if late_s - early_s > MAX_LATENCY_GROWTH_S or (has_stalled and mean_s > MAX_APP_SILENCE_S):
+        is_queuing = late_s - early_s > MAX_LATENCY_GROWTH_S
+        is_overloaded = has_stalled and mean_s > MAX_APP_SILENCE_S
+        if is_queuing or is_overloaded:
             latency = f"{max(mean_s, late_s):.1f}s"
             return f"its probe is too slow ({latency}) to keep up with one request per second; use a faster request"
         if counts.error_rate > MAX_BASELINE_ERROR_RATE:
             return f"{counts.error_rate:.0%} of its probes fail with no active fault"
-        return f"it stalls for over {MAX_APP_SILENCE_S:g}s with no active fault" if has_stalled else ""
+        if has_stalled:
+            return f"it stalls for over {MAX_APP_SILENCE_S:g}s with no active fault"
+        return ""
 
     def _find_last_window(self, since: float) -> Period | None:
         """Return the latest `STEADY_S` window in which all probes finished, or None if it starts before `since`."""
@@ -110,12 +115,19 @@ class ApplicationWatch:
         return Period(ended - STEADY_S, ended) if ended - STEADY_S >= since else None
 
     def _measure_latency(self, period: Period) -> float:
-        intervals = [each for each in self._session.cluster.workload.intervals if period.began < each.t <= period.ended]
-        return sum(each.spent_us or 0 for each in intervals) / 1e6 / max(1, sum(each.count for each in intervals))
+        """Return the mean probe latency in this period, in seconds."""
+        all_intervals = self._session.cluster.workload.intervals
+        intervals = [interval for interval in all_intervals if period.began < interval.t <= period.ended]
+        total_s = sum(interval.spent_us or 0 for interval in intervals) / 1e6
+        count = sum(interval.count for interval in intervals)
+        return total_s / max(1, count)
 
     def _list_store_request_rates(self) -> list[float]:
-        metrics = (store.metrics for store in self._session.cluster.stores.values())
-        return [each.rates["grpc_n"] for each in metrics if each is not None and "grpc_n" in each.rates]
+        rates = []
+        for store in self._session.cluster.stores.values():
+            if store.metrics is not None and "grpc_n" in store.metrics.rates:
+                rates.append(store.metrics.rates["grpc_n"])
+        return rates
 
     async def wait_for_steady_process(self) -> bool:
         """Return whether a restarted app serves for `STEADY_S` without an outage or extra errors."""
@@ -143,11 +155,12 @@ class ApplicationWatch:
 
     def _find_unsteadiness(self, since: float) -> str:
         cluster = self._session.cluster
-        unwell = [health for role in SERVER_ROLES for health in evaluate_components(cluster, role) if not health.well]
         if self._measured.end:
             return f"the app exited with {self._measured.end} while no fault was active"
-        if unwell:
-            return f"{unwell[0].name} is {unwell[0].condition.label}: {unwell[0].why}"
+        for role in SERVER_ROLES:
+            for health in evaluate_components(cluster, role):
+                if not health.well:
+                    return f"{health.name} is {health.condition.label}: {health.why}"
         if cluster.reads.pause_reason:
             return f"cluster availability is unknown: {cluster.reads.pause_reason}"
         if self.measure_service(since) < CALM_S:
@@ -170,11 +183,18 @@ class ApplicationWatch:
             return served_s >= CALM_S
         if served_s >= self._within_s + ERROR_WATCH_S:
             return True
-        if application.hangs and application.hangs[-1].ended == application.t:
-            return min(served_s, application.hangs[-1].seconds) >= self._within_s + PATIENCE_S
+
+        # A hung or unavailable app counts as stuck once it has had enough time with an available cluster.
+        stuck_after_s = self._within_s + PATIENCE_S
+        is_hanging = application.hangs and application.hangs[-1].ended == application.t
+        if is_hanging:
+            return min(served_s, application.hangs[-1].seconds) >= stuck_after_s
         if not is_serving(application):
-            down_s = max((application.t - each.began for each in list_outages(application)[-1:]), default=0.0)
-            return min(served_s, down_s) >= self._within_s + PATIENCE_S
+            outages = list_outages(application)
+            down_s = application.t - outages[-1].began if outages else 0.0
+            return min(served_s, down_s) >= stuck_after_s
+
+        # An available app must stay that way for a while, with no more errors than at baseline.
         returned_at = self._session.cluster.t - served_s
         decided_until = application.decided_until
         # Requests that were in flight during the outage may fail just after it.
@@ -190,7 +210,7 @@ class ApplicationWatch:
     def describe_sql_error(self) -> str:
         """Return a recent SQL probe error in parentheses, or an empty string."""
         since = self._session.cluster.t - CALM_S
-        errors = [each.error for each in self._measured.sql_rounds if each.error and each.t >= since]
+        errors = [probe.error for probe in self._measured.sql_rounds if probe.error and probe.t >= since]
         return f" ({errors[-1]})" if errors else ""
 
     def describe_state(self) -> str:
@@ -198,4 +218,5 @@ class ApplicationWatch:
         cluster = "available" if self.measure_service(0.0) > MAX_APP_SILENCE_S else "unavailable"
         if end := self._measured.end:
             return f"cluster {cluster}; app exited with {end}"
-        return f"cluster {cluster}; app {'available' if is_serving(self.application) else 'down'}"
+        app = "available" if is_serving(self.application) else "down"
+        return f"cluster {cluster}; app {app}"

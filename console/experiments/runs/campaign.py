@@ -60,8 +60,8 @@ class CampaignError(Exception):
 class CampaignListener:
     """Progress callbacks for a campaign: run start, run step, run end, and campaign messages."""
 
-    on_run_start: Callable[[StoredItem, int], None] = lambda item, of: None  # noqa: ARG005 - total runs
-    on_step: Callable[[str, str], None] = lambda what, detail: None  # noqa: ARG005
+    on_run_start: Callable[[StoredItem, int], None] = lambda item, total: None  # noqa: ARG005
+    on_step: Callable[[str, str], None] = lambda event, detail: None  # noqa: ARG005
     on_run_end: Callable[[Run], None] = lambda run: None  # noqa: ARG005
     on_message: Callable[[str], None] = lambda text: None  # noqa: ARG005
 
@@ -88,11 +88,11 @@ async def store_campaign(harness: RunHarness, planned_campaign: Campaign, option
         state=CampaignState.INTERRUPTED,  # Until `CampaignRunner.run` starts it.
         reason="not started",
     )
-    items = tuple(
-        replace(i, experiment=replace(i.experiment, raw=remove_inline_secrets(i.experiment.raw)))
-        for i in planned_campaign.items
-    )
-    await campaigns.add_campaign(harness.db, campaign, replace(planned_campaign, items=items))
+    items = []
+    for item in planned_campaign.items:
+        redacted = replace(item.experiment, raw=remove_inline_secrets(item.experiment.raw))
+        items.append(replace(item, experiment=redacted))
+    await campaigns.add_campaign(harness.db, campaign, replace(planned_campaign, items=tuple(items)))
     entry = {
         "id": campaign.id,
         "title": campaign.title,
@@ -105,12 +105,16 @@ async def store_campaign(harness: RunHarness, planned_campaign: Campaign, option
 
 def build_reopen_options(options: Options, harness: RunHarness) -> dict[str, Any]:
     """Return the session options for resuming a campaign. They pin it to the same cluster."""
-    is_simulated = harness.is_embedded
+    project = docker_host = sql_address = None
+    if not harness.is_embedded:
+        project = harness.project
+        docker_host = harness.actor.lab.address
+        sql_address = options.settings.sql.address or None
     return {
-        "sim": is_simulated,
-        "project": None if is_simulated else harness.project,
-        "docker_host": None if is_simulated else harness.actor.lab.address,
-        "sql": None if is_simulated else options.settings.sql.address or None,
+        "sim": harness.is_embedded,
+        "project": project,
+        "docker_host": docker_host,
+        "sql": sql_address,
         "seed": options.seed,
         "speed": options.speed,
         "blind": options.blind,
@@ -139,9 +143,9 @@ class CampaignRunner:
         """Run the campaign until it finishes or must stop. Raises CampaignError or StorageError."""
         if other_holder := await campaigns.claim_campaign(self.harness.db, self.id, self._holder_name):
             raise CampaignError(f"campaign {self.id} is already being run by {other_holder}")
-        main = asyncio.current_task()
-        assert main is not None
-        beat = asyncio.create_task(self._keep_lease(main), name="campaign")
+        main_task = asyncio.current_task()
+        assert main_task is not None
+        lease_task = asyncio.create_task(self._keep_lease(main_task), name="campaign")
         try:
             stored_campaign = await campaigns.find_campaign(self.harness.db, self.id)
             assert stored_campaign is not None, "a campaign that is claimed exists"
@@ -150,23 +154,23 @@ class CampaignRunner:
             if not self._taken_over_by:
                 await self._record_interruption()
                 raise
-            main.uncancel()
+            main_task.uncancel()
             raise CampaignError(f"campaign {self.id} was taken over by {self._taken_over_by}") from None
         finally:
-            beat.cancel()
+            lease_task.cancel()
             with contextlib.suppress(asyncio.CancelledError, StorageError):
-                await beat
+                await lease_task
             with contextlib.suppress(StorageError):
                 await campaigns.release_campaign(self.harness.db, self.id, self._holder_name)
 
-    async def _keep_lease(self, main: asyncio.Task[Any]) -> None:
+    async def _keep_lease(self, main_task: asyncio.Task[Any]) -> None:
         """Periodically renew the lease and save the current run's cost, in case this process is killed."""
         while True:
             await asyncio.sleep(BEAT_S)
             try:
                 self._taken_over_by = await campaigns.claim_campaign(self.harness.db, self.id, self._holder_name)
                 if self._taken_over_by:
-                    main.cancel()
+                    main_task.cancel()
                     return
                 if self._current_item is not None and self._run_state is not None:
                     await campaigns.note_spent(self.harness.db, self.id, self._current_item, self._calculate_spending())
@@ -188,18 +192,21 @@ class CampaignRunner:
         await self._replan_interrupted()
         await campaigns.set_campaign_state(self.harness.db, self.id, CampaignState.RUNNING)
         while True:
-            rows = await campaigns.list_items(self.harness.db, self.id)
-            item = next((i for i in rows if i.state is ItemState.PLANNED), None)
-            if item is None:
+            items = await campaigns.list_items(self.harness.db, self.id)
+            planned_items = [item for item in items if item.state is ItemState.PLANNED]
+            if not planned_items:
                 return await self._end_campaign(CampaignState.DONE, "")
+            item = planned_items[0]
             experiment = restore_experiment(item).add_approver(self.approver)
-            total = sum((i.spent for i in rows), CampaignSpending())
-            if reason := find_budget_excess(self._budget, total, experiment):
+            spent = sum((other.spent for other in items), CampaignSpending())
+            if reason := find_budget_excess(self._budget, spent, experiment):
                 return await self._end_campaign(CampaignState.STOPPED, reason)
-            self.listener.on_run_start(item, 1 + max(i.seq for i in rows))
+
+            total_runs = 1 + max(other.seq for other in items)  # A retry has the same number as its first attempt.
+            self.listener.on_run_start(item, total_runs)
             run = await self._run_item(item, experiment)
-            if stop_reason := await self._record_result(item, run):
-                return await self._end_campaign(*stop_reason)
+            if ending := await self._record_result(item, run):
+                return await self._end_campaign(*ending)
 
     async def _replan_interrupted(self) -> None:
         """Requeue every unfinished run.
@@ -257,15 +264,16 @@ class CampaignRunner:
             return CampaignState.STOPPED, f"rollback {run.rollback.value} of {item.label}"
         if not_ready and run.status is Status.FAILED:
             await self._end_item(item, ItemState.STOPPED, run)
-            self._unsteady[item.seq] += not_ready == RefusalCode.NOT_STEADY
-            if not_ready == RefusalCode.NOT_STEADY and self._unsteady[item.seq] < MAX_TRIES:
-                await campaigns.plan_retry(self.harness.db, self.id, item)
-                return None
+            if not_ready == RefusalCode.NOT_STEADY:
+                self._unsteady[item.seq] += 1
+                if self._unsteady[item.seq] < MAX_TRIES:
+                    await campaigns.plan_retry(self.harness.db, self.id, item)
+                    return None
             return CampaignState.INTERRUPTED, f"{not_ready}: {clean_line(run.why, 300)}"
         await self._end_item(item, ItemState.DONE, run)
-        word = {Status.REJECTED: "rejected", Status.FAILED: "failed"}.get(run.status)
-        if word in self._stop_on:
-            return CampaignState.STOPPED, f"stop_on {word}: {item.label}"
+        outcome = {Status.REJECTED: "rejected", Status.FAILED: "failed"}.get(run.status)
+        if outcome in self._stop_on:
+            return CampaignState.STOPPED, f"stop_on {outcome}: {item.label}"
         return None
 
     async def _end_item(self, item: StoredItem, state: ItemState, run: Run) -> None:
@@ -296,9 +304,10 @@ class CampaignRunner:
 def restore_experiment(item: StoredItem) -> Experiment:
     """Rebuild the experiment as it was when the campaign began, even if its file changed. Raises CampaignError."""
     try:
-        raw = restore_inline_secrets(
-            item.raw, item.raw if REDACTED_TEXT not in str(item.raw) else read_document(Path(item.source)).data
-        )
+        original = item.raw
+        if REDACTED_TEXT in str(item.raw):  # Inline secrets were not saved, so read them from the file.
+            original = read_document(Path(item.source)).data
+        raw = restore_inline_secrets(item.raw, original)
     except (ReadingError, KeyError, TypeError) as error:
         raise CampaignError(
             f"{item.label} cannot be rerun: required secrets are missing from the experiment file: {error}"

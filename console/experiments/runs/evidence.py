@@ -90,6 +90,8 @@ async def _read_settings(lab: Lab, instance: InstanceFacts) -> object:
 
 
 def _list_hosts(instances: Sequence[InstanceFacts]) -> tuple[str, ...]:
-    published_hosts = {host for instance in instances for host, _ in instance.published.values()}
-    hosts = published_hosts | {instance.host for instance in instances}
+    hosts = set()
+    for instance in instances:
+        hosts.add(instance.host)
+        hosts.update(host for host, _ in instance.published.values())
     return tuple(sorted(host for host in hosts if host and not host.startswith("127.")))

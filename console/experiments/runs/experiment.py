@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
-import shutil
 import time
 import uuid
 from collections.abc import Callable, Mapping, Sequence
@@ -44,23 +42,20 @@ from console.model.scratch import ServerSetting
 from console.model.session_api import RefusedError
 from console.model.session_events import RunEnded
 from console.observe.instance_facts import ENVIRONMENT_LABEL
-from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
-from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.storage import Database, audit, runs, started_runs
 from console.tikv.canary import NO_CLIENT, NOT_WRITTEN, Canary, CanaryError
 from console.tikv.cluster_identity import request_cluster_id
 from console.util.correlation import use_correlation_id
-from console.util.data_folder import make_private_folder
 from console.util.safe_output import clean_line
-from console.util.secrets import redact_known_secrets, redact_known_secrets_in
 from console.util.structs import replace
 
 from .evidence import collect_evidence, read_versions
-from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
+from .follow_up import escalate_run
 from .harness import RunHarness
 from .rerun_command import build_rerun_command, describe_conditions, name_source
+from .run_files import write_run_files
 from .run_load import needs_own_load, run_with_load_tool, start_own_load
 from .session_application import prepare_application, verify_application
 
@@ -83,7 +78,7 @@ class SessionContext:
         self._canary = Canary()
         self._canary_cluster = ""  # The ID of the cluster that holds the canary records.
         self._toolkit = chaoslib_runner.ToolkitProcess(experiment.raw, experiment.runtime)
-        self._controls = '"controls"' in json.dumps(experiment.raw, default=str)
+        self._has_controls = '"controls"' in json.dumps(experiment.raw, default=str)
 
     async def prepare_toolkit(self) -> tuple[str, tuple[str, ...]]:
         """Validate the file with chaoslib, and load its configuration and secrets.
@@ -115,13 +110,10 @@ class SessionContext:
         return await self._session.list_crashes(self._watched_since, ordered, allows_kills=allows_kills)
 
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        for diagnosed_incident in self._harness.pipeline.diagnosed:
-            if diagnosed_incident.incident.id == incident:
-                return (
-                    diagnosed_incident.diagnosis.fault,
-                    diagnosed_incident.diagnosis.component,
-                    diagnosed_incident.diagnosis.confidence,
-                )
+        for diagnosed in self._harness.pipeline.diagnosed:
+            if diagnosed.incident.id == incident:
+                diagnosis = diagnosed.diagnosis
+                return diagnosis.fault, diagnosis.component, diagnosis.confidence
         return None
 
     def level(self) -> str:
@@ -146,7 +138,8 @@ class SessionContext:
         return await self._session.operations.revert_injections(ids, reason)
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
-        return {i.id for i in injections} <= {i.id for i in self._actor.live if i.state is InjectionState.VERIFIED}
+        active_ids = {injection.id for injection in self._actor.live if injection.state is InjectionState.VERIFIED}
+        return all(injection.id in active_ids for injection in injections)
 
     async def perform_activity(self, step: Step) -> str:
         return await self._toolkit.perform_activity(step.raw, step.path)
@@ -157,7 +150,7 @@ class SessionContext:
     async def apply_controls(
         self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
     ) -> None:
-        if self._controls:
+        if self._has_controls:
             await self._toolkit.apply_controls(level, scope, step.path if step is not None else "", state)
 
     async def write_canary(self) -> tuple[bool | None, str]:
@@ -177,7 +170,9 @@ class SessionContext:
             failure = str(error)
         except PlatformError as error:
             failure = f"{NOT_WRITTEN}: {error}"
-        return (not failure if self._canary.has_client and lab.can_execute else None), failure
+        if not self._canary.has_client or not lab.can_execute:
+            return None, failure
+        return not failure, failure
 
     async def read_canary(self) -> tuple[bool | None, str]:
         with expect_cluster(self._canary_cluster):
@@ -200,16 +195,16 @@ class SessionContext:
         stores = [name for name in self.cluster().stores if setting.servers in ("tikv", name)]
         value = setting.value if isinstance(setting.value, str) else json.dumps(setting.value)
         await self._actor.record_action("set online", stores=stores, key=setting.key, value=value)
-        await write_raft_settings(
-            self.lab, {store: {setting.key.removeprefix("raftstore."): value} for store in stores}
-        )
+        key = setting.key.removeprefix("raftstore.")
+        await write_raft_settings(self.lab, {store: {key: value} for store in stores})
 
     async def stop_check(self) -> CheckState | None:
         return await self._session.consistency.stop()
 
     async def list_environments(self) -> list[str]:
         """Return the environment labels of all instances in the project."""
-        return sorted({c.labels.get(ENVIRONMENT_LABEL, "none") for c in await self._actor.lab.list_instances()})
+        instances = await self._actor.lab.list_instances()
+        return sorted({instance.labels.get(ENVIRONMENT_LABEL, "none") for instance in instances})
 
 
 def create_run_id(wall: float) -> str:
@@ -223,7 +218,9 @@ def find_disarmed_refusal(actor: Actor, experiment: Experiment) -> Refusal | Non
     A run without injections, such as a dry run, does not need the console to be armed.
     """
     injects = any(step.injects and not is_dry(step.raw, experiment.runtime.dry) for step in experiment.method)
-    return Refusal(RefusalCode.DISARMED, describe_disarmed(actor.disarmed)) if actor.disarmed and injects else None
+    if actor.disarmed and injects:
+        return Refusal(RefusalCode.DISARMED, describe_disarmed(actor.disarmed))
+    return None
 
 
 async def audit_refusal(actor: Actor, experiment: Experiment, refusal: Refusal) -> None:
@@ -255,7 +252,8 @@ async def run_experiment(
     began = time.time()
     run_id = run_id or create_run_id(began)
     folder = harness.home / "experiments" / run_id
-    if (application := harness.session.application.settings) is not None and experiment.breaks:
+    application = harness.session.application.settings
+    if application is not None and experiment.breaks:
         criteria = add_application_criteria(experiment.criteria, application.within, verifies=bool(application.verify))
         experiment = replace(experiment, criteria=criteria)
     await started_runs.add_begun_run(
@@ -300,12 +298,14 @@ async def _run_and_store(
 ) -> Run:
     session = harness.session
     versions = await read_versions(context.lab)
-    unusable, missing_keys = await context.prepare_toolkit()
-    first = context.now()
+    file_error, missing_keys = await context.prepare_toolkit()
+    session_began = context.now()
 
     def report_step(event: str, detail: str) -> None:
-        label = RunEvent.find_label(event)
-        session.report_action(f"experiment: {label}{': ' + clean_line(detail, 300) if detail else ''}")
+        message = f"experiment: {RunEvent.find_label(event)}"
+        if detail:
+            message += f": {clean_line(detail, 300)}"
+        session.report_action(message)
         emit(event, detail)
 
     execution = Execution(experiment, context, report_step, on_sample)
@@ -316,33 +316,13 @@ async def _run_and_store(
     on_sample(state)
     scratch = await harness.find_scratch()
     has_own_lab = scratch is not None and scratch.is_temporary
-    if unusable:
-        state.refusal = Refusal(RefusalCode.INVALID, unusable)
-    elif experiment.lab is not None and not has_own_lab:
-        state.refusal = Refusal(
-            RefusalCode.OWN_LAB, "the experiment requires a scratch lab, which only `experiment run` can start"
-        )
-    elif (refusal := find_disarmed_refusal(harness.actor, experiment)) is not None:
-        state.refusal = refusal  # Still store a run, which a campaign needs to stop and resume.
-        await audit_refusal(harness.actor, experiment, refusal)
-    elif (refusal := await prepare_application(session)) is not None or (
-        not has_own_lab and (refusal := await harness.check_blast_radius(experiment)) is not None
-    ):
-        state.refusal = refusal
-    elif session.load_tool is not None and not experiment.runtime.dry:
-        state.refusal = (
-            await run_with_load_tool(session.load_tool, experiment, execution.run, report_step) or state.refusal
-        )
-    elif await needs_own_load(harness, experiment):
-        state.refusal = await start_own_load(session, report_step)
-        if state.refusal is None:
-            try:
-                await execution.run()
-            finally:
-                await session.own_load.stop()
+    refusal = await _find_refusal(harness, experiment, file_error, has_own_lab=has_own_lab)
+    if refusal is None:
+        await _run_under_load(harness, execution, report_step)
     else:
-        await execution.run()
+        state.refusal = refusal  # Still store a run, which a campaign needs to stop and resume.
     await verify_application(session, state, report_step)
+
     setting = RunSetting(
         id=folder.name,
         project=harness.project,
@@ -358,7 +338,9 @@ async def _run_and_store(
     )
     run = replace(evaluate_run(state, setting), versions=versions, repeats=repeats)
     journal = build_journal(run)
-    await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (first, context.now()))
+
+    span = (session_began, context.now())
+    await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, span)
     await session.application.save_logs(folder)
     if run.status is Status.REJECTED:
         await _archive_finding(harness, context.lab, run, folder)
@@ -369,8 +351,46 @@ async def _run_and_store(
     return run
 
 
+async def _find_refusal(
+    harness: RunHarness, experiment: Experiment, file_error: str, *, has_own_lab: bool
+) -> Refusal | None:
+    """Return why the experiment must not start, or None if it may. Also waits for the session's app, if any."""
+    if file_error:
+        return Refusal(RefusalCode.INVALID, file_error)
+    if experiment.lab is not None and not has_own_lab:
+        return Refusal(
+            RefusalCode.OWN_LAB, "the experiment requires a scratch lab, which only `experiment run` can start"
+        )
+    refusal = find_disarmed_refusal(harness.actor, experiment)
+    if refusal is not None:
+        await audit_refusal(harness.actor, experiment, refusal)
+        return refusal
+    refusal = await prepare_application(harness.session)
+    if refusal is None and not has_own_lab:
+        return await harness.check_blast_radius(experiment)
+    return refusal
+
+
+async def _run_under_load(harness: RunHarness, execution: Execution, report: StepListener) -> None:
+    """Run the phases, with the load tool or the built-in workload if needed. A load that cannot start is a refusal."""
+    session = harness.session
+    state = execution.state
+    if session.load_tool is not None and not state.experiment.runtime.dry:
+        refusal = await run_with_load_tool(session.load_tool, state.experiment, execution.run, report)
+        state.refusal = refusal or state.refusal
+    elif await needs_own_load(harness, state.experiment):
+        state.refusal = await start_own_load(session, report)
+        if state.refusal is None:
+            try:
+                await execution.run()
+            finally:
+                await session.own_load.stop()
+    else:
+        await execution.run()
+
+
 def _read_tso_stall(cluster: Cluster, impact: ImpactSummary | None) -> float | None:
-    is_measured = any(each.timestamp_waited_s is not None for each in cluster.reads.rounds)
+    is_measured = any(read_round.timestamp_waited_s is not None for read_round in cluster.reads.rounds)
     return round(impact.blocked_s, 1) if impact is not None and is_measured else None
 
 
@@ -386,75 +406,14 @@ async def _archive_finding(harness: RunHarness, lab: Lab, run: Run, folder: Path
     scratch = await harness.find_scratch()
     if scratch is not None and any(FAULTS[step.kind].destroys_data for step in run.experiment.method if step.injects):
         # The running servers belong to the recreated lab, so add the logs of the destroyed one.
-        evidence = replace(evidence, logs={**evidence.logs, **await asyncio.to_thread(read_destroyed_logs, scratch)})
+        destroyed_logs = await asyncio.to_thread(read_destroyed_logs, scratch)
+        evidence = replace(evidence, logs={**evidence.logs, **destroyed_logs})
+
+    archived = run.experiment
     document = remove_inline_secrets(run.experiment.raw)
     if scratch is not None:  # The recipient does not have this lab, so describe it in the file.
         document = add_lab(document, scratch.spec)
         scratch = replace(scratch, is_temporary=True)
-    archived = run.experiment if scratch is None else replace(run.experiment, lab=scratch.spec)
+        archived = replace(archived, lab=scratch.spec)
     command = build_rerun_command(harness, archived, EXPERIMENT_FILE, scratch)
     await asyncio.to_thread(write_archive, folder, run, document, command, evidence)
-
-
-def write_run_files(
-    folder: Path, run: Run, data: dict[str, Any], record: Path | None, span: tuple[float, float]
-) -> None:
-    """Write a run's report, journal, recovery data, plot, CI script and check histories.
-
-    The part of the recording within `span`, in session seconds, is saved too.
-    """
-    make_private_folder(folder.parent)
-    folder.mkdir(mode=0o700)
-    recovery = {
-        "id": run.id,
-        "rollback": run.rollback.value,
-        "detection_s": run.detection_s,
-        "recovery_s": run.recovery_s,
-        "steady_after": run.steady_after,
-        "reverts": list(run.reverts),
-        "samples": [
-            {
-                "t": s.t,
-                "ops": s.ops,
-                "latency_ms": s.latency_ms,
-                "errors_percent": s.errors_percent,
-                "coverage_percent": s.coverage_percent,
-                "stores": s.stores,
-                "members": s.members,
-                "level": s.level,
-            }
-            for s in run.samples
-            if s.phase == "recovery"
-        ],
-    }
-    for name, text in (
-        ("report.md", redact_known_secrets(build_report(run))),
-        ("report.json", json.dumps(redact_known_secrets_in(data), indent=2, default=str) + "\n"),
-        ("recovery.json", json.dumps(redact_known_secrets_in(recovery), indent=2) + "\n"),
-        ("plot.svg", draw_plot(run.experiment.title, data["chaos-console"])),
-        (CI_SCRIPT, build_ci_script(run)),
-    ):
-        (folder / name).write_text(text, encoding="utf-8")
-    with (folder / "behaviour.jsonl").open("w") as sink:
-        if record:
-            for line in _cut_record(record, span):
-                sink.write(line)
-    if run.check and run.check.history:
-        for history in Path(run.check.history).glob("*.jsonl"):
-            shutil.copyfile(history, folder / f"history-{history.name}")
-    (folder / CI_SCRIPT).chmod(0o700)
-    copy_to_outbox(run, folder, folder.parent.parent / REPORTS_OUTBOX)
-
-
-def _cut_record(record: Path, span: tuple[float, float]) -> list[str]:
-    """Return the recording's header and the lines within `span`."""
-    kept_lines: list[str] = []
-    with contextlib.suppress(RecordError):  # An old part may be deleted while it is being read.
-        for line in (raw_line.decode(errors="replace") for part in list_parts(record) for raw_line in read_lines(part)):
-            try:
-                t = json.loads(line).get("t")
-            except (ValueError, AttributeError):
-                continue
-            if not kept_lines or (isinstance(t, (int, float)) and span[0] <= t <= span[1]):
-                kept_lines.append(line)
-    return kept_lines

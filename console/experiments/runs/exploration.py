@@ -106,7 +106,10 @@ def name_failure(run: Run) -> str:
         return "violation"
     if run.crashes:
         return f"crash {run.crashes[0].log.place}"
-    return next((verdict.criterion for verdict in run.verdicts if verdict.passed is False), "no steady state")
+    for verdict in run.verdicts:
+        if verdict.passed is False:
+            return verdict.criterion
+    return "no steady state"
 
 
 class Exploration:
@@ -176,7 +179,8 @@ class Exploration:
         assert result.finding is not None
         if self._actor.disarmed:
             raise _StoppedError(describe_disarmed(self._actor.disarmed))
-        await self._start_crashed([*result.rounds, *result.tries][-1])
+        previous_run = result.tries[-1] if result.tries else result.rounds[-1]
+        await self._start_crashed(previous_run)
         await self._wait_until_calm()
         self._watched_since = self._session.now()
         unlimited_budget = replace(self._plan.budget, time_s=None)
@@ -211,7 +215,8 @@ class Exploration:
 
         def is_calm() -> bool:
             incidents = self._session.view().incidents
-            return all(each.ended is not None or each.components == (CHECKED_COMPONENT,) for each in incidents)
+            open_incidents = [incident for incident in incidents if incident.ended is None]
+            return all(incident.components == (CHECKED_COMPONENT,) for incident in open_incidents)
 
         await self._harness.wait_until(lambda: is_calm() or bool(self._actor.disarmed), CALM_TIMEOUT_S)
 
@@ -228,7 +233,7 @@ class Exploration:
         if reason := find_budget_excess(budget, result.spent, experiment):
             raise _StoppedError(reason)
         self._emit(name, describe_schedule(schedule))
-        states: list[RunState] = []
+        states: list[RunState] = []  # Every entry is the same object, which the run keeps updating.
         run = await run_experiment(
             self._harness,
             experiment,
@@ -253,37 +258,52 @@ class Exploration:
 
     async def _draw_schedule(self, random: Random) -> Schedule:
         """Return a random schedule of faults that fit the remaining time and that the guard currently allows."""
-        left_s = (self._plan.budget.time_s or 0.0) - self._result.spent.time_s - BASELINE_S
-        if left_s < MIN_FAULT_S:
+        remaining_s = (self._plan.budget.time_s or 0.0) - self._result.spent.time_s - BASELINE_S
+        if remaining_s < MIN_FAULT_S:
             return []
         kinds = [kind for kind in self._plan.kinds if kind not in BACKGROUND_KINDS]
-        schedule = Schedule()
-        for kind in (kind for kind in self._plan.kinds if kind in BACKGROUND_KINDS):
-            request = InjectionRequest(kind, "pd-leader")
-            if (not kinds or random.random() < BACKGROUND_SHARE) and await self._is_allowed(request):
-                schedule.append(request)
+        schedule = await self._draw_background_faults(random, selects_all=not kinds)
         if schedule:
-            left_s -= REST_S
+            remaining_s -= REST_S
+
         limit = len(schedule) + FAULTS_PER_ROUND
-        for _ in range(MAX_DRAWS if kinds else 0):
-            if len(schedule) == limit or left_s < MIN_FAULT_S:
+        draws = MAX_DRAWS if kinds else 0
+        for _ in range(draws):
+            if len(schedule) == limit or remaining_s < MIN_FAULT_S:
                 break
-            seconds = min(random.randint(MIN_FAULT_S, MAX_FAULT_S), int(left_s))
+            seconds = min(random.randint(MIN_FAULT_S, MAX_FAULT_S), int(remaining_s))
             request = self._draw_request(random, random.choice(kinds), seconds)
             if await self._is_allowed(request):
                 schedule.append(request)
-                left_s -= seconds + TYPICAL_REVERT_S + REST_S
+                remaining_s -= seconds + TYPICAL_REVERT_S + REST_S
         if schedule:
             self._result.refusal = None
         return schedule
 
+    async def _draw_background_faults(self, random: Random, *, selects_all: bool) -> Schedule:
+        """Return a random selection of the background faults that the guard allows."""
+        schedule: Schedule = []
+        for kind in self._plan.kinds:
+            if kind not in BACKGROUND_KINDS:
+                continue
+            request = InjectionRequest(kind, "pd-leader")
+            is_selected = selects_all or random.random() < BACKGROUND_SHARE
+            if is_selected and await self._is_allowed(request):
+                schedule.append(request)
+        return schedule
+
     def _draw_request(self, random: Random, kind: str, seconds: int) -> InjectionRequest:
         roles = FAULTS[kind].targets
-        if Role.PD in roles and (Role.STORE not in roles or random.random() < PD_SHARE):
+        targets_pd = Role.PD in roles
+        if targets_pd and Role.STORE in roles:
+            targets_pd = random.random() < PD_SHARE
+        if targets_pd:
             return InjectionRequest(kind, "pd-leader", {}, seconds)
         stores = sorted(self._session.view().cluster.stores) or ["store-with-most-leaders"]
         return InjectionRequest(kind, random.choice(stores), {}, seconds)
 
     async def _is_allowed(self, request: InjectionRequest) -> bool:
-        self._result.refusal = (await self._session.operations.preview(request)).refusal
-        return self._result.refusal is None
+        """Return whether the guard allows a fault. Its refusal is kept in the result, to explain an empty round."""
+        preview = await self._session.operations.preview(request)
+        self._result.refusal = preview.refusal
+        return preview.refusal is None

@@ -58,7 +58,7 @@ class LibraryExperiments:
         """Start an experiment. Raises RefusedError."""
         from .experiment import audit_refusal, find_disarmed_refusal
 
-        experiment = next((e for e in _load_library() if e.name == name), None)
+        experiment = _find_in_library(name)
         if experiment is None:
             raise RefusedError(f"unknown experiment {clean_line(name, 60)}")
         if self.run is not None and self.run.running:
@@ -85,8 +85,9 @@ class LibraryExperiments:
             raise RefusedError("no rollback to confirm")
         actor = RunHarness(self._session, self._home).actor
         checks = check_cluster(self._session.view().cluster)
-        if (failed := next((c for c in checks if c.passed is False), None)) is not None:
-            raise RefusedError(f"not confirmed because a check failed: {failed.name}: {failed.message}")
+        for check in checks:
+            if check.passed is False:
+                raise RefusedError(f"not confirmed because a check failed: {check.name}: {check.message}")
         row = {"id": self._run_id, "unchecked": sum(c.passed is None for c in checks), "checked": "cluster"}
         try:
             await audit.append(self._db, actor.policy.who, "confirm", row)
@@ -101,9 +102,8 @@ class LibraryExperiments:
 
         def add_step(event: str, detail: str) -> None:
             if self.run is not None:
-                self.run = replace(
-                    self.run, steps=(*self.run.steps, (self._session.now(), event, clean_line(detail, 300)))
-                )
+                step = (self._session.now(), event, clean_line(detail, 300))
+                self.run = replace(self.run, steps=(*self.run.steps, step))
 
         try:
             run = await run_experiment(harness, experiment, add_step, seen=self._update_status)
@@ -171,18 +171,25 @@ def _load_library() -> tuple[Experiment, ...]:
     return tuple(e for e in results if isinstance(e, Experiment))
 
 
-def _build_entry(e: Experiment) -> ExperimentEntry:
-    method = tuple(s.summary for s in e.method)
+def _find_in_library(name: str) -> Experiment | None:
+    for experiment in _load_library():
+        if experiment.name == name:
+            return experiment
+    return None
+
+
+def _build_entry(experiment: Experiment) -> ExperimentEntry:
+    method = tuple(step.summary for step in experiment.method)
     return ExperimentEntry(
-        name=e.name,
-        title=e.title,
-        type=e.type,
-        scope=e.scope,
-        failure=e.failure_type,
-        targets=e.max_targets,
-        hypothesis=e.hypothesis,
+        name=experiment.name,
+        title=experiment.title,
+        type=experiment.type,
+        scope=experiment.scope,
+        failure=experiment.failure_type,
+        targets=experiment.max_targets,
+        hypothesis=experiment.hypothesis,
         method=method,
-        criteria=e.criteria,
-        abort_if=(*e.abort_if, *(f"{c} (after the restore)" for c in e.abort_after)),
-        duration_s=e.duration_s,
+        criteria=experiment.criteria,
+        abort_if=(*experiment.abort_if, *(f"{condition} (after the restore)" for condition in experiment.abort_after)),
+        duration_s=experiment.duration_s,
     )

@@ -25,19 +25,34 @@ class LiveStatus(Struct, frozen=True):
 
 
 def read_live_status(state: RunState) -> LiveStatus:
-    verdicts = measure_run(state)[2]
+    _, _, verdicts = measure_run(state)
     return LiveStatus(state.phase, _build_gauges(state), verdicts, evaluate_mandatory_gates(state, verdicts))
 
 
 def find_phase_end(state: RunState) -> float | None:
     """Return the planned end time of the current phase, or None if it is not known yet."""
-    e = state.experiment
+    experiment = state.experiment
     if state.phase == "baseline":
-        return next((s.t + e.baseline_s for s in state.samples if s.ops is not None), None)
-    began = next((s.t for s in state.samples if s.phase == state.phase), None)
-    if began is None or state.phase == "recovery":
-        return None if began is None else began + e.recovery_s
-    return max(began + calculate_min_seconds(e) - e.baseline_s, (state.began or 0.0) + e.duration_s)
+        for sample in state.samples:
+            if sample.ops is not None:  # The baseline starts with the workload's first report.
+                return sample.t + experiment.baseline_s
+        return None
+
+    began = _find_phase_start(state)
+    if began is None:
+        return None
+    if state.phase == "recovery":
+        return began + experiment.recovery_s
+    method_end = began + calculate_min_seconds(experiment) - experiment.baseline_s
+    fault_end = (state.began or 0.0) + experiment.duration_s
+    return max(method_end, fault_end)
+
+
+def _find_phase_start(state: RunState) -> float | None:
+    for sample in state.samples:
+        if sample.phase == state.phase:
+            return sample.t
+    return None
 
 
 def _build_gauges(state: RunState) -> tuple[Gauge, ...]:

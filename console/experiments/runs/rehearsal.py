@@ -51,8 +51,12 @@ class Rehearsal:
     async def plan_steps(self) -> list[RehearsedStep]:
         """Return each step's targets, refusal and revert method, without changing the cluster."""
         refusal = await self._harness.check_blast_radius(self._experiment)
-        first = [RehearsedStep("blast radius", "", refusal=refusal)] if refusal else []
-        return first + [await self._plan_step(step) for step in self._experiment.method]
+        steps = []
+        if refusal:
+            steps.append(RehearsedStep("blast radius", "", refusal=refusal))
+        for step in self._experiment.method:
+            steps.append(await self._plan_step(step))
+        return steps
 
     async def run(self, hold_s: float) -> list[RehearsedStep]:
         """Wait for the steady state, then inject each step, hold it for `hold_s` seconds and revert it twice.
@@ -72,9 +76,11 @@ class Rehearsal:
             rehearsed_steps.append(planned_step)
             if planned_step.refusal is not None or planned_step.outcome not in (None, Outcome.COMPLETE):
                 break
-        outcomes = [
-            {"step": d.step, "outcome": d.outcome, "refused": d.refusal and d.refusal.code} for d in rehearsed_steps
-        ]
+
+        outcomes = []
+        for rehearsed in rehearsed_steps:
+            refusal_code = rehearsed.refusal.code if rehearsed.refusal else None
+            outcomes.append({"step": rehearsed.step, "outcome": rehearsed.outcome, "refused": refusal_code})
         await audit.append(
             self._harness.db, "experiment", "rehearse", {"title": self._experiment.title, "steps": outcomes}
         )
@@ -84,20 +90,15 @@ class Rehearsal:
         """Check the same preconditions as a real run: an allowed blast radius and a steady cluster."""
         if refusal := await self._harness.check_blast_radius(self._experiment):
             return refusal
-        e = self._experiment
-        self._emit(RunEvent.STEADY_STATE, f"measuring for {e.baseline_s:g}s")
-        view = self._session.view
+        experiment = self._experiment
+        self._emit(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
         samples = []
-        end = self._session.now() + e.baseline_s
+        end = self._session.now() + experiment.baseline_s
         while self._session.now() < end:
             await self._harness.clock.sleep(POLL_S)
-            current_view = view()
-            samples.append(
-                criteria.take_sample(
-                    current_view.cluster, current_view.now, "baseline", current_view.incidents, current_view.level.value
-                )
-            )
-        unsteady = criteria.list_deviations(samples, e.limits)
+            view = self._session.view()
+            samples.append(criteria.take_sample(view.cluster, view.now, "baseline", view.incidents, view.level.value))
+        unsteady = criteria.list_deviations(samples, experiment.limits)
         return Refusal(RefusalCode.NOT_STEADY, "; ".join(unsteady)) if unsteady else None
 
     async def _plan_step(self, step: Step) -> RehearsedStep:
@@ -111,42 +112,50 @@ class Rehearsal:
         return RehearsedStep(step.name, step.summary, targets, preview.undo, preview.refusal)
 
     def _build_request(self, step: Step) -> InjectionRequest:
-        e = self._experiment
-        seconds = step.duration_s if step.duration_s is not None else e.duration_s
+        experiment = self._experiment
+        seconds = step.duration_s if step.duration_s is not None else experiment.duration_s
         return InjectionRequest(
-            step.kind, step.target, step.params, seconds, allow_quorum_loss=e.allow_quorum_loss, limit=e.max_targets
+            step.kind,
+            step.target,
+            step.params,
+            seconds,
+            allow_quorum_loss=experiment.allow_quorum_loss,
+            limit=experiment.max_targets,
         )
 
     async def _rehearse_step(self, step: Step, planned_step: RehearsedStep, hold_s: float) -> RehearsedStep:
         async def hold(injections: Sequence[Injection]) -> None:
-            self._emit(RunEvent.INJECTED, f"{step.kind} on {', '.join(i.component for i in injections)}")
+            components = ", ".join(injection.component for injection in injections)
+            self._emit(RunEvent.INJECTED, f"{step.kind} on {components}")
             await self._harness.clock.sleep(hold_s)
 
         result = await self._harness.run_fault(self._build_request(step), hold, "rehearsal step finished")
         if isinstance(result, Refusal):
             self._emit(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
             return replace(planned_step, refusal=result)
-        first = result.reverts
-        self._emit(RunEvent.REVERT_FINISHED, f"{find_worst_outcome(first)}: {_describe_results(first)}")
+        first_reverts = result.reverts
+        self._emit(RunEvent.REVERT_FINISHED, f"{find_worst_outcome(first_reverts)}: {_describe_results(first_reverts)}")
+
         # Revert again to verify that reverts are idempotent. For a restart, the revert is a no-op.
         before = await self._lab.take_snapshot()
         ids = [injection.id for injection in result.injections]
-        second = await self._session.operations.revert_injections(ids, "the rehearsal repeats the revert")
+        second_reverts = await self._session.operations.revert_injections(ids, "the rehearsal repeats the revert")
         differences = list_differences(before, await self._lab.take_snapshot())
-        self._emit(
-            "second revert",
-            f"changed {', '.join(differences)}" if differences else f"{find_worst_outcome(second)}: no changes",
-        )
-        outcome = find_worst_outcome([*first, *second])
-        if differences and outcome is Outcome.COMPLETE:
-            outcome = Outcome.PARTIAL
-        reason = (
-            f"the second revert changed {', '.join(differences)}"
-            if differences
-            else _describe_results([*first, *second])
-        )
-        targets = tuple(sorted(t.service for i in result.injections for t in i.targets))
-        return replace(planned_step, targets=targets, outcome=outcome, message=reason)
+
+        outcome = find_worst_outcome([*first_reverts, *second_reverts])
+        if differences:
+            self._emit("second revert", f"changed {', '.join(differences)}")
+            message = f"the second revert changed {', '.join(differences)}"
+            if outcome is Outcome.COMPLETE:
+                outcome = Outcome.PARTIAL
+        else:
+            self._emit("second revert", f"{find_worst_outcome(second_reverts)}: no changes")
+            message = _describe_results([*first_reverts, *second_reverts])
+
+        targets: list[str] = []
+        for injection in result.injections:
+            targets.extend(target.service for target in injection.targets)
+        return replace(planned_step, targets=tuple(sorted(targets)), outcome=outcome, message=message)
 
 
 def _describe_results(results: Sequence[Revert]) -> str:
@@ -159,9 +168,9 @@ def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
 
     Otherwise, the first refusal decides: 6 if the fault could not be applied, or else 3.
     """
-    if any(d.outcome not in (None, Outcome.COMPLETE) for d in steps):
+    if any(step.outcome not in (None, Outcome.COMPLETE) for step in steps):
         return ExitCode.ROLLBACK
-    refusal_codes = [d.refusal.code for d in steps if d.refusal is not None]
+    refusal_codes = [step.refusal.code for step in steps if step.refusal is not None]
     if not refusal_codes:
         return ExitCode.OK
     return ExitCode.NOT_RUN if refusal_codes[0] == RefusalCode.NOT_APPLIED else ExitCode.REFUSED

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from console.cluster.own_load import has_client, is_serving_load
-from console.experiments.protocol import MAX_WARM_UP_S
+from console.experiments.baseline_phase import MAX_WARM_UP_S
 from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
 from console.impact.thresholds import STEADY_S
 from console.model.cluster import Cluster

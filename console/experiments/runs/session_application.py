@@ -22,7 +22,10 @@ async def prepare_application(session: Session) -> Refusal | None:
     application = session.application
     try:
         await application.wait_until_ready()
-        if application.verifier is not None and (application.verifier.is_due or application.verifier.is_failing):
+        verifier = application.verifier
+        if verifier is None:
+            return None
+        if verifier.is_due or verifier.is_failing:
             await application.require_valid_data()
     except NotReadyError as error:
         last_lines = [line for line in error.output[-1:] if line not in error.reason]

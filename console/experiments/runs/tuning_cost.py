@@ -32,7 +32,8 @@ async def read_settings(harness: RunHarness) -> ElectionSettings:
 
     def is_complete() -> bool:
         settings = ElectionSettings.read(session.cluster)
-        return settings.pd is not None and len(settings.stores) == len(session.cluster.stores) > 0
+        has_all_stores = bool(settings.stores) and len(settings.stores) == len(session.cluster.stores)
+        return settings.pd is not None and has_all_stores
 
     await harness.wait_until(is_complete, SETTINGS_TIMEOUT_S)
     return ElectionSettings.read(session.cluster)
@@ -48,13 +49,20 @@ async def measure_idle_cpu(harness: RunHarness) -> float | None:
 
 def calculate_cpu_percent(before: Cluster, after: Cluster) -> float | None:
     """Return the CPU usage of all PD members and stores between two snapshots, or None if any is missing."""
-    total = 0.0
+    cores = 0.0
     for name in (*after.members, *after.stores):
-        first, last = (each.instances[name].stats if name in each.instances else None for each in (before, after))
-        if first is None or last is None or last.at <= first.at or last.cpu_total_ns < first.cpu_total_ns:
+        if name not in before.instances or name not in after.instances:
             return None
-        total += (last.cpu_total_ns - first.cpu_total_ns) / 1e9 / (last.at - first.at)
-    return 100 * total or None
+        first = before.instances[name].stats
+        last = after.instances[name].stats
+        if first is None or last is None:
+            return None
+        cpu_s = (last.cpu_total_ns - first.cpu_total_ns) / 1e9
+        elapsed_s = last.at - first.at
+        if elapsed_s <= 0 or cpu_s < 0:  # There is no new reading, or a restart has reset the counter.
+            return None
+        cores += cpu_s / elapsed_s
+    return 100 * cores if cores else None
 
 
 async def measure_pauses(
@@ -80,11 +88,14 @@ async def _pause_store(harness: RunHarness, seconds: float) -> PauseResult:
     regions = [region for region in await list_regions(pd) if region.leader in names]
     if not regions:
         raise RefusedError("PD lists no region leaders")
-    ((store, _),) = Counter(region.leader for region in regions).most_common(1)
-    led = {region.id for region in regions if region.leader == store}
-    await _pause(harness, names[store], seconds)
-    lost = sum(region.id in led and region.leader != store for region in await list_regions(pd))
-    return PauseResult(Role.STORE, seconds, len(led), lost)
+    leader_counts = Counter(region.leader for region in regions)
+    store_id, _ = leader_counts.most_common(1)[0]
+    led_region_ids = {region.id for region in regions if region.leader == store_id}
+
+    await _pause(harness, names[store_id], seconds)
+    regions_after = await list_regions(pd)
+    lost_count = sum(region.id in led_region_ids and region.leader != store_id for region in regions_after)
+    return PauseResult(Role.STORE, seconds, len(led_region_ids), lost_count)
 
 
 async def _pause_pd_leader(harness: RunHarness, seconds: float) -> PauseResult:

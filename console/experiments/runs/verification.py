@@ -29,6 +29,7 @@ from console.util.safe_output import clean_line
 REPORT_FILES = ("report.md", "report.json", "behaviour.jsonl", "recovery.json", "plot.svg")
 UNHEALTHY_PEERS = ("miss-peer", "down-peer", "offline-peer")
 LOG_LINES = 4000
+_FAR_FUTURE = 1e12  # A Unix time that stands in for the end of a run that never finished.
 MAX_SKEW_S = 5.0  # With more clock skew, log lines cannot be dated reliably.
 _ERROR_LINE = re.compile(r"^\[(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{3} [+-]\d\d:\d\d)\] \[(ERROR|FATAL|PANIC)\]")
 _PANIC_LINE = re.compile(r"^(panic:|fatal error:|thread '.*' panicked)")
@@ -47,26 +48,36 @@ class CheckResult(Struct, frozen=True):
 
 async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | None) -> list[CheckResult]:
     """Check a run's journal, files, database row and audit log. No cluster is needed."""
-    lines = [await _check_journal(db, run, begin)]
+    results = [await _check_journal(db, run, begin)]
     if run is None:
         reason = f"the run is {begin.status}: {begin.why}" if begin is not None else "unknown run"
-        return [*lines, CheckResult("files", None, f"{reason}; no files were written")]
-    lines.append(await asyncio.to_thread(_check_files, run))
-    lines.append(await asyncio.to_thread(_check_consistency, run))
+        return [*results, CheckResult("files", None, f"{reason}; no files were written")]
+    results.append(await asyncio.to_thread(_check_files, run))
+    results.append(await asyncio.to_thread(_check_consistency, run))
+    results.append(await _check_audit_log(db, run))
+    return results
+
+
+async def _check_audit_log(db: Database, run: StoredRun) -> CheckResult:
     rows = await audit.read_rows(db)
-    broken = (await audit.verify(db)).fault
-    run_rows = [r for r in rows if r.action == "run" and json.loads(r.data).get("id") == run.id]
-    agrees = bool(run_rows) and json.loads(run_rows[-1].data).get("status") == run.status
-    message = broken or (
-        "the log is intact and contains this run and its status" if agrees else "this run is missing from the log"
-    )
-    return [*lines, CheckResult("audit log", broken is None and agrees, message)]
+    damage = (await audit.verify(db)).fault
+    run_entries = [json.loads(row.data) for row in rows if row.action == "run"]
+    own_entries = [entry for entry in run_entries if entry.get("id") == run.id]
+    agrees = bool(own_entries) and own_entries[-1].get("status") == run.status
+    if damage:
+        message = damage
+    elif agrees:
+        message = "the log is intact and contains this run and its status"
+    else:
+        message = "this run is missing from the log"
+    return CheckResult("audit log", damage is None and agrees, message)
 
 
 async def _check_journal(db: Database, run: StoredRun | None, begin: BegunRun | None) -> CheckResult:
     if begin is None:
         return CheckResult("injections", None, "the run is too old to be linked to its injections")
-    injections = await started_runs.list_injections(db, begin, run.ended_wall if run is not None else 1e12)
+    ended_wall = run.ended_wall if run is not None else _FAR_FUTURE
+    injections = await started_runs.list_injections(db, begin, ended_wall)
     live = [i for i in injections if i.state.live]
     if live:
         still_live = ", ".join(f"{i.id} {i.kind} on {i.component} is {i.state.label}" for i in live)
@@ -106,18 +117,27 @@ def _check_consistency(run: StoredRun) -> CheckResult:
 
 def check_cluster(cluster: Cluster) -> list[CheckResult]:
     """Check the health of every server and of the regions."""
-    lines = [_check_component(h) for role in SERVER_ROLES for h in evaluate_components(cluster, role)]
+    results: list[CheckResult] = []
+    for role in SERVER_ROLES:
+        results.extend(_check_component(health) for health in evaluate_components(cluster, role))
+    results.append(_check_regions(cluster))
+    return results
+
+
+def _check_component(health: ComponentHealth) -> CheckResult:
+    passed = None if health.condition is Condition.UNKNOWN else health.well
+    return CheckResult(health.name, passed, f"{health.role.traits.title}, {health.why}")
+
+
+def _check_regions(cluster: Cluster) -> CheckResult:
     if cluster.regions.total is None:
-        return [*lines, CheckResult("regions", None, "not reported by PD")]
-    unhealthy_counts = {k: n for k, n in cluster.regions.counts.items() if k in UNHEALTHY_PEERS and n}
-    sick_peers = (
-        ", ".join(f"{n} {k}" for k, n in sorted(unhealthy_counts.items())) or "no missing, down or offline peer"
-    )
-    return [*lines, CheckResult("regions", not unhealthy_counts, f"{cluster.regions.total}: {sick_peers}")]
-
-
-def _check_component(h: ComponentHealth) -> CheckResult:
-    return CheckResult(h.name, None if h.condition is Condition.UNKNOWN else h.well, f"{h.role.traits.title}, {h.why}")
+        return CheckResult("regions", None, "not reported by PD")
+    problems = []
+    for state, count in sorted(cluster.regions.counts.items()):
+        if state in UNHEALTHY_PEERS and count:
+            problems.append(f"{count} {state}")
+    detail = ", ".join(problems) or "no missing, down or offline peer"
+    return CheckResult("regions", not problems, f"{cluster.regions.total}: {detail}")
 
 
 # Leftovers and logs
@@ -126,12 +146,14 @@ def _check_component(h: ComponentHealth) -> CheckResult:
 async def check_traces(db: Database, lab: Lab) -> CheckResult:
     """Check for console-created resources that belong to no active injection. Raises PlatformError."""
     live = await Journal(db, lab.id).list_live()
-    targets = {t.container_id for i in live for t in i.targets}
+    targets: set[str] = set()
+    for injection in live:
+        targets.update(target.container_id for target in injection.targets)
     leftovers = await get_platform(lab).find_orphans(lab, {i.id for i in live}, targets)
     return CheckResult(
         "traces",
         not leftovers,
-        "; ".join(str(o) for o, _ in leftovers) or "no leftovers of this console's faults",
+        "; ".join(str(leftover) for leftover, _ in leftovers) or "no leftovers of this console's faults",
     )
 
 
@@ -143,10 +165,10 @@ async def check_logs(lab: Lab, began_wall: float, ended_wall: float, now_wall: f
     for machine in await lab.list_machines():
         skew = None if machine.clock is None else machine.clock - now_wall
         if skew is None or abs(skew) > MAX_SKEW_S:
-            off = "is unknown" if skew is None else f"is {skew:+.0f}s"
-            return [CheckResult("logs", None, f"clock skew on {machine.name} {off}, so log lines cannot be dated")]
-    instances = [c for c in await lab.list_instances() if c.role is not Role.OTHER]
-    return list(await asyncio.gather(*(_check_log(lab, box, began_wall, ended_wall) for box in instances)))
+            amount = "is unknown" if skew is None else f"is {skew:+.0f}s"
+            return [CheckResult("logs", None, f"clock skew on {machine.name} {amount}, so log lines cannot be dated")]
+    instances = [instance for instance in await lab.list_instances() if instance.role is not Role.OTHER]
+    return list(await asyncio.gather(*(_check_log(lab, instance, began_wall, ended_wall) for instance in instances)))
 
 
 async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended_wall: float) -> CheckResult:
@@ -156,16 +178,16 @@ async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended
     except PlatformError as error:
         return CheckResult(name, None, clean_line(error, 200))
     during, after = find_errors(text.splitlines(), began_wall, ended_wall)
-    meanwhile = f"{len(during)} error line(s) during the run" + (
-        f", first: {_shorten_line(during[0])}" if during else ""
-    )
+    during_text = f"{len(during)} error line(s) during the run"
+    if during:
+        during_text += f", first: {_shorten_line(during[0])}"
     if after:
         return CheckResult(
             name,
             passed=False,
-            message=f"{len(after)} error line(s) after the run, first: {_shorten_line(after[0])}; {meanwhile}",
+            message=f"{len(after)} error line(s) after the run, first: {_shorten_line(after[0])}; {during_text}",
         )
-    return CheckResult(name, passed=True, message=f"no errors after the run; {meanwhile}")
+    return CheckResult(name, passed=True, message=f"no errors after the run; {during_text}")
 
 
 def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> tuple[list[str], list[str]]:
@@ -173,22 +195,27 @@ def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> t
 
     A panic line has no timestamp, so it inherits the previous line's.
     """
-    errors_during_run = list[str]()
-    after = list[str]()
-    at = 0.0
+    during: list[str] = []
+    after: list[str] = []
+    logged_at = 0.0
     for line in lines:
-        stamp = _ERROR_LINE.match(line)
-        at = _parse_time(line, at)
-        if (stamp or _PANIC_LINE.match(line)) and at >= began_wall:
-            (after if at > ended_wall else errors_during_run).append(line)
-    return errors_during_run, after
+        logged_at = _parse_time(line, default=logged_at)
+        is_error = _ERROR_LINE.match(line) or _PANIC_LINE.match(line)
+        if not is_error or logged_at < began_wall:
+            continue
+        if logged_at > ended_wall:
+            after.append(line)
+        else:
+            during.append(line)
+    return during, after
 
 
-def _parse_time(line: str, before: float) -> float:
+def _parse_time(line: str, default: float) -> float:
+    """Return the Unix time of a log line that starts like `[2026/01/31 12:00:00.000 +00:00]`, or else `default`."""
     try:
         return datetime.datetime.strptime(line[1:31], "%Y/%m/%d %H:%M:%S.%f %z").timestamp()
     except ValueError:
-        return before
+        return default
 
 
 def _shorten_line(line: str) -> str:
@@ -197,4 +224,4 @@ def _shorten_line(line: str) -> str:
 
 def to_data(lines: Sequence[CheckResult]) -> list[dict[str, Any]]:
     """Convert the results to JSON-serializable data."""
-    return [{"check": x.name, "passed": x.passed, "said": x.message} for x in lines]
+    return [{"check": result.name, "passed": result.passed, "said": result.message} for result in lines]

@@ -12,7 +12,7 @@ import pytest
 
 from console.cli.main import run as command
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.runs.experiment import write_run_files
+from console.experiments.runs.run_files import write_run_files
 from console.experiments.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
 from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Store
 from console.model.fault import Injection, InjectionState, Target
