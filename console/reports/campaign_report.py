@@ -25,6 +25,12 @@ FAILED_STATUS = "EXPERIMENT_FAILED"
 SAME_SHARE = 0.1  # medians are equal if they differ by less than this fraction, or by less than SAME_S
 SAME_S = 0.5
 
+_TimeReader = Callable[[StoredRun], float | None]
+_TIME_READERS: tuple[tuple[str, _TimeReader], ...] = (
+    ("detection", lambda run: run.detection_s),
+    ("recovery", lambda run: run.recovery_s),
+)
+
 
 class CampaignRecord(Struct, frozen=True):
     """A stored campaign with its items, its runs and the earlier runs used for trends."""
@@ -37,12 +43,12 @@ class CampaignRecord(Struct, frozen=True):
     @property
     def spent(self) -> CampaignSpending:
         """The total budget spent by all attempts."""
-        return sum((i.spent for i in self.items), CampaignSpending())
+        return sum((item.spent for item in self.items), CampaignSpending())
 
     @property
     def latest(self) -> list[StoredItem]:
         """The last attempt at each item."""
-        return list({i.seq: i for i in self.items}.values())
+        return list({item.seq: item for item in self.items}.values())
 
     def find_run(self, item: StoredItem) -> StoredRun | None:
         """Return the item's run, or None if it has no finished run."""
@@ -51,11 +57,22 @@ class CampaignRecord(Struct, frozen=True):
     @property
     def outage(self) -> str:
         """A description of the longest outage and its experiment, or an empty string if there was none."""
-        hit = [(run, i.label) for i in self.items if (run := self.find_run(i)) and run.outage]
-        if not hit:
+        outages = []
+        for item in self.items:
+            run = self.find_run(item)
+            if run is not None and run.outage:
+                seconds = -1 if run.outage_s is None else run.outage_s  # An unknown duration ranks last.
+                outages.append((seconds, f"{run.outage} ({item.label})"))
+        if not outages:
             return ""
-        run, label = max(hit, key=lambda pair: -1 if pair[0].outage_s is None else pair[0].outage_s)
-        return f"{run.outage} ({label})"
+        _, description = max(outages, key=lambda outage: outage[0])
+        return description
+
+
+def _list_runs(record: CampaignRecord, items: Sequence[StoredItem]) -> list[StoredRun]:
+    """Return the finished runs of these items."""
+    item_runs = [record.find_run(item) for item in items]
+    return [run for run in item_runs if run is not None]
 
 
 async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | None:
@@ -65,7 +82,7 @@ async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | 
         return None
     items = await campaigns.list_items(db, stored_campaign.id)
     all_runs = await runs.list_runs(db)
-    campaign_run_ids = {i.run for i in items}
+    campaign_run_ids = {item.run for item in items}
     earlier_runs = [r for r in all_runs if r.began_wall < stored_campaign.began_wall]
     return CampaignRecord(stored_campaign, items, {r.id: r for r in all_runs if r.id in campaign_run_ids}, earlier_runs)
 
@@ -76,16 +93,18 @@ def choose_exit_code(record: CampaignRecord) -> ExitCode:
     In order of precedence: 4 if any rollback is incomplete, 130 if the campaign was interrupted, 6 if a run failed, 3
     if a run was refused, 1 if a hypothesis was rejected or the budget or a rule stopped the campaign, and 0 otherwise.
     """
-    if any(get_exit_code(r) == ExitCode.ROLLBACK for i in record.items if (r := record.find_run(i)) is not None):
+    if any(get_exit_code(run) == ExitCode.ROLLBACK for run in _list_runs(record, record.items)):
         return ExitCode.ROLLBACK
-    codes = [get_exit_code(r) for i in record.latest if (r := record.find_run(i)) is not None]
+    codes = [get_exit_code(run) for run in _list_runs(record, record.latest)]
     is_refused = record.campaign.reason.partition(":")[0].isupper()  # a refusal code that would block every run
     if record.campaign.state.resumable:
         return ExitCode.REFUSED if is_refused else ExitCode.INTERRUPTED
-    worst_first = (ExitCode.NOT_RUN, ExitCode.REFUSED, ExitCode.CHECK_FAILED)
-    is_stopped = record.campaign.state is CampaignState.STOPPED
-    default = ExitCode.CHECK_FAILED if is_stopped else ExitCode.OK
-    return next((code for code in worst_first if code in codes), default)
+    for code in (ExitCode.NOT_RUN, ExitCode.REFUSED, ExitCode.CHECK_FAILED):
+        if code in codes:
+            return code
+    if record.campaign.state is CampaignState.STOPPED:
+        return ExitCode.CHECK_FAILED
+    return ExitCode.OK
 
 
 def get_exit_code(run: StoredRun) -> ExitCode:
@@ -95,45 +114,46 @@ def get_exit_code(run: StoredRun) -> ExitCode:
 
 def to_data(record: CampaignRecord) -> dict[str, Any]:
     """Return the report as a JSON-serializable dict."""
-    c = record.campaign
-    budget = record.campaign.budget
+    campaign = record.campaign
+    outages_s = [run.outage_s for run in record.runs.values() if run.outage_s is not None]
+    budget = [{"what": part.what, "spent": part.spent, "allowed": part.allowed} for part in list_spending(record)]
     return {
-        "id": c.id,
-        "title": c.title,
-        "state": c.state.value,
-        "reason": c.reason,
-        "source": c.source,
-        "digest": c.digest,
-        "project": c.project,
-        "mode": c.mode,
-        "began_wall": c.began_wall,
-        "ended_wall": c.ended_wall,
+        "id": campaign.id,
+        "title": campaign.title,
+        "state": campaign.state.value,
+        "reason": campaign.reason,
+        "source": campaign.source,
+        "digest": campaign.digest,
+        "project": campaign.project,
+        "mode": campaign.mode,
+        "began_wall": campaign.began_wall,
+        "ended_wall": campaign.ended_wall,
         "exit_code": choose_exit_code(record),
         "outage": record.outage,
-        "outage_s": max((r.outage_s for r in record.runs.values() if r.outage_s is not None), default=None),
-        "budget": [{"what": b.what, "spent": b.spent, "allowed": b.allowed} for b in list_spending(record)],
-        "unmeasured_s": round(record.spent.blind_s, 1) if budget.slo else None,
-        "items": [_build_item_data(record, i) for i in record.items],
+        "outage_s": max(outages_s, default=None),
+        "budget": budget,
+        "unmeasured_s": round(record.spent.blind_s, 1) if campaign.budget.slo else None,
+        "items": [_build_item_data(record, item) for item in record.items],
     }
 
 
-def _build_item_data(record: CampaignRecord, i: StoredItem) -> dict[str, Any]:
-    run = record.find_run(i)
+def _build_item_data(record: CampaignRecord, item: StoredItem) -> dict[str, Any]:
+    run = record.find_run(item)
     return {
-        "seq": i.seq,
-        "attempt": i.attempt,
-        "name": i.name,
-        "axes": dict(i.axes),
-        "state": i.state.value,
-        "reason": i.reason,
-        "run": i.run or None,
+        "seq": item.seq,
+        "attempt": item.attempt,
+        "name": item.name,
+        "axes": dict(item.axes),
+        "state": item.state.value,
+        "reason": item.reason,
+        "run": item.run or None,
         "status": run.status if run else None,
         "rollback": run.rollback if run else None,
         "detection_s": run.detection_s if run else None,
         "recovery_s": run.recovery_s if run else None,
-        "spent_s": round(i.spent.time_s, 1),
-        "bad_s": round(i.spent.bad_s, 1),
-        "target_s": round(i.spent.target_s, 1),
+        "spent_s": round(item.spent.time_s, 1),
+        "bad_s": round(item.spent.bad_s, 1),
+        "target_s": round(item.spent.target_s, 1),
         "outage": run.outage if run else None,
         "outage_s": run.outage_s if run else None,
     }
@@ -169,7 +189,7 @@ def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
             round(spent.target_s, 1),
             budget.target_s,
             "target-seconds",
-            ("with an active fault"),
+            "with an active fault",
         ),
     ]
     if slo is not None:
@@ -186,48 +206,63 @@ def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
 
 def build_report(record: CampaignRecord) -> str:
     """Return the campaign report as Markdown."""
-    parts = (_build_head, _build_budget, _build_matrix, _build_trend, _list_not_run, _build_rerun_section)
-    return "\n".join(line for part in parts for line in part(record)) + "\n"
+    lines = []
+    for build_section in (_build_head, _build_budget, _build_matrix, _build_trend, _list_not_run, _build_rerun_section):
+        lines += build_section(record)
+    return "\n".join(lines) + "\n"
 
 
 def _build_head(record: CampaignRecord) -> list[str]:
-    c = record.campaign
-    statuses = [run.status for run in map(record.find_run, record.latest) if run]
-    status_counts = {status: statuses.count(status) for status in (CONFIRMED_STATUS, REJECTED_STATUS)}
-    failed = statuses.count(FAILED_STATUS)
-    worst = [run for run in map(record.find_run, record.items) if run and run.rollback != "COMPLETE"]
-    lost_count = sum(bool(i.run) and record.find_run(i) is None for i in record.items)
-    complete = (
-        "every rollback COMPLETE"
-        if not lost_count
-        else f"every rollback COMPLETE, except for {lost_count} unfinished run(s)"
-    )
-    rollback = complete if not worst else f"rollback {worst[0].rollback} in `{worst[0].id}`"
-    unfinished_count = sum(record.find_run(i) is None for i in record.latest)
-    return [
-        f"# Campaign: {escape_markdown(c.title)}",
+    campaign = record.campaign
+    state = f"**{campaign.state.label.upper()}**"
+    if campaign.reason:
+        state += f", {escape_markdown(campaign.reason)}"
+    period = format_utc(campaign.began_wall)
+    if campaign.ended_wall:
+        period += f" to {format_utc(campaign.ended_wall)}"
+
+    lines = [
+        f"# Campaign: {escape_markdown(campaign.title)}",
         "",
-        f"**{c.state.label.upper()}**{f', {escape_markdown(c.reason)}' if c.reason else ''}. "
-        f"{status_counts[CONFIRMED_STATUS]} confirmed, "
-        f"{status_counts[REJECTED_STATUS]} rejected, {failed} failed, {unfinished_count} without a result, of "
-        f"{len(record.latest)}; {rollback}.",
-        "",
-        *([f"**{escape_markdown(record.outage)}.**", ""] if record.outage else []),
-        f"- Campaign: `{c.id}`, {format_utc(c.began_wall)}"
-        + (f" to {format_utc(c.ended_wall)}" if c.ended_wall else ""),
-        f"- File: `{escape_markdown(c.source)}`, SHA-256 `{c.digest[:16]}`",
-        f"- Cluster: {c.mode} `{escape_markdown(c.project)}`",
+        f"{state}. {_describe_statuses(record)}; {_describe_rollbacks(record)}.",
         "",
     ]
+    if record.outage:
+        lines += [f"**{escape_markdown(record.outage)}.**", ""]
+    lines += [
+        f"- Campaign: `{campaign.id}`, {period}",
+        f"- File: `{escape_markdown(campaign.source)}`, SHA-256 `{campaign.digest[:16]}`",
+        f"- Cluster: {campaign.mode} `{escape_markdown(campaign.project)}`",
+        "",
+    ]
+    return lines
+
+
+def _describe_statuses(record: CampaignRecord) -> str:
+    statuses = [run.status for run in _list_runs(record, record.latest)]
+    total = len(record.latest)
+    return (
+        f"{statuses.count(CONFIRMED_STATUS)} confirmed, {statuses.count(REJECTED_STATUS)} rejected, "
+        f"{statuses.count(FAILED_STATUS)} failed, {total - len(statuses)} without a result, of {total}"
+    )
+
+
+def _describe_rollbacks(record: CampaignRecord) -> str:
+    for run in _list_runs(record, record.items):
+        if run.rollback != "COMPLETE":
+            return f"rollback {run.rollback} in `{run.id}`"
+    unfinished_items = [item for item in record.items if item.run and record.find_run(item) is None]
+    if unfinished_items:
+        return f"every rollback COMPLETE, except for {len(unfinished_items)} unfinished run(s)"
+    return "every rollback COMPLETE"
 
 
 def _build_budget(record: CampaignRecord) -> list[str]:
-    rows = [
-        f"| {s.what.label} | {format_quantity(s.spent, s.unit)} | "
-        f"{'-' if s.allowed is None else format_quantity(s.allowed, s.unit)} | {s.share} "
-        f"| {s.how} |"
-        for s in list_spending(record)
-    ]
+    rows = []
+    for part in list_spending(record):
+        spent = format_quantity(part.spent, part.unit)
+        allowed = "-" if part.allowed is None else format_quantity(part.allowed, part.unit)
+        rows.append(_join_cells([part.what.label, spent, allowed, part.share, part.how]))
     lines = [
         "## Budget",
         "",
@@ -249,61 +284,61 @@ def _build_budget(record: CampaignRecord) -> list[str]:
 
 
 def _build_matrix(record: CampaignRecord) -> list[str]:
-    axes = list(dict.fromkeys(axis for i in record.items for axis in i.axes))
+    axes: list[str] = []
+    for item in record.items:
+        axes += [axis for axis in item.axes if axis not in axes]
     head = ["experiment", *axes, "status", "rollback", "outage (s)", "detection (s)", "recovery (s)", "run"]
-    rows = [_build_row(record, i, axes) for i in record.latest]
+    rows = [_build_row(record, item, axes) for item in record.latest]
     return ["## Matrix", "", *format_table_head(*head), *rows, ""]
 
 
-def _build_row(record: CampaignRecord, i: StoredItem, axes: Sequence[str]) -> str:
-    run = record.find_run(i)
-    values = [escape_markdown_cell(str(i.axes.get(axis, ""))) for axis in axes]
+def _build_row(record: CampaignRecord, item: StoredItem, axes: Sequence[str]) -> str:
+    run = record.find_run(item)
+    values = [escape_markdown_cell(str(item.axes.get(axis, ""))) for axis in axes]
     if run is None:
-        return _join_cells(
-            [escape_markdown_cell(i.name), *values, i.state.label, "-", "-", "-", "-", f"`{i.run}`" if i.run else "-"]
-        )
+        run_id = f"`{item.run}`" if item.run else "-"
+        return _join_cells([escape_markdown_cell(item.name), *values, item.state.label, "-", "-", "-", "-", run_id])
     status = shorten_status(run.status)
     times = map(_format_seconds, (run.outage_s, run.detection_s, run.recovery_s))
-    return _join_cells([escape_markdown_cell(i.name), *values, status, run.rollback, *times, f"`{run.id}`"])
+    return _join_cells([escape_markdown_cell(item.name), *values, status, run.rollback, *times, f"`{run.id}`"])
 
 
 def _build_trend(record: CampaignRecord) -> list[str]:
     """Compare with earlier runs of the same experiment and mode. Simulated and live results are not comparable."""
-    measured_runs = [r for i in record.latest if (r := record.find_run(i)) is not None]
-    head = ["experiment", "of", "earlier", "first", "last", "median", "this campaign", "trend"]
+    latest_runs = _list_runs(record, record.latest)
+    if not latest_runs:
+        return ["## Trend", "", "no finished runs", ""]
+
     rows = []
-    for title in dict.fromkeys(r.experiment for r in measured_runs):
-        experiment_runs = [r for r in measured_runs if r.experiment == title]
-        before = [r for r in record.earlier if r.experiment == title and r.mode == record.campaign.mode]
-        for name, pick in _TIME_READERS:
-            row = _compare_times(
-                [v for r in before if (v := pick(r)) is not None],
-                [v for r in experiment_runs if (v := pick(r)) is not None],
-            )
-            rows.append(_join_cells([escape_markdown_cell(title), name, *row]))
-    lines = ["## Trend", "", *format_table_head(*head), *rows] if rows else ["## Trend", "", "no finished runs"]
-    return [*lines, ""]
+    for title in dict.fromkeys(run.experiment for run in latest_runs):
+        current = [run for run in latest_runs if run.experiment == title]
+        earlier = [run for run in record.earlier if run.experiment == title and run.mode == record.campaign.mode]
+        for name, read_time in _TIME_READERS:
+            cells = _compare_times(_list_times(earlier, read_time), _list_times(current, read_time))
+            rows.append(_join_cells([escape_markdown_cell(title), name, *cells]))
+    head = format_table_head("experiment", "of", "earlier", "first", "last", "median", "this campaign", "trend")
+    return ["## Trend", "", *head, *rows, ""]
 
 
-_TIME_READERS: tuple[tuple[str, Callable[[StoredRun], float | None]], ...] = (
-    ("detection", lambda r: r.detection_s),
-    ("recovery", lambda r: r.recovery_s),
-)
+def _list_times(stored_runs: Sequence[StoredRun], read_time: _TimeReader) -> list[float]:
+    return [seconds for seconds in map(read_time, stored_runs) if seconds is not None]
 
 
 def _compare_times(earlier_times: Sequence[float], latest_times: Sequence[float]) -> list[str]:
-    present = _format_seconds(statistics.median(latest_times)) if latest_times else "-"
-    if not earlier_times:
-        return ["0", "-", "-", "-", present, "first run" if latest_times else "not measured"]
-    middle = statistics.median(earlier_times)
-    row = [
-        str(len(earlier_times)),
-        _format_seconds(earlier_times[0]),
-        _format_seconds(earlier_times[-1]),
-        _format_seconds(middle),
-        present,
-    ]
-    return [*row, describe_trend(middle, statistics.median(latest_times)) if latest_times else "not measured"]
+    """Return the cells of the trend table, from `earlier` to `trend`."""
+    earlier_median = statistics.median(earlier_times) if earlier_times else None
+    latest_median = statistics.median(latest_times) if latest_times else None
+    if latest_median is None:
+        trend = "not measured"
+    elif earlier_median is None:
+        trend = "first run"
+    else:
+        trend = describe_trend(earlier_median, latest_median)
+
+    first = earlier_times[0] if earlier_times else None
+    last = earlier_times[-1] if earlier_times else None
+    times = [_format_seconds(seconds) for seconds in (first, last, earlier_median, latest_median)]
+    return [str(len(earlier_times)), *times, trend]
 
 
 def describe_trend(before: float, now: float) -> str:
@@ -314,23 +349,21 @@ def describe_trend(before: float, now: float) -> str:
 
 
 def _list_not_run(record: CampaignRecord) -> list[str]:
-    rows = [
-        f"- {escape_markdown(i.label)}: {i.state.label}{f', {escape_markdown(i.reason)}' if i.reason else ''}"
-        for i in record.items
-        if i.state in (ItemState.SKIPPED, ItemState.PLANNED, ItemState.STOPPED, ItemState.RUNNING)
-    ]
+    rows = []
+    for item in record.items:
+        if item.state in (ItemState.SKIPPED, ItemState.PLANNED, ItemState.STOPPED, ItemState.RUNNING):
+            reason = f", {escape_markdown(item.reason)}" if item.reason else ""
+            rows.append(f"- {escape_markdown(item.label)}: {item.state.label}{reason}")
     return ["## Skipped or Unfinished", "", *(rows or ["none: all runs completed"]), ""]
 
 
 def _build_rerun_section(record: CampaignRecord) -> list[str]:
-    c = record.campaign
-    resume = [f"- remaining runs: `chaos-console experiment campaign resume {c.id}`"] if c.state.resumable else []
-    return [
-        "## Run Again",
-        "",
-        *resume,
-        f"- all runs: `chaos-console experiment campaign run {escape_markdown(shlex.quote(c.source))}`",
-    ]
+    campaign = record.campaign
+    lines = ["## Run Again", ""]
+    if campaign.state.resumable:
+        lines.append(f"- remaining runs: `chaos-console experiment campaign resume {campaign.id}`")
+    lines.append(f"- all runs: `chaos-console experiment campaign run {escape_markdown(shlex.quote(campaign.source))}`")
+    return lines
 
 
 def _join_cells(cells: Sequence[object]) -> str:

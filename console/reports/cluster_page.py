@@ -47,7 +47,7 @@ def build_cluster_article(report: ClusterReport) -> Element:
     cluster = "simulated cluster" if report.mode == Mode.SIMULATED else "cluster"
     origin = (f"Chaos Console {__version__}", f"{cluster} {report.project}", format_utc(report.began_wall))
     scenarios = report.scenarios
-    cards = [_build_card(each, report) for each in scenarios if each.measurement is not None]
+    cards = [_build_card(scenario, report) for scenario in scenarios if scenario.measurement is not None]
     return tag(
         "article",
         tag("p", " · ".join(origin), class_="origin"),
@@ -85,7 +85,11 @@ def _build_next_steps(scenarios: list[ScenarioResult]) -> Element | None:
 
 def _format_code(text: str) -> list[Element | str]:
     """Convert the backtick-quoted parts of the text to `<code>` elements."""
-    return [tag("code", part) if index % 2 else part for index, part in enumerate(text.split("`"))]
+    parts: list[Element | str] = []
+    for index, part in enumerate(text.split("`")):
+        is_quoted = index % 2 == 1
+        parts.append(tag("code", part) if is_quoted else part)
+    return parts
 
 
 def _build_topology(report: ClusterReport) -> Element:
@@ -141,11 +145,14 @@ def _build_card(scenario: ScenarioResult, report: ClusterReport) -> Element:
     notes = list_details(scenario)
     if (count := len(report.list_runs(scenario.name))) > 1:
         notes.append(f"Worst of {count} runs.")
-    return tag(
-        "section",
+
+    content = [
         tag("header", tag("b", scenario.title), _build_badge(scenario)),
         draw_fault_chart(measurement.samples, measurement.reverted_s, measurement.baseline_ops),
         tag("p", scenario.explanation),
-        tag("small", " ".join(notes)) if notes else None,
-        tag("small", "Next: ", *_format_code(scenario.next_step)) if scenario.next_step else None,
-    )
+    ]
+    if notes:
+        content.append(tag("small", " ".join(notes)))
+    if scenario.next_step:
+        content.append(tag("small", "Next: ", *_format_code(scenario.next_step)))
+    return tag("section", *content)

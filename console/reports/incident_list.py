@@ -15,24 +15,31 @@ from .kpi import UnplannedOutage
 MAX_INCIDENTS = 20
 WORKING_HOURS = range(8, 18)
 WAKING_HOURS = range(8, 22)
+_FRIDAY = 5  # As an ISO weekday.
 NOTHING_LEARNT = "no notes yet: `chaos-console tickets note {ticket} TEXT`"
 
 
 def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
     """Return a Markdown list of incidents, grouped by ticket, with the highest impact first."""
-    by_ticket = sorted(outages, key=lambda o: (o.ticket, o.began))
-    groups = [list(group) for _, group in groupby(by_ticket, key=lambda o: (o.ticket, o.component, o.symptom))]
-    groups.sort(key=lambda g: (-sum(o.lost or 0.0 for o in g), -_sum_seconds(g)))
-    lines = [line for group in groups[:MAX_INCIDENTS] for line in _describe_incident(group, until)]
-    hidden_count = len(groups) - MAX_INCIDENTS
-    return [*lines, f"- and {hidden_count} more with lower impact"] if hidden_count > 0 else lines
+    by_ticket = sorted(outages, key=lambda outage: (outage.ticket, outage.began))
+    groups = []
+    for _, group in groupby(by_ticket, key=lambda outage: (outage.ticket, outage.component, outage.symptom)):
+        groups.append(list(group))
+    groups.sort(key=lambda group: (-_sum_lost_operations(group), -_sum_seconds(group)))
+
+    lines = []
+    for occurrences in groups[:MAX_INCIDENTS]:
+        lines += _describe_incident(occurrences, until)
+    if len(groups) > MAX_INCIDENTS:
+        lines.append(f"- and {len(groups) - MAX_INCIDENTS} more with lower impact")
+    return lines
 
 
 def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
     """Return a summary such as `2 incidents, 14min total, about 41,300 missed operations`."""
     if not outages:
         return "no incidents"
-    lost_ops = sum(o.lost or 0.0 for o in outages)
+    lost_ops = _sum_lost_operations(outages)
     cost = f", about {format_count(lost_ops)} missed operations" if lost_ops else ""
     return f"{pluralize(len(outages), 'incident')}, {format_length(_sum_seconds(outages))} total{cost}"
 
@@ -42,7 +49,7 @@ def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[
     acknowledge_times = [o.acknowledged - o.began for o in outages if o.acknowledged is not None]
     durations = [o.ended - o.began for o in outages if o.ended < until]
     starts = [datetime.datetime.fromtimestamp(o.began, datetime.UTC).astimezone() for o in outages]
-    off_hours_count = sum(start.isoweekday() > 5 or start.hour not in WORKING_HOURS for start in starts)
+    off_hours_count = sum(start.isoweekday() > _FRIDAY or start.hour not in WORKING_HOURS for start in starts)
     at_night = sum(start.hour not in WAKING_HOURS for start in starts)
 
     def describe_times(times: Sequence[float]) -> str:
@@ -62,13 +69,19 @@ def format_length(seconds: float) -> str:
     """Format a duration, such as `43s`, `14min` or `3.5h`."""
     if seconds < 100:
         return f"{seconds:.0f}s"
-    return f"{seconds / 60:.0f}min" if seconds < 7200 else f"{seconds / 3600:.1f}h"
+    if seconds < 2 * 3600:
+        return f"{seconds / 60:.0f}min"
+    return f"{seconds / 3600:.1f}h"
 
 
 def format_count(value: float) -> str:
     """Format a count rounded to three significant digits, such as `41,300`."""
     digits = max(0, len(str(int(value))) - 3)
     return f"{round(value, -digits):,.0f}"
+
+
+def _sum_lost_operations(outages: Sequence[UnplannedOutage]) -> float:
+    return sum(o.lost or 0.0 for o in outages)
 
 
 def _sum_seconds(outages: Sequence[UnplannedOutage]) -> float:
@@ -78,7 +91,7 @@ def _sum_seconds(outages: Sequence[UnplannedOutage]) -> float:
 def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[str]:
     newest = group[-1]
     times = f"{len(group)} times, last " if len(group) > 1 else ""
-    lost_ops = sum(o.lost or 0.0 for o in group)
+    lost_ops = _sum_lost_operations(group)
     parts = [
         f"{times}{_format_weekday_time(newest.began)}",
         "still open" if newest.ended >= until else format_length(_sum_seconds(group)),
@@ -88,11 +101,11 @@ def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[s
     if newest.ticket:
         parts.append(f"ticket {newest.ticket}")
     name = f"{newest.fault} of {newest.component}" if newest.fault else f"{newest.component} {newest.symptom}".strip()
-    learnt = "; ".join(newest.notes) or NOTHING_LEARNT.format(ticket=newest.ticket or "ID")
+    lessons = "; ".join(newest.notes) or NOTHING_LEARNT.format(ticket=newest.ticket or "ID")
     lines = [f"- **{escape_markdown_cell(name)}**: {', '.join(parts)}"]
     if newest.cause:
         lines.append(f"  - cause: {escape_markdown_cell(newest.cause)}")
-    return [*lines, f"  - lessons learned: {escape_markdown_cell(learnt)}"]
+    return [*lines, f"  - lessons learned: {escape_markdown_cell(lessons)}"]
 
 
 def _format_weekday_time(wall: float) -> str:

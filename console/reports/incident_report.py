@@ -99,20 +99,24 @@ def build_incident_report(
     began = began_wall - started
     if not -SAME_INCIDENT_S <= began <= record.duration + SAME_INCIDENT_S:
         raise NotRecordedError("the recording covers a different time range")
-    pipeline = evaluate_record(record, until=None if over_wall is None else over_wall - started + MAX_RECOVERY_S)
-    nearest = min(
-        _find_candidates(pipeline.diagnosed, components), key=lambda j: abs(j.incident.began - began), default=None
-    )
+
+    until = None if over_wall is None else over_wall - started + MAX_RECOVERY_S
+    pipeline = evaluate_record(record, until=until)
+    candidates = _find_candidates(pipeline.diagnosed, components)
+    nearest = min(candidates, key=lambda candidate: abs(candidate.incident.began - began), default=None)
     if nearest is None or abs(nearest.incident.began - began) > SAME_INCIDENT_S:
         raise NotRecordedError("reanalyzing the recording found no such incident")
+
     incident = nearest.incident
+    detected = [(vantage, t - incident.began) for vantage, t in incident.find_detection_times().items()]
+    detected.sort(key=lambda pair: pair[1])
+    findings = [(finding.seen - incident.began, finding) for finding in incident.findings]
+    findings.sort(key=lambda pair: pair[0])
     return IncidentReport(
         began_wall=started + incident.began,
         lasted_s=None if incident.ended is None else incident.ended - incident.began,
-        detected=tuple(
-            sorted(((v, t - incident.began) for v, t in incident.find_detection_times().items()), key=lambda d: d[1])
-        ),
-        findings=tuple(sorted(((f.seen - incident.began, f) for f in incident.findings), key=lambda f: f[0])),
+        detected=tuple(detected),
+        findings=tuple(findings),
         diagnosis=nearest.diagnosis,
         impact=nearest.impact,
         injector=tuple(_list_injector_acts(record, incident.began, incident.ended)),
@@ -123,9 +127,8 @@ def build_incident_report(
 def _list_injector_acts(record: FlightRecord, began: float, ended_at: float | None) -> Iterator[tuple[float, str]]:
     for injection in list_injections(record.observations):
         if began - SAME_INCIDENT_S <= injection.began <= (ended_at or record.duration):
-            description = (
-                f"{injection.fault or injection.command or 'something'} on {injection.target or 'the cluster'}"
-            )
+            fault = injection.fault or injection.command or "something"
+            description = f"{fault} on {injection.target or 'the cluster'}"
             yield injection.began - began, f"{description}: injected"
             if injection.ended is not None:
                 yield injection.ended - began, f"{description}: reverted"
@@ -134,12 +137,13 @@ def _list_injector_acts(record: FlightRecord, began: float, ended_at: float | No
 def _find_candidates(
     diagnosed_incidents: Iterable[DiagnosedIncident], components: Sequence[str]
 ) -> list[DiagnosedIncident]:
-    anywhere = WHOLE_CLUSTER in components
-    return [
-        j
-        for j in diagnosed_incidents
-        if not j.incident.flicker and (anywhere or set(j.incident.components) & set(components))
-    ]
+    candidates = []
+    for diagnosed in diagnosed_incidents:
+        if diagnosed.incident.flicker:
+            continue
+        if WHOLE_CLUSTER in components or set(diagnosed.incident.components) & set(components):
+            candidates.append(diagnosed)
+    return candidates
 
 
 def _read_start_time(record: FlightRecord) -> float | None:

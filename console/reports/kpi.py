@@ -5,8 +5,10 @@ Injected faults do not count as downtime or as incidents. This module does no I/
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -27,6 +29,7 @@ TARGET_DETECTION_S = 20.0  # PD reports a store as Disconnected after this long
 TARGET_RECOVERY_S = 60.0
 TARGET_INTERVAL_H = 24.0
 TARGET_CONFIRMED = 80.0  # percent of conclusive runs that confirm their hypothesis
+_OCCURRENCE_STARTS = (TicketEvent.OPENED, TicketEvent.RECURRED, TicketEvent.REOPENED)
 
 
 class UnplannedOutage(Struct, frozen=True):
@@ -44,6 +47,11 @@ class UnplannedOutage(Struct, frozen=True):
     acknowledged: float | None = None  # time of the first acknowledgment
 
 
+class _Span(NamedTuple):
+    began: float
+    ended: float
+
+
 History = tuple[Ticket, Sequence[TicketEntry]]
 
 
@@ -53,51 +61,52 @@ def list_outages(histories: Iterable[History], until: float, faults: Sequence[Fa
     Args:
         faults: Injections by any process. Outages that they caused are excluded.
     """
-    return [
-        outage
-        for ticket, entries in histories
-        for outage in _list_occurrences(ticket, entries, until)
-        if find_fault(faults, ticket.lab, outage.component, outage.began) is None
-    ]
+    outages = []
+    for ticket, entries in histories:
+        for outage in _list_occurrences(ticket, entries, until):
+            if find_fault(faults, ticket.lab, outage.component, outage.began) is None:
+                outages.append(outage)
+    return outages
 
 
 def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: float) -> Iterator[UnplannedOutage]:
     """Yield the ticket's occurrences, except those that its history marks as injected."""
     notes = tuple(e.text for e in entries if e.what == TicketAct.NOTE)
-    fault, cause = (str(ticket.diagnosis.get(name) or "") for name in ("fault", "narrative"))
-    began: float | None = None
-    ended_at = until
-    is_injected = False
-    lost_ops = None
-    acknowledged_at = None
-    for entry in (*entries, None):
-        if entry is None or entry.what in (TicketEvent.OPENED, TicketEvent.RECURRED, TicketEvent.REOPENED):
-            if began is not None and not is_injected:
-                yield UnplannedOutage(
-                    component=ticket.component,
-                    symptom=ticket.symptom,
-                    began=began,
-                    ended=ended_at,
-                    ticket=ticket.id,
-                    lost=lost_ops,
-                    fault=fault,
-                    cause=cause,
-                    notes=notes,
-                    acknowledged=acknowledged_at,
-                )
-            if entry is not None:
-                began = entry.at_wall
-                ended_at = until
-                is_injected = False
-                lost_ops = None
-                acknowledged_at = None
-        elif entry.what == TicketEvent.ENDED:
-            ended_at = entry.at_wall
-            lost_ops = parse_lost_operations(entry.text)
-        elif entry.what == INJECTED_ENTRY:
-            is_injected = True
-        elif entry.what == TicketState.ACKNOWLEDGED and acknowledged_at is None:
-            acknowledged_at = entry.at_wall
+    for start, *later_entries in _split_history(entries):
+        if any(entry.what == INJECTED_ENTRY for entry in later_entries):
+            continue
+        ended_at = until
+        lost_ops = None
+        acknowledged_at = None
+        for entry in later_entries:
+            if entry.what == TicketEvent.ENDED:
+                ended_at = entry.at_wall
+                lost_ops = parse_lost_operations(entry.text)
+            elif entry.what == TicketState.ACKNOWLEDGED and acknowledged_at is None:
+                acknowledged_at = entry.at_wall
+        yield UnplannedOutage(
+            component=ticket.component,
+            symptom=ticket.symptom,
+            began=start.at_wall,
+            ended=ended_at,
+            ticket=ticket.id,
+            lost=lost_ops,
+            fault=str(ticket.diagnosis.get("fault") or ""),
+            cause=str(ticket.diagnosis.get("narrative") or ""),
+            notes=notes,
+            acknowledged=acknowledged_at,
+        )
+
+
+def _split_history(entries: Sequence[TicketEntry]) -> list[list[TicketEntry]]:
+    """Split a ticket's history into occurrences, each beginning with the entry that opened or reopened the ticket."""
+    occurrences: list[list[TicketEntry]] = []
+    for entry in entries:
+        if entry.what in _OCCURRENCE_STARTS:
+            occurrences.append([entry])
+        elif occurrences:
+            occurrences[-1].append(entry)
+    return occurrences
 
 
 def _is_injected(ticket: Ticket, faults: Sequence[FaultTime]) -> bool:
@@ -114,76 +123,78 @@ def calculate_kpis(
     faults: Sequence[FaultTime] = (),
 ) -> list[Kpi]:
     """Return the uptime, detection, recovery, ticket and experiment KPIs for a period in Unix seconds."""
-    in_window = [o for o in list_outages(histories, until, faults) if o.began < until and o.ended > since]
-    rows = [
-        _calculate_uptime(c, [o for o in in_window if c in o.component.split(",")], watched_times, (since, until))
-        for c in _list_components(watched_times)
-    ]
+    outages = [o for o in list_outages(histories, until, faults) if o.began < until and o.ended > since]
+    kpis = []
+    for component in _list_components(watched_times):
+        own_outages = [outage for outage in outages if component in outage.component.split(",")]
+        kpis.append(_calculate_uptime(component, own_outages, watched_times, _Span(since, until)))
+    kpis += _build_percentile_kpis("detection", [run.detection_s for run in runs], TARGET_DETECTION_S)
+    kpis += _build_percentile_kpis("recovery", [run.recovery_s for run in runs], TARGET_RECOVERY_S)
+    kpis.append(_count_critical_tickets(histories, faults, was_monitored=bool(watched_times)))
+
+    watched_hours = sum_watched_seconds(watched_times, since, until) / 3600
+    new_outage_count = sum(since <= outage.began for outage in outages)
+    kpis.append(_calculate_incident_interval(watched_hours, new_outage_count))
+    kpis.append(_calculate_confirmed_share(runs))
+    return kpis
+
+
+def _count_critical_tickets(histories: Sequence[History], faults: Sequence[FaultTime], *, was_monitored: bool) -> Kpi:
     unresolved_tickets = [t for t, _ in histories if t.severity == "critical" and t.state is not TicketState.RESOLVED]
-    critical = [t for t in unresolved_tickets if not _is_injected(t, faults)]
-    hours = sum_watched_seconds(watched_times, since, until) / 3600
-    begun = sum(since <= o.began for o in in_window)
-    confirmations = [r.status == "HYPOTHESIS_CONFIRMED" for r in runs if r.status.startswith("HYPOTHESIS_")]
-    return [
-        *rows,
-        *_build_percentile_kpis("detection", [r.detection_s for r in runs], TARGET_DETECTION_S),
-        *_build_percentile_kpis("recovery", [r.recovery_s for r in runs], TARGET_RECOVERY_S),
-        build_kpi(
-            "open critical tickets",
-            float(len(critical)) if histories or watched_times else None,
-            "",
-            0.0,
-            pluralize(len(histories), "ticket"),
-        ),
-        # With no incidents, the monitored time is a lower bound for the mean.
-        build_kpi(
-            "mean time between incidents",
-            hours / max(1, begun) if _is_conclusive(hours, begun) else None,
-            "h",
-            TARGET_INTERVAL_H,
-            f"{begun} in {hours:.1f}h",
-            at_least=True,
-        ),
-        build_kpi(
-            "hypotheses confirmed",
-            100 * sum(confirmations) / len(confirmations) if confirmations else None,
-            "%",
-            TARGET_CONFIRMED,
-            pluralize(len(confirmations), "run"),
-            at_least=True,
-        ),
-    ]
+    unplanned_tickets = [ticket for ticket in unresolved_tickets if not _is_injected(ticket, faults)]
+    count = float(len(unplanned_tickets)) if histories or was_monitored else None
+    return build_kpi("open critical tickets", count, "", 0.0, pluralize(len(histories), "ticket"))
 
 
-def _is_conclusive(hours: float, begun_count: int) -> bool:
-    """Return whether there is enough data: at least one incident, or monitoring for the whole target interval."""
-    return hours > 0 and (begun_count > 0 or hours >= TARGET_INTERVAL_H)
+def _calculate_incident_interval(watched_hours: float, incident_count: int) -> Kpi:
+    if incident_count and watched_hours > 0:
+        mean_hours = watched_hours / incident_count
+    elif watched_hours >= TARGET_INTERVAL_H:
+        mean_hours = watched_hours  # With no incidents, the monitored time is a lower bound for the mean.
+    else:
+        mean_hours = None
+    sample = f"{incident_count} in {watched_hours:.1f}h"
+    return build_kpi("mean time between incidents", mean_hours, "h", TARGET_INTERVAL_H, sample, at_least=True)
+
+
+def _calculate_confirmed_share(runs: Sequence[StoredRun]) -> Kpi:
+    statuses = [run.status for run in runs if run.status.startswith("HYPOTHESIS_")]
+    percent = 100 * statuses.count("HYPOTHESIS_CONFIRMED") / len(statuses) if statuses else None
+    sample = pluralize(len(statuses), "run")
+    return build_kpi("hypotheses confirmed", percent, "%", TARGET_CONFIRMED, sample, at_least=True)
 
 
 def _list_components(watched_times: Sequence[WatchedTime]) -> list[str]:
-    return sorted({c for w in watched_times for c in w.components}, key=natural_sort_key)
+    components: set[str] = set()
+    for watched in watched_times:
+        components.update(watched.components)
+    return sorted(components, key=natural_sort_key)
 
 
 def _calculate_uptime(
     component: str,
     outages: Sequence[UnplannedOutage],
     watched_periods: Sequence[WatchedTime],
-    window: tuple[float, float],
+    window: _Span,
 ) -> Kpi:
     """Return a component's uptime as a percentage of the time it was monitored."""
-    watched_times = (w for w in watched_periods if component in w.components)
-    spans = _merge_spans((max(window[0], w.began_wall), min(window[1], w.until_wall)) for w in watched_times)
-    down_spans = _merge_spans((o.began, o.ended) for o in outages if o.symptom in DOWN_SYMPTOMS)
-    total = _sum_spans(spans)
-    lost_s = sum(max(0.0, min(b, d) - max(a, c)) for a, b in spans for c, d in down_spans)
-    value = 100 * (1 - lost_s / total) if total >= MIN_WATCHED_S else None
-    return build_kpi(f"uptime {component}", value, "%", TARGET_UPTIME, f"{total / 3600:.1f}h", at_least=True)
+    watched_times = [watched for watched in watched_periods if component in watched.components]
+    watched_spans = _list_watched_spans(watched_times, window)
+    down_spans = _merge_spans(_Span(o.began, o.ended) for o in outages if o.symptom in DOWN_SYMPTOMS)
+    overlaps_s = []
+    for watched_span, down_span in itertools.product(watched_spans, down_spans):
+        overlap_s = min(watched_span.ended, down_span.ended) - max(watched_span.began, down_span.began)
+        overlaps_s.append(max(0.0, overlap_s))
+
+    watched_s = _sum_spans(watched_spans)
+    percent = 100 * (1 - sum(overlaps_s) / watched_s) if watched_s >= MIN_WATCHED_S else None
+    return build_kpi(f"uptime {component}", percent, "%", TARGET_UPTIME, f"{watched_s / 3600:.1f}h", at_least=True)
 
 
 def _build_percentile_kpis(name: str, values: Iterable[float | None], limit: float) -> list[Kpi]:
     measured_values = sorted(v for v in values if v is not None)
-    n = pluralize(len(measured_values), "run")
-    return [build_kpi(f"{name} p{p}", find_percentile(measured_values, p), "s", limit, n) for p in (50, 95)]
+    sample = pluralize(len(measured_values), "run")
+    return [build_kpi(f"{name} p{p}", find_percentile(measured_values, p), "s", limit, sample) for p in (50, 95)]
 
 
 def find_percentile(sorted_values: Sequence[float], p: int) -> float | None:
@@ -197,18 +208,17 @@ def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, 
     Args:
         n: The sample size as display text, such as `3 runs`.
     """
-    is_reached = value is not None and (value >= target if at_least else value <= target)
     if value is None:
         result = KpiResult.NO_DATA
-    elif is_reached:
-        result = KpiResult.PASS
     else:
-        result = KpiResult.FAIL
+        is_reached = value >= target if at_least else value <= target
+        result = KpiResult.PASS if is_reached else KpiResult.FAIL
+    comparison = "≥" if at_least else "≤"
     return Kpi(
         name=name,
         value=value,
         unit=unit,
-        target=f"{'≥' if at_least else '≤'} {format_quantity(target, unit)}".rstrip(),
+        target=f"{comparison} {format_quantity(target, unit)}".rstrip(),
         result=result,
         n=n,
     )
@@ -216,19 +226,26 @@ def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, 
 
 def sum_watched_seconds(watched_times: Iterable[WatchedTime], since: float, until: float) -> float:
     """Return the seconds in a period during which at least one console was monitoring."""
-    return _sum_spans(_merge_spans((max(since, w.began_wall), min(until, w.until_wall)) for w in watched_times))
+    return _sum_spans(_list_watched_spans(watched_times, _Span(since, until)))
 
 
-def _merge_spans(spans: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
-    """Merge overlapping time spans, so that concurrent monitoring is not counted twice."""
-    joined_spans: list[tuple[float, float]] = []
-    for began, ended in sorted(s for s in spans if s[1] > s[0]):
-        if joined_spans and began <= joined_spans[-1][1]:
-            joined_spans[-1] = (joined_spans[-1][0], max(joined_spans[-1][1], ended))
+def _list_watched_spans(watched_times: Iterable[WatchedTime], window: _Span) -> list[_Span]:
+    """Return the parts of the window that were monitored."""
+    clipped = (_Span(max(window.began, w.began_wall), min(window.ended, w.until_wall)) for w in watched_times)
+    return _merge_spans(clipped)
+
+
+def _merge_spans(spans: Iterable[_Span]) -> list[_Span]:
+    """Merge overlapping time spans, so that concurrent monitoring is not counted twice. Empty spans are dropped."""
+    merged: list[_Span] = []
+    for span in sorted(span for span in spans if span.ended > span.began):
+        if merged and span.began <= merged[-1].ended:
+            previous = merged.pop()
+            merged.append(_Span(previous.began, max(previous.ended, span.ended)))
         else:
-            joined_spans.append((began, ended))
-    return joined_spans
+            merged.append(span)
+    return merged
 
 
-def _sum_spans(spans: Sequence[tuple[float, float]]) -> float:
-    return sum(ended - began for began, ended in spans)
+def _sum_spans(spans: Sequence[_Span]) -> float:
+    return sum(span.ended - span.began for span in spans)

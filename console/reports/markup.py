@@ -19,25 +19,44 @@ _NOT_IN_XML = dict.fromkeys((0xFFFE, 0xFFFF))  # invalid in XML 1.0, but not rem
 
 def format_plain_text(text: str) -> str:
     """Convert Markdown to plain text by aligning tables and removing bold markers."""
-    lines = [line if line.startswith("|") else line.replace("**", "") for line in text.splitlines()]
+    lines = []
+    for line in text.splitlines():
+        lines.append(line if _is_table_line(line) else line.replace("**", ""))
     return align_tables("\n".join(lines), fence=())
 
 
 def align_tables(text: str, fence: Sequence[str] = ("```",)) -> str:
     """Align the Markdown tables in a text and wrap each in `fence`, so that chat clients preserve the columns."""
     parts: list[str] = []
-    for table, group in groupby(text.splitlines(), key=lambda line: line.startswith("|")):
-        lines = list(group)
-        parts += [*fence, *_align_table(lines), *fence] if table else lines
+    for is_table, lines in groupby(text.splitlines(), key=_is_table_line):
+        if is_table:
+            parts += [*fence, *_align_table(list(lines)), *fence]
+        else:
+            parts += lines
     return "\n".join(parts) + "\n"
 
 
+def _is_table_line(line: str) -> bool:
+    return line.startswith("|")
+
+
 def _align_table(lines: list[str]) -> list[str]:
-    rows = [[c.strip().replace("\\|", "|") for c in _CELL_BORDER.split(line.strip())[1:-1]] for line in lines]
-    rows = [row for row, line in zip(rows, lines, strict=True) if not _RULE_LINE.fullmatch(line)]
-    columns = max((len(row) for row in rows), default=0)
-    widths = [max((len(row[n]) for row in rows if n < len(row)), default=0) for n in range(columns)]
-    return ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=False)).rstrip() for row in rows]
+    rows = [_split_cells(line) for line in lines if not _RULE_LINE.fullmatch(line)]
+    width_by_column: dict[int, int] = {}
+    for row in rows:
+        for column, cell in enumerate(row):
+            width_by_column[column] = max(len(cell), width_by_column.get(column, 0))
+
+    aligned_lines = []
+    for row in rows:
+        padded_cells = [cell.ljust(width_by_column[column]) for column, cell in enumerate(row)]
+        aligned_lines.append("  ".join(padded_cells).rstrip())
+    return aligned_lines
+
+
+def _split_cells(line: str) -> list[str]:
+    cells = _CELL_BORDER.split(line.strip())[1:-1]  # Drop whatever is outside the outer borders.
+    return [cell.strip().replace("\\|", "|") for cell in cells]
 
 
 class OwnText(str):
@@ -53,7 +72,7 @@ def build_element(tag: str, /, *content: Element | str | None, **attributes: obj
     for part in content:
         if isinstance(part, Element):
             element.append(part)
-        elif part and len(element):
+        elif part and len(element):  # ElementTree stores the text that follows a child as that child's tail.
             element[-1].tail = (element[-1].tail or "") + _clean_text(part)
         elif part:
             element.text = (element.text or "") + _clean_text(part)
@@ -62,4 +81,5 @@ def build_element(tag: str, /, *content: Element | str | None, **attributes: obj
 
 def _clean_text(value: object) -> str:
     is_own = isinstance(value, (OwnText, int, float))
-    return (strip_unprintable(str(value)) if is_own else clean_block(value)).translate(_NOT_IN_XML)
+    text = strip_unprintable(str(value)) if is_own else clean_block(value)
+    return text.translate(_NOT_IN_XML)

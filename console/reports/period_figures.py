@@ -63,65 +63,57 @@ DEMO_TYPE = "demo"
 
 def count_people(since: float, until: float, logins: Sequence[LoginHour], attempts: Sequence[Attempt]) -> list[Kpi]:
     """Return the drill and user KPIs for a period in Unix seconds. Only the drill pass rate has a target."""
-    active = [login for login in logins if since <= login.at_wall < until]
-    people = {login.login for login in active}
-    drill_results = [a.passed for a in attempts if since <= a.at_wall < until]
-    share = 100 * sum(drill_results) / len(drill_results) if drill_results else None
+    active_hours = [login for login in logins if since <= login.at_wall < until]
+    people = {login.login for login in active_hours}
+    drill_results = [attempt.passed for attempt in attempts if since <= attempt.at_wall < until]
+    pass_rate = 100 * sum(drill_results) / len(drill_results) if drill_results else None
+    learning_minutes = _list_minutes_to_first_pass(since, until, attempts)
+    median_minutes = median(learning_minutes) if learning_minutes else None
+    repeat_results = [attempt.passed for attempt in list_repeats(attempts) if since <= attempt.at_wall < until]
+    repeat_pass_rate = 100 * fmean(repeat_results) if repeat_results else None
+
+    attempts_text = pluralize(len(drill_results), "attempt")
+    learners_text = pluralize(len(learning_minutes), "learner")
+    return [
+        build_kpi("drills passed", pass_rate, "%", TARGET_PASSED, attempts_text, at_least=True),
+        _build_unrated_kpi("time to a first passed drill", median_minutes, "min", learners_text),
+        _build_unrated_kpi("drills passed again", repeat_pass_rate, "%", pluralize(len(repeat_results), "repeat")),
+        _build_unrated_kpi("people on this machine", float(len(people)), "", f"{len(active_hours)}h of use"),
+    ]
+
+
+def _list_minutes_to_first_pass(since: float, until: float, attempts: Sequence[Attempt]) -> list[float]:
+    """Return the minutes from first attempt to first pass, for each person who first passed in the period."""
     first_tries: dict[str, float] = {}
     first_passes: dict[str, float] = {}
     for attempt in attempts:
         first_tries.setdefault(attempt.who, attempt.at_wall - attempt.seconds)
         if attempt.passed:
             first_passes.setdefault(attempt.who, attempt.at_wall)
-    minutes = [
+    return [
         (passed_at - first_tries[person]) / 60
         for person, passed_at in first_passes.items()
         if since <= passed_at < until
     ]
-    learning, result = (median(minutes), KpiResult.COUNT) if minutes else (None, KpiResult.NO_DATA)
-    repeats = [a.passed for a in list_repeats(attempts) if since <= a.at_wall < until]
-    retention, retention_result = (100 * fmean(repeats), KpiResult.COUNT) if repeats else (None, KpiResult.NO_DATA)
-    return [
-        build_kpi("drills passed", share, "%", TARGET_PASSED, pluralize(len(drill_results), "attempt"), at_least=True),
-        Kpi(
-            "time to a first passed drill",
-            value=learning,
-            unit="min",
-            target="-",
-            result=result,
-            n=pluralize(len(minutes), "learner"),
-        ),
-        Kpi(
-            "drills passed again",
-            value=retention,
-            unit="%",
-            target="-",
-            result=retention_result,
-            n=pluralize(len(repeats), "repeat"),
-        ),
-        Kpi(
-            "people on this machine",
-            value=float(len(people)),
-            unit="",
-            target="-",
-            result=KpiResult.COUNT,
-            n=f"{len(active)}h of use",
-        ),
-    ]
+
+
+def _build_unrated_kpi(name: str, value: float | None, unit: str, sample: str) -> Kpi:
+    """Build a KPI that has no target."""
+    result = KpiResult.NO_DATA if value is None else KpiResult.COUNT
+    return Kpi(name=name, value=value, unit=unit, target="-", result=result, n=sample)
 
 
 def select_quiet_minutes(minutes: Sequence[Measurement], faults: Sequence[FaultTime]) -> list[Measurement]:
     """Return the measurements from minutes in which no injected fault affected their lab."""
-    busy = {
-        (lab, minute)
-        for lab in {m.lab for m in minutes if m.lab}
-        for fault in faults
-        if fault.is_of_lab(lab)
-        for minute in range(
-            int(fault.began_wall // MINUTE_S), int((fault.ended_wall + MAX_AFTERMATH_S) // MINUTE_S) + 1
-        )
-    }
-    return [m for m in minutes if (m.lab, m.minute) not in busy]
+    labs = {measurement.lab for measurement in minutes if measurement.lab}
+    affected: set[tuple[str, int]] = set()
+    for lab in labs:
+        for fault in faults:
+            if fault.is_of_lab(lab):
+                first_minute = int(fault.began_wall // MINUTE_S)
+                last_minute = int((fault.ended_wall + MAX_AFTERMATH_S) // MINUTE_S)
+                affected.update((lab, minute) for minute in range(first_minute, last_minute + 1))
+    return [measurement for measurement in minutes if (measurement.lab, measurement.minute) not in affected]
 
 
 def measure_service(since: float, until: float, minutes: Sequence[ClientMinute]) -> list[Kpi]:
@@ -129,9 +121,9 @@ def measure_service(since: float, until: float, minutes: Sequence[ClientMinute])
     period_minutes = [m for m in minutes if since <= m.at_wall < until]
     request_count = sum(m.operations + m.failed for m in period_minutes)
     failed = sum(m.failed for m in period_minutes)
-    slowest = find_percentile(sorted(m.answer_ms for m in period_minutes if m.operations), 95)
+    latency_p95_ms = find_percentile(sorted(m.answer_ms for m in period_minutes if m.operations), 95)
     return [
-        build_kpi("answer time p95", slowest, "ms", TARGET_ANSWER_MS, pluralize(len(period_minutes), "minute")),
+        build_kpi("answer time p95", latency_p95_ms, "ms", TARGET_ANSWER_MS, pluralize(len(period_minutes), "minute")),
         build_kpi(
             "failed requests",
             100 * failed / request_count if request_count else None,
@@ -156,17 +148,16 @@ def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[
     """Return the usage counts from the audit log for a period in Unix seconds. They have no targets."""
     totals = Counter[str]()
     for count in counts:
-        totals[count.name] += count.number if since <= count.at_wall < until else 0
+        if since <= count.at_wall < until:
+            totals[count.name] += count.number
     uses = Counter({noun: totals[action] for action, noun in _USES.items() if totals[action]})
     most_used = ", ".join(pluralize(number, noun) for noun, number in uses.most_common(2))
-    figures = (
-        ("recorded actions", uses.total(), most_used or "0 actions"),
-        ("refused requests", totals["refused"] + totals[FORGED_ACTION], f"{totals[FORGED_ACTION]} forged"),
-        ("contradictions settled", totals[CONTRADICTIONS_SETTLED], f"{totals[CONTRADICTIONS_FOUND]} found"),
-    )
+    forged = totals[FORGED_ACTION]
+    settled = totals[CONTRADICTIONS_SETTLED]
     return [
-        Kpi(name=name, value=float(value), unit="", target="-", result=KpiResult.COUNT, n=sample)
-        for name, value, sample in figures
+        _build_unrated_kpi("recorded actions", float(uses.total()), "", most_used or "0 actions"),
+        _build_unrated_kpi("refused requests", float(totals["refused"] + forged), "", f"{forged} forged"),
+        _build_unrated_kpi("contradictions settled", float(settled), "", f"{totals[CONTRADICTIONS_FOUND]} found"),
     ]
 
 
@@ -215,26 +206,25 @@ class PeriodFigures(Struct, frozen=True):
     def list_trends(self, parts: int) -> list[Kpi]:
         """Return the KPIs with a trend, which is their value in each of `parts` equal slices of the period."""
         step = (self.until - self.since) / parts
-        of_parts: list[dict[str, float | None]] = []
-        for n in range(parts):
-            began = self.since + n * step
-            ended_at = self.since + (n + 1) * step
-            step_runs = [r for r in self.runs if began <= r.ended_wall < ended_at]
-            step_watched = [w for w in self.watched if w.began_wall < ended_at and w.until_wall > began]
-            figures = calculate_kpis(
-                began,
-                ended_at,
-                runs=step_runs,
-                histories=self.histories,
-                watched_times=step_watched,
-                faults=self.faults,
-            )
-            figures += measure_service(began, ended_at, self.minutes)
-            figures += measure_answers(began, ended_at, self.answers)
-            figures += count_people(began, ended_at, self.logins, self.attempts)
-            figures += count_use(began, ended_at, self.counts)
-            of_parts.append({k.name: k.value for k in figures})
-        return [replace(k, course=tuple(part.get(k.name) for part in of_parts)) for k in self.kpis]
+        slices = [self._calculate_values(self.since + n * step, self.since + (n + 1) * step) for n in range(parts)]
+        kpis = []
+        for kpi in self.kpis:
+            course = tuple(value_by_name.get(kpi.name) for value_by_name in slices)
+            kpis.append(replace(kpi, course=course))
+        return kpis
+
+    def _calculate_values(self, since: float, until: float) -> dict[str, float | None]:
+        """Return each KPI's value in a slice of the period, by name."""
+        slice_runs = [run for run in self.runs if since <= run.ended_wall < until]
+        watched_times = [w for w in self.watched if w.began_wall < until and w.until_wall > since]
+        kpis = calculate_kpis(
+            since, until, runs=slice_runs, histories=self.histories, watched_times=watched_times, faults=self.faults
+        )
+        kpis += measure_service(since, until, self.minutes)
+        kpis += measure_answers(since, until, self.answers)
+        kpis += count_people(since, until, self.logins, self.attempts)
+        kpis += count_use(since, until, self.counts)
+        return {kpi.name: kpi.value for kpi in kpis}
 
 
 async def load_period_figures(db: Database, since: float, until: float, mode: str) -> PeriodFigures:
@@ -247,6 +237,7 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     faults = await list_fault_times(db, until)
     logins = await list_login_hours(db, since, until)
     attempts = await drill_attempts.list_attempts(db)
+
     kpis = calculate_kpis(
         since, until, runs=experiment_runs, histories=histories, watched_times=watched_times, faults=faults
     )
@@ -258,7 +249,7 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     counts = await list_counts(db, since, until)
     kpis += count_use(since, until, counts)
     demos = len(listed_runs) - len(experiment_runs)
-    figures = PeriodFigures(
+    return PeriodFigures(
         since=since,
         until=until,
         runs=experiment_runs,
@@ -272,15 +263,14 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
         minutes=minutes,
         counts=counts,
         answers=answers,
+        is_simulated=mode == "SIMULATED",
     )
-    return replace(figures, is_simulated=mode == "SIMULATED")
 
 
 def format_kpi_table(rows: Sequence[Kpi]) -> str:
     """Format the KPIs as a Markdown table."""
-    cells = [(r.result.label, r.label, r.value_text or "-", r.target, r.n) for r in rows]
     lines = format_table_head("result", "kpi", "value", "target", "of")
-    return (
-        "\n".join([*lines, *("| " + " | ".join(escape_markdown_cell(c, 100) for c in row) + " |" for row in cells)])
-        + "\n"
-    )
+    for kpi in rows:
+        cells = (kpi.result.label, kpi.label, kpi.value_text or "-", kpi.target, kpi.n)
+        lines.append("| " + " | ".join(escape_markdown_cell(cell, 100) for cell in cells) + " |")
+    return "\n".join(lines) + "\n"

@@ -18,6 +18,7 @@ from .kpi import UnplannedOutage
 WIDTH = 720
 HEIGHT = 260
 LEFT_MARGIN = 48
+_RIGHT_MARGIN = 16
 TOP = 40
 BOTTOM = 40
 DAY_S = 86400.0
@@ -32,35 +33,37 @@ def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) ->
     days = max(1, min(MAX_DAYS, math.ceil((until - since) / DAY_S)))
     counts = [0] * days
     minutes = [0.0] * days
-    for o in outages:
-        day = min(days - 1, max(0, int((o.began - since) // DAY_S)))
+    for outage in outages:
+        day = min(days - 1, max(0, int((outage.began - since) // DAY_S)))
         counts[day] += 1
-        minutes[day] += (min(o.ended, until) - max(o.began, since)) / 60
-    top = max([1, *counts])
-    step = (WIDTH - LEFT_MARGIN - 16) / days
-    room = HEIGHT - TOP - BOTTOM
+        minutes[day] += (min(outage.ended, until) - max(outage.began, since)) / 60
+    max_count = max([1, *counts])
+    day_width = (WIDTH - LEFT_MARGIN - _RIGHT_MARGIN) / days
+    plot_height = HEIGHT - TOP - BOTTOM
+    axis_y = HEIGHT - BOTTOM
+
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}" '
         'font-family="sans-serif" font-size="11">',
         f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#ffffff"/>',
         f'<text x="{LEFT_MARGIN}" y="20" font-size="14">Incidents per day and total duration</text>',
-        f'<line x1="{LEFT_MARGIN}" x2="{WIDTH - 16}" y1="{HEIGHT - BOTTOM}" y2="{HEIGHT - BOTTOM}" stroke="#7f8c8d"/>',
-        f'<text x="{LEFT_MARGIN - 8}" y="{TOP + 4}" text-anchor="end">{top}</text>',
-        f'<text x="{LEFT_MARGIN - 8}" y="{HEIGHT - BOTTOM}" text-anchor="end">0</text>',
+        f'<line x1="{LEFT_MARGIN}" x2="{WIDTH - _RIGHT_MARGIN}" y1="{axis_y}" y2="{axis_y}" stroke="#7f8c8d"/>',
+        f'<text x="{LEFT_MARGIN - 8}" y="{TOP + 4}" text-anchor="end">{max_count}</text>',
+        f'<text x="{LEFT_MARGIN - 8}" y="{axis_y}" text-anchor="end">0</text>',
     ]
     for n in range(days):
-        x = LEFT_MARGIN + n * step
-        height = counts[n] / top * room
-        middle = x + step / 2
+        x = LEFT_MARGIN + n * day_width
+        height = counts[n] / max_count * plot_height
+        middle = x + day_width / 2
         if counts[n]:
-            y = HEIGHT - BOTTOM - height
+            y = axis_y - height
             parts.append(
-                f'<rect x="{x + 2:.1f}" y="{y:.1f}" width="{step - 4:.1f}" height="{height:.1f}" fill="#c0392b"/>'
+                f'<rect x="{x + 2:.1f}" y="{y:.1f}" width="{day_width - 4:.1f}" height="{height:.1f}" fill="#c0392b"/>'
             )
             parts.append(f'<text x="{middle:.1f}" y="{y - 4:.1f}" text-anchor="middle">{minutes[n]:.0f}min</text>')
-        if days <= 14 or n % 7 == 0:
+        if days <= 14 or n % 7 == 0:  # Label only one day per week in a long period.
             label = datetime.datetime.fromtimestamp(since + n * DAY_S, datetime.UTC).strftime("%d %b")
-            parts.append(f'<text x="{middle:.1f}" y="{HEIGHT - BOTTOM + 16}" text-anchor="middle">{label}</text>')
+            parts.append(f'<text x="{middle:.1f}" y="{axis_y + 16}" text-anchor="middle">{label}</text>')
     return "\n".join([*parts, "</svg>"]) + "\n"
 
 
@@ -89,28 +92,40 @@ def build_period_report(
     """
     open_from = until if known_until is None else known_until
     confirmed_runs = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
-    findings = [f for r in runs for f in _list_findings(r)]
-    simulated = 0 if is_simulated else sum(r.mode == "SIMULATED" for r in runs)
-    missed_texts = [f"{k.label} is {k.value_text} (target {k.target})" for k in missed_targets]
+    findings = []
+    for run in runs:
+        findings += _list_findings(run)
+    simulated_count = 0 if is_simulated else sum(run.mode == "SIMULATED" for run in runs)
+
+    title = "Resilience report of simulated clusters" if is_simulated else "Resilience report"
+    simulated_note = f" ({simulated_count} on simulated clusters)" if simulated_count else ""
     lines = [
-        f"# Resilience report{' of simulated clusters' if is_simulated else ''}",
+        f"# {title}",
         "",
         f"- Period: {_format_day(since)} to {_format_day(until)}",
-        f"- Experiments run: {len(runs)}{f' ({simulated} on simulated clusters)' if simulated else ''}",
+        f"- Experiments run: {len(runs)}{simulated_note}",
         f"- Hypotheses confirmed: {len(confirmed_runs)}",
         f"- Vulnerabilities found: {len(findings)}",
-        *(f"- Target missed: {escape_markdown_cell(text)}" for text in missed_texts),
-        "",
-        "## Summary",
-        "",
-        f"{summarize_outages(outages).capitalize()}."
-        + ("" if earlier is None else f" Previous period: {summarize_outages(earlier)}."),
-        *([] if watched_s is None else [_describe_coverage(watched_s, open_from - since)]),
-        *([SIMULATED_HINT] if not is_simulated and (simulated or watched_s == 0) else []),
-        *([f"{pluralize(demos, 'demo')} excluded from all counts."] if demos else []),
-        "",
-        *([*describe_response(outages, open_from), ""] if outages else []),
-        *_build_summary(runs),
+    ]
+    for kpi in missed_targets:
+        description = f"{kpi.label} is {kpi.value_text} (target {kpi.target})"
+        lines.append(f"- Target missed: {escape_markdown_cell(description)}")
+
+    lines += ["", "## Summary", "", _compare_outages(outages, earlier)]
+    if watched_s is not None:
+        lines.append(_describe_coverage(watched_s, open_from - since))
+    may_use_simulator = simulated_count > 0 or watched_s == 0
+    if may_use_simulator and not is_simulated:
+        lines.append(SIMULATED_HINT)
+    if demos:
+        lines.append(f"{pluralize(demos, 'demo')} excluded from all counts.")
+    lines.append("")
+    if outages:
+        lines += [*describe_response(outages, open_from), ""]
+    lines += _build_summary(runs)
+
+    finding_lines = [f"- **{severity}**: {text}" for severity, text in findings]
+    lines += [
         "",
         "## Incidents",
         "",
@@ -118,13 +133,20 @@ def build_period_report(
         "",
         "## Critical Findings",
         "",
-        *([f"- **{severity}**: {text}" for severity, text in findings] or ["none"]),
+        *(finding_lines or ["none"]),
         "",
         "## Recommendations",
         "",
         *(_build_checklist(runs, outages) or ["none"]),
     ]
     return "\n".join(lines) + "\n"
+
+
+def _compare_outages(outages: Sequence[UnplannedOutage], earlier: Sequence[UnplannedOutage] | None) -> str:
+    summary = f"{summarize_outages(outages).capitalize()}."
+    if earlier is None:
+        return summary
+    return f"{summary} Previous period: {summarize_outages(earlier)}."
 
 
 def _describe_coverage(watched_s: float, period_s: float) -> str:
@@ -143,7 +165,7 @@ def _build_summary(runs: Sequence[StoredRun]) -> list[str]:
     for name in sorted({r.experiment for r in runs}):
         experiment_runs = [r for r in runs if r.experiment == name]
         status_counts = Counter(r.status for r in experiment_runs)
-        statuses = [status_counts[f"{s}"] for s in ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")]
+        statuses = [status_counts[s] for s in ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")]
         detection = _format_range([r.detection_s for r in experiment_runs])
         recovery = _format_range([r.recovery_s for r in experiment_runs])
         cells = [escape_markdown_cell(name), len(experiment_runs), *statuses, detection, recovery]
@@ -177,24 +199,27 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
             advice.setdefault(text, [])
             if run.experiment not in advice[text]:
                 advice[text].append(run.experiment)
-    todo = [f"{text} ({', '.join(names[:3])})" for text, names in advice.items()]
+    actions = [f"{text} ({', '.join(names[:3])})" for text, names in advice.items()]
     outage_counts = Counter((o.ticket, o.component) for o in outages)
-    todo += [
+    actions += [
         f"{component} failed {times} times: fix the root cause or write a runbook ({ticket or 'no ticket'})"
         for (ticket, component), times in outage_counts.most_common()
         if times > 1
     ]
-    silent = sorted({o.ticket for o in outages if o.ticket and not o.notes})
-    if silent:
-        todo.append(f"document the lessons learned from {', '.join(silent[:5])}")
-    return [f"- [ ] {escape_markdown_cell(text)}" for text in todo[:MAX_ADVICE]]
+    tickets_without_notes = sorted({o.ticket for o in outages if o.ticket and not o.notes})
+    if tickets_without_notes:
+        actions.append(f"document the lessons learned from {', '.join(tickets_without_notes[:5])}")
+    return [f"- [ ] {escape_markdown_cell(text)}" for text in actions[:MAX_ADVICE]]
 
 
 def _list_advice(run: StoredRun) -> list[str]:
     """Return a run's recommendations. Older runs have none stored, so fall back to describing their finding."""
-    given = run.facts.get("advice")
-    advice = [str(text) for text in given[:MAX_ADVICE]] if isinstance(given, list) else []
-    return advice or ([f"{run.experiment}: {run.why}"] if _list_findings(run) else [])
+    advice = run.facts.get("advice")
+    if isinstance(advice, list) and advice:
+        return [str(text) for text in advice[:MAX_ADVICE]]
+    if _list_findings(run):
+        return [f"{run.experiment}: {run.why}"]
+    return []
 
 
 def _format_day(wall: float) -> str:

@@ -29,7 +29,7 @@ _OPERATOR_ACTS = {
     "note": "Note",
     "acknowledged": "Acknowledged",
     "held": "Held open",
-    "resolved": ("Resolved manually"),
+    "resolved": "Resolved manually",
 }
 _AUTOMATIC_ENTRIES = {
     "opened": "Ticket opened",
@@ -65,7 +65,7 @@ class PostmortemCase(Struct, frozen=True):
 
 def build_postmortem(case: PostmortemCase) -> str:
     """Return the post-mortem draft as Markdown."""
-    parts = (
+    sections = (
         _build_head,
         _build_summary,
         _build_impact,
@@ -77,33 +77,38 @@ def build_postmortem(case: PostmortemCase) -> str:
         _build_questions,
         _build_sources,
     )
-    return "\n".join(line for part in parts for line in part(case)).rstrip() + "\n"
+    lines = []
+    for build_section in sections:
+        lines += build_section(case)
+    return "\n".join(lines).rstrip() + "\n"
 
 
 def _build_head(case: PostmortemCase) -> list[str]:
-    t = case.ticket
+    ticket = case.ticket
+    since = f" since {format_utc(ticket.first_wall)}" if ticket.count > 1 else ""
     return [
-        f"# Post-mortem of {t.id}: {escape_markdown(t.component)}, {escape_markdown(t.symptom)}",
+        f"# Post-mortem of {ticket.id}: {escape_markdown(ticket.component)}, {escape_markdown(ticket.symptom)}",
         "",
         "**Draft**, generated from recorded data. Blameless: it covers causes and gaps, not people.",
         "",
-        f"- Cluster: `{escape_markdown(t.project)}` ({t.mode})",
-        f"- Started: {format_utc(t.began_wall)}; {_describe_duration(case)}",
-        f"- Severity: {t.severity}; state: {t.state.label}; occurrence {t.count}"
-        + (f" since {format_utc(t.first_wall)}" if t.count > 1 else ""),
+        f"- Cluster: `{escape_markdown(ticket.project)}` ({ticket.mode})",
+        f"- Started: {format_utc(ticket.began_wall)}; {_describe_duration(case)}",
+        f"- Severity: {ticket.severity}; state: {ticket.state.label}; occurrence {ticket.count}{since}",
         "",
     ]
 
 
 def _describe_duration(case: PostmortemCase) -> str:
-    t = case.ticket
-    return "still open" if t.over_wall is None else f"ended after {format_duration(t.over_wall - t.began_wall)}"
+    ticket = case.ticket
+    if ticket.over_wall is None:
+        return "still open"
+    return f"ended after {format_duration(ticket.over_wall - ticket.began_wall)}"
 
 
 def _build_summary(case: PostmortemCase) -> list[str]:
-    t = case.ticket
-    narrative = str(t.diagnosis.get("narrative") or "")
-    injection_text = f"Injected fault: {t.injection}. " if t.injection else ""
+    ticket = case.ticket
+    narrative = str(ticket.diagnosis.get("narrative") or "")
+    injection_text = f"Injected fault: {ticket.injection}. " if ticket.injection else ""
     return ["## Summary", "", escape_markdown(f"{injection_text}{narrative}") or "No diagnosis yet.", ""]
 
 
@@ -137,10 +142,8 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
         for t, finding in case.report.findings[:MAX_FINDINGS]:
             vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.label
             rows.append((began + t, f"{vantage}: {finding.text}"))
-    table_rows = [
-        f"| {format_utc_clock(wall)} | {escape_markdown_cell(text)} |"
-        for wall, text in sorted(rows, key=lambda r: r[0])
-    ]
+    rows.sort(key=lambda row: row[0])
+    table_rows = [f"| {format_utc_clock(wall)} | {escape_markdown_cell(text)} |" for wall, text in rows]
     return [
         f"## Timeline of {format_utc_date(case.ticket.began_wall)} (UTC)",
         "",
@@ -159,34 +162,46 @@ def _describe_entry(entry: TicketEntry) -> str:
 def _build_detection(case: PostmortemCase) -> list[str]:
     if case.report is None:
         return ["## Detection", "", f"Unknown: {escape_markdown(case.why_no_report)}.", ""]
-    seen = dict(case.report.detected)
-    names = {v: case.report.platform if v is Vantage.DOCKER else v.label for v in Vantage}
-    rows = [f"| {names[v]} | {f'{seen[v.value]:.1f}s' if v.value in seen else 'never'} |" for v in Vantage]
+    detection_times = dict(case.report.detected)
+    rows = []
+    for vantage in Vantage:
+        name = case.report.platform if vantage is Vantage.DOCKER else vantage.label
+        seconds = detection_times.get(vantage.value)
+        time_text = "never" if seconds is None else f"{seconds:.1f}s"
+        rows.append(f"| {name} | {time_text} |")
     return ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
 
 
 def _build_explanation(case: PostmortemCase) -> list[str]:
-    d = case.ticket.diagnosis
+    diagnosis = case.ticket.diagnosis
     if case.report is None:
-        narrative = escape_markdown(str(d.get("narrative") or "")) or "none"
-        return ["## Explanation", "", f"{narrative} (by {escape_markdown(str(d.get('author') or 'nobody'))})", ""]
-    best, *rivals = case.report.diagnosis.hypotheses[: 1 + MAX_RIVALS] or (None,)
+        narrative = escape_markdown(str(diagnosis.get("narrative") or "")) or "none"
+        author = escape_markdown(str(diagnosis.get("author") or "nobody"))
+        return ["## Explanation", "", f"{narrative} (by {author})", ""]
+
+    hypotheses = case.report.diagnosis.hypotheses[: 1 + MAX_RIVALS]  # The best match comes first.
     lines = [
         "## Diagnosis and alternatives",
         "",
         "Rule-based analysis of the recording, without access to the injection journal.",
         "",
     ]
-    if best is None:
+    if not hypotheses:
         return [*lines, "No known cause matches.", ""]
-    return [*lines, *(line for h in (best, *rivals) if h is not None for line in _format_hypothesis(h)), ""]
+    for hypothesis in hypotheses:
+        lines += _format_hypothesis(hypothesis)
+    return [*lines, ""]
 
 
-def _format_hypothesis(h: Hypothesis) -> list[str]:
-    lines = [f"- **{escape_markdown(h.fault)}** on {escape_markdown(h.component)}, confidence {h.confidence:.2f}"]
-    lines += [f"  - for: {escape_markdown(text)}" for text in h.supporting]
-    lines += [f"  - against: {escape_markdown(text)}" for text in h.against]
-    return lines + ([f"  - deciding test: {escape_markdown(h.test)}"] if h.test else [])
+def _format_hypothesis(hypothesis: Hypothesis) -> list[str]:
+    fault = escape_markdown(hypothesis.fault)
+    component = escape_markdown(hypothesis.component)
+    lines = [f"- **{fault}** on {component}, confidence {hypothesis.confidence:.2f}"]
+    lines += [f"  - for: {escape_markdown(text)}" for text in hypothesis.supporting]
+    lines += [f"  - against: {escape_markdown(text)}" for text in hypothesis.against]
+    if hypothesis.test:
+        lines.append(f"  - deciding test: {escape_markdown(hypothesis.test)}")
+    return lines
 
 
 def _build_actions(case: PostmortemCase) -> list[str]:
@@ -209,7 +224,7 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
             proposals.append(
                 f"PD detected it {pd - first:.0f}s after the first source: also alert on probes or containers."
             )
-        if Vantage.WORKLOAD.value in detection_times and detection_times[Vantage.WORKLOAD.value] == first:
+        if detection_times.get(Vantage.WORKLOAD.value) == first:
             proposals.append("Clients were affected before any other source detected it: look for an earlier signal.")
         if case.report.diagnosis.action:
             proposals.append(f"Add the recommended action to a runbook: {case.report.diagnosis.action}")
@@ -220,20 +235,22 @@ def _build_proposals(case: PostmortemCase) -> list[str]:
 
 
 def _build_questions(case: PostmortemCase) -> list[str]:
-    t = case.ticket
-    notes = [e for e in case.occurrence if e.what == "note"]
-    questions = [
-        ("What was the root cause? The diagnosis says what failed, not why.", not t.injection),
-        (
-            "How was it mitigated? No action is recorded.",
-            not notes and t.over_wall is not None and not t.injection,
-        ),
-        ("Who was affected beyond the measured client?", True),
-        ("What was the client impact? No throughput was recorded.", _is_impact_unknown(case)),
-        ("When will it end? It is still open.", t.over_wall is None),
-        ("Was anyone alerted, and how quickly?", True),
-    ]
-    return ["## Open questions", "", *(f"- [ ] {text}" for text, applies in questions if applies), ""]
+    ticket = case.ticket
+    has_notes = any(entry.what == "note" for entry in case.occurrence)
+    is_open = ticket.over_wall is None
+
+    questions = []
+    if not ticket.injection:
+        questions.append("What was the root cause? The diagnosis says what failed, not why.")
+        if not is_open and not has_notes:
+            questions.append("How was it mitigated? No action is recorded.")
+    questions.append("Who was affected beyond the measured client?")
+    if _is_impact_unknown(case):
+        questions.append("What was the client impact? No throughput was recorded.")
+    if is_open:
+        questions.append("When will it end? It is still open.")
+    questions.append("Was anyone alerted, and how quickly?")
+    return ["## Open questions", "", *(f"- [ ] {question}" for question in questions), ""]
 
 
 def _is_impact_unknown(case: PostmortemCase) -> bool:
@@ -241,6 +258,6 @@ def _is_impact_unknown(case: PostmortemCase) -> bool:
 
 
 def _build_sources(case: PostmortemCase) -> list[str]:
-    t = case.ticket
-    rows = (("Ticket", t.id), ("Recording", t.record), ("Run", t.run))
+    ticket = case.ticket
+    rows = (("Ticket", ticket.id), ("Recording", ticket.record), ("Run", ticket.run))
     return ["## Sources", "", *(f"- {name}: `{escape_markdown(text)}`" for name, text in rows if text)]

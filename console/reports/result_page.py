@@ -36,7 +36,8 @@ _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 def build_page(results: Results) -> str:
     """Return the HTML page. Anything other than a single run gets an overview before the run details."""
-    is_single = len(results.runs) == 1 and results.campaign is None and results.tuning is None and not results.problem
+    is_part_of_series = results.campaign is not None or results.tuning is not None
+    is_single = len(results.runs) == 1 and not is_part_of_series and not results.problem
     heading = "h1" if is_single else "h2"
     articles = [_build_run(run, n, heading) for n, (_, run) in enumerate(results.runs, 1)]
     head = tag(
@@ -54,7 +55,8 @@ def build_page(results: Results) -> str:
     else:
         overview = _build_overview(results)
     body = tag("body", None if is_single else overview, *articles)
-    return f"<!doctype html>\n{tostring(tag('html', head, body, lang='en'), encoding='unicode', method='html')}\n"
+    html = tostring(tag("html", head, body, lang="en"), encoding="unicode", method="html")
+    return f"<!doctype html>\n{html}\n"
 
 
 def _build_overview(results: Results) -> Element:
@@ -73,22 +75,20 @@ def _build_overview(results: Results) -> Element:
     rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
     if record is None:
         budget = []
-        place = []
+        origin = []
         outage = worst.outage if worst else ""
     else:
         budget = [(s.what.label, format_quantity(s.spent, s.unit), s.share) for s in list_spending(record)]
-        place = [f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id]
+        origin = [f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id]
         outage = record.outage
+
+    tone = _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad")
+    headline = f"{confirmed_count} of {total} confirmed" if total else "No result"
     return tag(
         "article",
-        tag("p", " · ".join(("Chaos Console", *place)), class_="origin"),
+        tag("p", " · ".join(("Chaos Console", *origin)), class_="origin"),
         tag("h1", results.title),
-        _build_verdict(
-            _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad"),
-            f"{confirmed_count} of {total} confirmed" if total else "No result",
-            outage,
-            results.problem,
-        ),
+        _build_verdict(tone, headline, outage, results.problem),
         _build_section("Runs", _build_table((), rows, "runs")),
         _build_section("Budget", _build_table(("part", "spent", "% of limit"), budget, "figures")),
     )
@@ -152,8 +152,8 @@ def _build_run(run: StoredRun, number: int, heading: str) -> Element:
 
 
 def _build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
-    beside = tag("strong", outage, class_="outage") if outage else None
-    return tag("div", tag("strong", status), beside, tag("p", reason), class_=f"verdict {tone}")
+    outage_note = tag("strong", outage, class_="outage") if outage else None
+    return tag("div", tag("strong", status), outage_note, tag("p", reason), class_=f"verdict {tone}")
 
 
 def _build_figures(run: StoredRun) -> Element:
@@ -211,10 +211,10 @@ def _build_crashes(crashes: Sequence[Mapping[str, Any]]) -> Element | None:
 def _build_timeline(run: StoredRun) -> Element | None:
     if "timeline" not in run.facts:
         return tag("p", "No timeline or outage data is stored for this run; see its report.md.")
-    rows = [
-        (f"{m['t']:.1f}s", tag("div", tag("b", RunEvent.find_label(m["what"])), tag("small", m["said"])))
-        for m in run.facts["timeline"]
-    ]
+    rows = []
+    for mark in run.facts["timeline"]:
+        event = tag("div", tag("b", RunEvent.find_label(mark["what"])), tag("small", mark["said"]))
+        rows.append((f"{mark['t']:.1f}s", event))
     return _build_table((), rows, "timeline")
 
 
@@ -254,10 +254,18 @@ def _build_section(title: str, content: Element | None, note: Element | None = N
 
 
 def _build_list(items: Sequence[str]) -> Element | None:
-    return tag("ul", *(tag("li", item) for item in items)) if items else None
+    if not items:
+        return None
+    return tag("ul", *(tag("li", item) for item in items))
 
 
 def _build_table(head: Sequence[str], rows: Iterable[Sequence[Element | str]], kind: str) -> Element | None:
-    lines = [tag("tr", *(tag("td", cell) for cell in row)) for row in rows]
-    header = tag("tr", *(tag("th", name) for name in head)) if head else None
-    return tag("table", header, *lines, class_=kind) if lines else None
+    body = [_build_row("td", row) for row in rows]
+    if not body:
+        return None
+    header = _build_row("th", head) if head else None
+    return tag("table", header, *body, class_=kind)
+
+
+def _build_row(cell_tag: str, cells: Sequence[Element | str]) -> Element:
+    return tag("tr", *(tag(cell_tag, cell) for cell in cells))

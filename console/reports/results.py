@@ -65,9 +65,11 @@ class Results(Struct):
         self.campaign = record
         for item in record.items:
             run = record.find_run(item)
-            if run is not None and (item in latest or get_exit_code(run) == ExitCode.ROLLBACK):
-                self.add_run(run, item.label)
-            elif item in latest:
+            is_latest = item in latest
+            if run is not None:
+                if is_latest or get_exit_code(run) == ExitCode.ROLLBACK:
+                    self.add_run(run, item.label)
+            elif is_latest:
                 reason = ": ".join(filter(None, (item.state.label, item.reason)))
                 self.left_out.append((self._number_name(item.label), reason))
         if campaign.state is not CampaignState.DONE:
@@ -100,7 +102,10 @@ def build_junit(results: Results) -> str:
     if results.problem:
         problem = _build_problem(results.problem_code, results.problem)
         suites.append(_build_suite(results.title, [_build_case(results.title, "runs to completion", problem)]))
-    totals = {key: sum(int(suite.attrib[key]) for suite in suites) for key in ("tests", "failures", "errors")}
+
+    totals = {}
+    for key in ("tests", "failures", "errors"):
+        totals[key] = sum(int(suite.attrib[key]) for suite in suites)
     root = tag("testsuites", *suites, name=results.title, **totals)
     indent(root)
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{tostring(root, encoding="unicode")}\n'
@@ -117,11 +122,16 @@ def _build_run_suite(name: str, run: StoredRun) -> Element:
     ]
     began = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(run.began_wall))
     suite = _build_suite(name, cases, time=f"{seconds:.3f}", timestamp=began)
+    suite.insert(0, _build_properties(run))
+    return suite
+
+
+def _build_properties(run: StoredRun) -> Element:
     values = {"run": run.id, "mode": run.mode, "project": run.project, "outage_s": run.outage_s}
     if check := run.facts.get("consistency"):
         values |= {f"consistency_{name}": check[name] for name in ("verdict", "checked", "unknown", "not_done")}
-    suite.insert(0, tag("properties", *(tag("property", name=k, value=v) for k, v in values.items() if v is not None)))
-    return suite
+    properties = [tag("property", name=name, value=value) for name, value in values.items() if value is not None]
+    return tag("properties", *properties)
 
 
 def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
@@ -143,8 +153,9 @@ def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
 
 
 def _build_suite(name: str, cases: Sequence[Element], **attributes: str) -> Element:
-    kinds = {"failures": "failure", "errors": "error", "skipped": "skipped"}
-    counts = {key: sum(case.find(kind) is not None for case in cases) for key, kind in kinds.items()}
+    counts = {}
+    for attribute, child_tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
+        counts[attribute] = sum(case.find(child_tag) is not None for case in cases)
     return tag("testsuite", *cases, name=name, tests=len(cases), **counts, **attributes)
 
 
@@ -163,4 +174,5 @@ def _build_problem(code: int, message: str) -> Element | None:
     """Return a JUnit `failure` for a failed check, an `error` for any other problem, or None on success."""
     if code == ExitCode.OK:
         return None
-    return tag("failure" if code == ExitCode.CHECK_FAILED else "error", message, message=message, type=f"exit {code:d}")
+    name = "failure" if code == ExitCode.CHECK_FAILED else "error"
+    return tag(name, message, message=message, type=f"exit {code:d}")

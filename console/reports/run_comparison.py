@@ -25,6 +25,7 @@ from .significance import is_beyond_noise
 MIN_RUNS = 3  # minimum runs per side for estimating noise
 SAMPLE_PERIOD_S = 1.0  # the resolution of measured durations
 NOISE_SHARE = 0.05  # the resolution of other metrics, as a fraction of their value
+_MISSING = "—"
 _PASS_WORDS = {True: "PASS", False: "FAIL", None: "?"}
 _MORE_IS_BETTER: dict[str, bool] = {
     MeasureKey.THROUGHPUT: True,
@@ -65,20 +66,20 @@ WRITE_STALL_FIGURE = Figure(
 def compare_runs(first: Series, second: Series) -> Comparison:
     """Compare the outcomes, metrics and criteria of two series. Differences are second minus first."""
     sides = (first, second)
-    texts = partial(_compare_texts, first, second)
+    compare_texts = partial(_compare_texts, first, second)
     rows = [
-        texts("experiment", lambda run: run.experiment),
-        texts("versions", _describe_versions),
+        compare_texts("experiment", lambda run: run.experiment),
+        compare_texts("versions", _describe_versions),
         ComparisonRow("runs", str(len(first)), str(len(second))),
         _compare_outcomes("status", sides, lambda run: shorten_status(run.status), shorten_status(Status.CONFIRMED)),
         _compare_outcomes("rollback", sides, lambda run: run.rollback, Outcome.COMPLETE),
         *(_compare_figure(figure, sides) for figure in list_figures(first[0])),
         *_compare_criteria(sides),
         ComparisonRow("began", format_utc(first[0].began_wall), format_utc(second[0].began_wall), is_detail=True),
-        texts("cluster", lambda run: f"{run.mode} {run.project}", is_headline=False),
-        texts("targets allowed", lambda run: str(run.max_targets), is_headline=False),
-        texts("meant", lambda run: ", ".join(run.facts.get("intended") or ()), is_headline=False),
-        texts("deviated", lambda run: ", ".join(run.facts.get("deviated") or ()), is_headline=False),
+        compare_texts("cluster", lambda run: f"{run.mode} {run.project}", is_headline=False),
+        compare_texts("targets allowed", lambda run: str(run.max_targets), is_headline=False),
+        compare_texts("meant", lambda run: ", ".join(run.facts.get("intended") or ()), is_headline=False),
+        compare_texts("deviated", lambda run: ", ".join(run.facts.get("deviated") or ()), is_headline=False),
     ]
     obstacle = find_obstacle(first, second)
     return Comparison(
@@ -126,15 +127,18 @@ def find_obstacle(first: Series, second: Series) -> str:
         return "these are runs of different experiments"
     if {run.id for run in first} & {run.id for run in second}:
         return "both sides have the same runs"
-    if untested_run := next((run for run in runs if run.status == Status.FAILED), None):
-        return f"run {untested_run.id} was inconclusive"
+    for run in runs:
+        if run.status == Status.FAILED:
+            return f"run {run.id} was inconclusive"
     if min(len(first), len(second)) < MIN_RUNS:
         return f"estimating noise requires {MIN_RUNS} runs per side (`experiment run --repeat {MIN_RUNS}`)"
     return ""
 
 
 def _evaluate_worse(rows: Sequence[ComparisonRow], obstacle: str) -> bool | None:
-    return None if obstacle else any(row.better is False for row in rows)
+    if obstacle:
+        return None
+    return any(row.better is False for row in rows)
 
 
 def _describe_verdict(rows: Sequence[ComparisonRow], obstacle: str) -> str:
@@ -156,27 +160,39 @@ def _describe_versions(run: StoredRun) -> str:
     """Return text such as `TiKV 8.5.7, PD 8.5.7`, or an empty string if no versions were stored."""
     versions = run.facts.get("versions") or {}
     stores = {effect.get("store") for effect in run.facts.get("stores") or ()}
-    programs = {f"{'TiKV' if name in stores else 'PD'} {version}" for name, version in versions.items()}
+    programs = set()
+    for name, version in versions.items():
+        program = "TiKV" if name in stores else "PD"
+        programs.add(f"{program} {version}")
     return ", ".join(sorted(programs, reverse=True))
 
 
 def _compare_texts(
     first: Series, second: Series, name: str, read_text: Callable[[StoredRun], str], *, is_headline: bool = True
 ) -> ComparisonRow:
-    one, two = (clean_line("; ".join(dict.fromkeys(map(read_text, side))), 200) or "—" for side in (first, second))
-    return ComparisonRow(name, one, two, "" if one == two else "differs", is_detail=not is_headline)
+    first_text = _join_distinct(first, read_text)
+    second_text = _join_distinct(second, read_text)
+    difference = "" if first_text == second_text else "differs"
+    return ComparisonRow(name, first_text, second_text, difference, is_detail=not is_headline)
+
+
+def _join_distinct(runs: Series, read_text: Callable[[StoredRun], str]) -> str:
+    texts = dict.fromkeys(read_text(run) for run in runs)
+    return clean_line("; ".join(texts), 200) or _MISSING
 
 
 def _compare_outcomes(
     name: str, sides: Sequence[Series], read_text: Callable[[StoredRun], str], good_outcome: str
 ) -> ComparisonRow:
     """Compare categorical outcomes. A side is better if only that side has `good_outcome` in every run."""
-    one, two = (Counter(map(read_text, side)) for side in sides)
-    is_first_good = one.keys() == {good_outcome}
-    is_second_good = two.keys() == {good_outcome}
+    first, second = sides
+    first_counts = Counter(map(read_text, first))
+    second_counts = Counter(map(read_text, second))
+    is_first_good = first_counts.keys() == {good_outcome}
+    is_second_good = second_counts.keys() == {good_outcome}
     better = None if is_first_good == is_second_good else is_second_good
-    difference = "" if one.keys() == two.keys() else "differs"
-    return ComparisonRow(name, _format_counts(one), _format_counts(two), difference, better)
+    difference = "" if first_counts.keys() == second_counts.keys() else "differs"
+    return ComparisonRow(name, _format_counts(first_counts), _format_counts(second_counts), difference, better)
 
 
 def _format_counts(counts: Counter[str]) -> str:
@@ -203,18 +219,17 @@ def list_figures(run: StoredRun) -> list[Figure]:
             # Absolute throughput depends on the workload, so it is evaluated above relative to the baseline.
             is_evaluated = phase == "fault" and measure != MeasureKey.THROUGHPUT
             read = partial(_read_behaviour, measure=measure, phase=phase)
-            figures.append(
-                Figure(f"{label} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_evaluated else None)
-            )
+            more_is_better = _MORE_IS_BETTER.get(measure) if is_evaluated else None
+            figures.append(Figure(f"{label} {phase}{unit}", read, more_is_better=more_is_better))
     return figures
 
 
 def _read_behaviour(run: StoredRun, measure: str, phase: str) -> float | None:
-    behaviour: Mapping[str, object] = next(
-        (b for b in run.facts.get("behaviour") or () if b.get("measure") == measure), {}
-    )
-    value = behaviour.get(phase)
-    return value if isinstance(value, (int, float)) else None
+    for behaviour in run.facts.get("behaviour") or ():
+        if behaviour.get("measure") == measure:
+            value = behaviour.get(phase)
+            return value if isinstance(value, (int, float)) else None
+    return None
 
 
 def _read_kept_share(run: StoredRun) -> float | None:
@@ -224,8 +239,10 @@ def _read_kept_share(run: StoredRun) -> float | None:
 
 
 def _compare_figure(figure: Figure, sides: Sequence[Series]) -> ComparisonRow:
-    one, two = map(figure.list_values, sides)
-    row = compare_values(figure.name, one, two, unit=figure.unit, more_is_better=figure.more_is_better)
+    first_values, second_values = map(figure.list_values, sides)
+    row = compare_values(
+        figure.name, first_values, second_values, unit=figure.unit, more_is_better=figure.more_is_better
+    )
     return replace(row, is_detail=row.is_detail and not figure.is_headline)
 
 
@@ -233,18 +250,20 @@ def compare_values(
     name: str, one: Sequence[float], two: Sequence[float], *, unit: str, more_is_better: bool | None
 ) -> ComparisonRow:
     """Compare two sets of values. The row is marked as a detail unless the difference is significant."""
-    cells = [_format_values(values, unit) for values in (one, two)]
+    first_text = _format_values(one, unit)
+    second_text = _format_values(two, unit)
     if not one or not two:
-        return ComparisonRow(name, cells[0], cells[1], is_detail=True)
+        return ComparisonRow(name, first_text, second_text, is_detail=True)
     delta = statistics.median(two) - statistics.median(one)
     difference = compact_units(f"{format_number(delta, signed=True)} {unit}".strip()) if delta else ""
     is_measured = min(len(one), len(two)) >= MIN_RUNS
     if is_measured and is_beyond_noise(one, two, find_resolution(unit, [*one, *two])):
-        better = None if more_is_better is None else (delta > 0) is more_is_better
-        return ComparisonRow(name, cells[0], cells[1], difference, better)
+        has_increased = delta > 0
+        better = None if more_is_better is None else has_increased == more_is_better
+        return ComparisonRow(name, first_text, second_text, difference, better)
     if is_measured and difference:
         difference = "within noise"
-    return ComparisonRow(name, cells[0], cells[1], difference, is_detail=True)
+    return ComparisonRow(name, first_text, second_text, difference, is_detail=True)
 
 
 def find_resolution(unit: str, values: Sequence[float]) -> float:
@@ -267,19 +286,25 @@ def _format_values(values: Sequence[float], unit: str) -> str:
 
 
 def _compare_criteria(sides: Sequence[Series]) -> list[ComparisonRow]:
-    names = (str(c.get("criterion")) for side in sides for run in side for c in run.facts.get("criteria") or ())
+    first, second = sides
+    names: list[str] = []
+    for run in (*first, *second):
+        names.extend(str(criterion.get("criterion")) for criterion in run.facts.get("criteria") or ())
+
     rows = []
     for name in dict.fromkeys(names):
         label = compact_units(clean_line(name, 100))
         row = _compare_outcomes(label, sides, partial(_read_criterion, name=name), _PASS_WORDS[True])
-        is_in_both = "—" not in (row.first, row.second)
+        is_in_both = _MISSING not in (row.first, row.second)
         rows.append(replace(row, better=row.better if is_in_both else None, is_detail=not row.difference))
     return rows
 
 
 def _read_criterion(run: StoredRun, name: str) -> str:
-    results = (c.get("passed") for c in run.facts.get("criteria") or () if c.get("criterion") == name)
-    return next((_PASS_WORDS[passed] for passed in results), "—")
+    for criterion in run.facts.get("criteria") or ():
+        if criterion.get("criterion") == name:
+            return _PASS_WORDS[criterion.get("passed")]
+    return _MISSING
 
 
 def _read_series(block: RunFacts) -> tuple[float | None, ...]:

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 
 from console.impact.periods import Source
-from console.model.consistency import format_counts
-from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, Status, StoreEffect
+from console.model.consistency import CheckState, format_counts
+from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, RunMark, Status, StoreEffect
 from console.model.health.component_health import Condition
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
@@ -42,10 +42,11 @@ def build_stores_section(run: Run) -> list[str]:
     short_regions = run.effects.short_regions
     if not stores:
         return []
+    # Targeted stores come first, then the rest by descending CPU usage.
     sorted_stores = sorted(stores, key=lambda s: (s.store not in run.intended, -(s.under_fault.cpu_percent or 0.0)))
     spare = [s.store for s in stores if s.spare]
     names = escape_markdown_cell(", ".join(spare), 300)
-    return [
+    lines = [
         "## Stores",
         "",
         "Just before the fault and at its end:",
@@ -53,26 +54,30 @@ def build_stores_section(run: Run) -> list[str]:
         *format_table_head("store", "state during fault", "leaders", "CPU (% of cores)", "disk used (%)"),
         *map(_format_store, sorted_stores[:MAX_ROWS]),
         "",
-        *([f"- Not listed: {pluralize(len(stores) - MAX_ROWS, 'less busy store')}"] if len(stores) > MAX_ROWS else []),
-        f"- Spare stores for lost replicas: {names or 'none; each is unhealthy or already holds every region'}",
-        *(
-            [f"- Replicas on down stores: {lost_replicas[0]} → {lost_replicas[1]}"]
-            if (lost_replicas := run.effects.lost_replicas)
-            else []
-        ),
-        "- Under-replicated regions at the end of the run: "
-        f"{'not measured' if short_regions is None else short_regions}",
-        "",
     ]
+    if len(stores) > MAX_ROWS:
+        lines.append(f"- Not listed: {pluralize(len(stores) - MAX_ROWS, 'less busy store')}")
+    spare_text = names or "none; each is unhealthy or already holds every region"
+    lines.append(f"- Spare stores for lost replicas: {spare_text}")
+    if run.effects.lost_replicas:
+        before, under_fault = run.effects.lost_replicas
+        lines.append(f"- Replicas on down stores: {before} → {under_fault}")
+    short_text = "not measured" if short_regions is None else short_regions
+    lines.append(f"- Under-replicated regions at the end of the run: {short_text}")
+    return [*lines, ""]
 
 
 def _format_store(effect: StoreEffect) -> str:
-    changes = (
-        " → ".join("-" if value is None else f"{round(value, 1):g}" for value in pair)
-        for pair in zip(effect.before, effect.under_fault, strict=True)
-    )
+    changes = [
+        f"{_format_usage(before)} → {_format_usage(under_fault)}"
+        for before, under_fault in zip(effect.before, effect.under_fault, strict=True)
+    ]
     state = Condition.find_label(effect.condition)
     return f"| {escape_markdown_cell(effect.store, 100)} | {state} | {' | '.join(changes)} |"
+
+
+def _format_usage(value: float | None) -> str:
+    return "-" if value is None else f"{round(value, 1):g}"
 
 
 def build_connections_section(run: Run) -> list[str]:
@@ -88,48 +93,53 @@ def build_connections_section(run: Run) -> list[str]:
         f"{c.first_s:.1f}s | {c.last_s:.1f}s |"
         for c in effects.connections[:MAX_ROWS]
     ]
-    table = [
-        "Client log errors (times relative to injection):",
-        "",
-        *format_table_head("connection to", "error", "class", "lines (minimum)", "first", "last"),
-        *rows,
-    ]
-    return [
-        *head,
-        *(table if rows else ["The client log contains no TiKV Go client connection errors."]),
-        "",
-        f"Possible secrets found in {pluralize(effects.secret_lines, 'line')} of the client log.",
-        "",
-    ]
+    if rows:
+        table_head = format_table_head("connection to", "error", "class", "lines (minimum)", "first", "last")
+        errors = ["Client log errors (times relative to injection):", "", *table_head, *rows]
+    else:
+        errors = ["The client log contains no TiKV Go client connection errors."]
+    secrets = f"Possible secrets found in {pluralize(effects.secret_lines, 'line')} of the client log."
+    return [*head, *errors, "", secrets, ""]
 
 
 def summarize_check(run: Run) -> dict[str, Any] | None:
     """Return the consistency check as a dict with a text timeline per client, or None if the run had no check."""
-    if (check := run.check) is None:
+    check = run.check
+    if check is None:
         return None
-    cell_s = max((check.ticks[-1].ended if check.ticks else 0.0) - check.began, 1.0) / LANE_CELLS
-    faults = [" "] * LANE_CELLS
-    for mark in (
-        m for m in run.marks if m.what in (RunEvent.INJECTED, RunEvent.STEP_REVERTED, RunEvent.REVERT_FINISHED)
-    ):
-        first = min(max(0, int((mark.t - check.began) / cell_s)), LANE_CELLS)
-        faults[first:] = ("#" if mark.what == RunEvent.INJECTED else " ") * (LANE_CELLS - first)
-    axis = "".join(f"|{check.began + n * cell_s:.1f}s".ljust(AXIS_STEP) for n in range(0, LANE_CELLS, AXIS_STEP))
-    lanes = {f"client {n}": lane for n, lane in enumerate(check.draw_lanes(check.began, cell_s, LANE_CELLS))}
     gap = f"The longest write stall in any key range was {check.longest_gap_s:.1f}s"
     return {
         **msgspec.json.decode(msgspec.json.encode(check.analysis)),
         "not_done": check.not_done,
         "longest_gap_s": check.longest_gap_s,
         "summary": f"{format_counts(check.analysis)}; {check.not_done:,} failed. {gap}.",
-        "lanes": [
-            f"{name:<10}{lane}".rstrip() for name, lane in {"": axis, "faults": "".join(faults), **lanes}.items()
-        ],
+        "lanes": _draw_lanes(check, run.marks),
     }
 
 
+def _draw_lanes(check: CheckState, marks: Sequence[RunMark]) -> list[str]:
+    """Return a text timeline of `LANE_CELLS` columns: the time axis, the active faults, and one lane per client."""
+    ended = check.ticks[-1].ended if check.ticks else 0.0
+    cell_s = max(ended - check.began, 1.0) / LANE_CELLS
+    axis = "".join(f"|{check.began + n * cell_s:.1f}s".ljust(AXIS_STEP) for n in range(0, LANE_CELLS, AXIS_STEP))
+
+    # Each injection or revert repaints the lane from its own time to the end.
+    faults = " " * LANE_CELLS
+    for mark in marks:
+        if mark.what in (RunEvent.INJECTED, RunEvent.STEP_REVERTED, RunEvent.REVERT_FINISHED):
+            first_cell = max(0, int((mark.t - check.began) / cell_s))
+            symbol = "#" if mark.what == RunEvent.INJECTED else " "
+            faults = faults[:first_cell].ljust(LANE_CELLS, symbol)
+
+    lane_by_name = {"": axis, "faults": faults}
+    for number, lane in enumerate(check.draw_lanes(check.began, cell_s, LANE_CELLS)):
+        lane_by_name[f"client {number}"] = lane
+    return [f"{name:<10}{lane}".rstrip() for name, lane in lane_by_name.items()]
+
+
 def _build_consistency(run: Run) -> list[str]:
-    if run.check is None or (check := summarize_check(run)) is None:
+    check = summarize_check(run)
+    if run.check is None or check is None:
         return []
     lines = ["## Consistency", "", check["summary"], ""]
     if check["reason"]:
@@ -137,11 +147,12 @@ def _build_consistency(run: Run) -> list[str]:
     if evidence := run.check.analysis.evidence:
         lines += format_table_head("client", "key", "operation", "store", "outcome", "start (s)", "end (s)")
         for op in evidence:
-            operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}" + "".join(
-                f", found {v}" for v in op.found
-            )
+            operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}"
+            for value in op.found:
+                operation += f", found {value}"
             cells = (op.client, op.key, operation, op.node, op.outcome.label, f"{op.began:.3f}", f"{op.ended:.3f}")
-            lines.append(f"| {' | '.join(escape_markdown_cell(str(cell)) for cell in cells)} |")
+            row = " | ".join(escape_markdown_cell(str(cell)) for cell in cells)
+            lines.append(f"| {row} |")
         lines.append("")
     return [*lines, "```", *check["lanes"], "```", "", LANES_LEGEND, ""]
 
@@ -164,7 +175,7 @@ def _build_crashes(run: Run) -> list[str]:
 
 def build_report(run: Run) -> str:
     """Return the run report as Markdown."""
-    parts = (
+    sections = (
         _build_head,
         _build_execution,
         _build_results,
@@ -182,48 +193,68 @@ def build_report(run: Run) -> str:
         _build_gates,
         _build_files,
     )
-    return "\n".join(line for part in parts for line in part(run)) + "\n"
+    lines = []
+    for build_section in sections:
+        lines += build_section(run)
+    return "\n".join(lines) + "\n"
 
 
 def _build_head(run: Run) -> list[str]:
-    e = run.experiment
-    took = run.marks[-1].t - run.start if run.marks else 0.0  # cluster time, which runs faster in a fast simulation
-    return [
-        f"# {escape_markdown(e.title)}",
+    experiment = run.experiment
+    lines = [
+        f"# {escape_markdown(experiment.title)}",
         "",
         f"**Status: {run.status.value}**, rollback {run.rollback.value}. {_format_sentence(run.why)}",
         "",
-        *([f"**{run.outage}.**", ""] if run.outage else []),
-        f"- Run: `{run.id}`, {format_utc(run.began_wall)}",
-        f"- Duration: {took:.0f}s ({_describe_fault_duration(run)}limit {e.duration_s:g}s)",
-        f"- Environment: {e.environment}, {run.mode} cluster `{escape_markdown(run.project)}`",
-        *([f"- Run with: {escape_markdown(run.how)}"] if run.how else []),
-        *([f"- Dry run: {e.runtime.dry} were skipped"] if e.runtime.dry else []),
-        f"- Type: {e.type}{f', {e.scope}' if e.scope else ''}, failure type {e.failure_type}",
-        f"- Blast radius allowed: {pluralize(e.max_targets, 'target')}",
-        *([f"- On call: {escape_markdown(e.on_call)}"] if e.on_call else []),
-        *(f"- {CONTEXT_LABELS[name]}: {escape_markdown('; '.join(entries))}" for name, entries in e.context.items()),
+    ]
+    if run.outage:
+        lines += [f"**{run.outage}.**", ""]
+    return [
+        *lines,
+        *_list_run_details(run),
         "",
         "## Hypothesis",
         "",
-        escape_markdown(e.hypothesis),
+        escape_markdown(experiment.hypothesis),
         "",
-        escape_markdown(e.description),
+        escape_markdown(experiment.description),
         "",
     ]
 
 
+def _list_run_details(run: Run) -> list[str]:
+    experiment = run.experiment
+    took_s = run.marks[-1].t - run.start if run.marks else 0.0  # cluster time, which runs faster in a fast simulation
+    lines = [
+        f"- Run: `{run.id}`, {format_utc(run.began_wall)}",
+        f"- Duration: {took_s:.0f}s ({_describe_fault_duration(run)}limit {experiment.duration_s:g}s)",
+        f"- Environment: {experiment.environment}, {run.mode} cluster `{escape_markdown(run.project)}`",
+    ]
+    if run.how:
+        lines.append(f"- Run with: {escape_markdown(run.how)}")
+    if experiment.runtime.dry:
+        lines.append(f"- Dry run: {experiment.runtime.dry} were skipped")
+    scope = f", {experiment.scope}" if experiment.scope else ""
+    lines.append(f"- Type: {experiment.type}{scope}, failure type {experiment.failure_type}")
+    lines.append(f"- Blast radius allowed: {pluralize(experiment.max_targets, 'target')}")
+    if experiment.on_call:
+        lines.append(f"- On call: {escape_markdown(experiment.on_call)}")
+    for name, entries in experiment.context.items():
+        lines.append(f"- {CONTEXT_LABELS[name]}: {escape_markdown('; '.join(entries))}")
+    return lines
+
+
 def _describe_fault_duration(run: Run) -> str:
     """Return the opening of the report's duration note, such as `fault active for 30s, `."""
-    times = {m.what: m.t for m in reversed(run.marks)}
+    times = {m.what: m.t for m in reversed(run.marks)}  # The first occurrence of each event wins.
     if RunEvent.INJECTED not in times or RunEvent.REVERT_STARTED not in times:
         return "fault "
     return f"fault active for {times[RunEvent.REVERT_STARTED] - times[RunEvent.INJECTED]:.0f}s, "
 
 
 def _build_execution(run: Run) -> list[str]:
-    zero = run.start
-    rows = [f"| {m.t - zero:.1f}s | {m.label} | {escape_markdown_cell(m.message)} |" for m in run.marks]
+    start = run.start
+    rows = [f"| {m.t - start:.1f}s | {m.label} | {escape_markdown_cell(m.message)} |" for m in run.marks]
     return ["## Execution Summary", "", *format_table_head("time", "event", "details"), *rows, ""]
 
 
@@ -234,10 +265,10 @@ def _format_sentence(text: str) -> str:
 
 def _build_results(run: Run) -> list[str]:
     lines = ["## Results", "", *format_table_head("Metric", "Expected", "Actual", "Pass/Fail")]
-    for v in run.verdicts:
-        metric, _, expected = compact_units(v.criterion).partition(" ")
-        name = f"{metric}: {escape_markdown_cell(v.meaning)}" if v.meaning else metric
-        lines.append(f"| {name} | {expected} | {compact_units(v.actual)} | {_PASS_WORDS[v.passed]} |")
+    for verdict in run.verdicts:
+        metric, _, expected = compact_units(verdict.criterion).partition(" ")
+        name = f"{metric}: {escape_markdown_cell(verdict.meaning)}" if verdict.meaning else metric
+        lines.append(f"| {name} | {expected} | {compact_units(verdict.actual)} | {_PASS_WORDS[verdict.passed]} |")
     if not run.verdicts:
         lines.append(
             f"| steady state | holds again | {_describe_steady_state(run.steady_after)} | "
@@ -281,15 +312,17 @@ def _build_detection(run: Run) -> list[str]:
     """Return the detection times by source, and the diagnosis made without knowledge of the injection."""
     if not run.intended:
         return []
-    rows = [f"| {_VANTAGE_NAMES.get(v, v)} | {seconds:.2f}s |" for v, seconds in run.seen]
-    rows += [f"| {words} | not detected |" for v, words in _VANTAGE_NAMES.items() if v not in dict(run.seen)]
-    diagnosis = (
-        f"Diagnosis, made without knowledge of the injection: {escape_markdown(run.explained)}."
-        if run.explained
-        else ""
-    )
-    table = ["## Detection", "", *format_table_head("source", "time to detect"), *rows, ""]
-    return [*table, diagnosis, ""] if diagnosis else table
+    lines = ["## Detection", "", *format_table_head("source", "time to detect")]
+    for vantage, seconds in run.seen:
+        lines.append(f"| {_VANTAGE_NAMES.get(vantage, vantage)} | {seconds:.2f}s |")
+    detected_by = {vantage for vantage, _ in run.seen}
+    for vantage, name in _VANTAGE_NAMES.items():
+        if vantage not in detected_by:
+            lines.append(f"| {name} | not detected |")
+    lines.append("")
+    if run.explained:
+        lines += [f"Diagnosis, made without knowledge of the injection: {escape_markdown(run.explained)}.", ""]
+    return lines
 
 
 def _describe_steady_state(value: bool | None) -> str:
@@ -301,12 +334,12 @@ def _describe_steady_state(value: bool | None) -> str:
 def _build_behaviour(run: Run) -> list[str]:
     """Return the medians before, during and after the fault, with their differences."""
     rows = []
-    for b in summarize_behaviour(run.samples):
-        name = f"{b.measure.label}, {b.measure.unit}" if b.measure.unit else b.measure.label
-        delta = "" if b.delta is None else format_number(b.delta, signed=True)
-        rows.append(
-            f"| {name} | {format_number(b.baseline)} | {format_number(b.fault)} | {format_number(b.after)} | {delta} |"
-        )
+    for medians in summarize_behaviour(run.samples):
+        measure = medians.measure
+        name = f"{measure.label}, {measure.unit}" if measure.unit else measure.label
+        values = " | ".join(format_number(value) for value in (medians.baseline, medians.fault, medians.after))
+        delta = "" if medians.delta is None else format_number(medians.delta, signed=True)
+        rows.append(f"| {name} | {values} | {delta} |")
     head = ["## Behavior", "", *format_table_head("median of", "baseline", "fault", "after", "delta")]
     return [*head, *rows, "", *_describe_gap(run), "![throughput and level](plot.svg)", ""]
 
@@ -314,14 +347,14 @@ def _build_behaviour(run: Run) -> list[str]:
 def _describe_gap(run: Run) -> list[str]:
     """Report the lowest client-measured throughput during the fault, which the median would hide."""
     fault = [s for s in run.samples if s.phase == "fault" and s.ops is not None]
-    if not fault or not all(sample.counted_by != Source.STORES for sample in fault):
+    if not fault or any(sample.counted_by == Source.STORES for sample in fault):
         return []
     lowest = min(s.ops for s in fault if s.ops is not None)
     return [f"Lowest throughput during the fault: {format_number(lowest)} ops/s.", ""]
 
 
 def _build_unexpected(run: Run) -> list[str]:
-    if not run.samples or not any(s.phase != "baseline" for s in run.samples):
+    if all(sample.phase == "baseline" for sample in run.samples):
         return ["## Unexpected Behaviors", "", "not checked: the method did not start", ""]
     return ["## Unexpected Behaviors", "", *(_format_list(run.unexpected) or ["none"]), ""]
 
@@ -354,8 +387,8 @@ def _describe_radius(run: Run, unintended_components: Sequence[str]) -> str:
         f"intended {escape_markdown(', '.join(run.intended))}; affected "
         f"{escape_markdown(', '.join(run.deviated)) or 'nothing'}"
     )
-    is_in_turn = any(step.reverts for step in run.experiment.method)
-    if len(run.intended) > run.experiment.max_targets and not is_in_turn:
+    reverts_between_steps = any(step.reverts for step in run.experiment.method)
+    if len(run.intended) > run.experiment.max_targets and not reverts_between_steps:
         return f"{scope_text}: more targets ({len(run.intended)}) than were allowed ({run.experiment.max_targets})"
     if unintended_components:
         return f"{scope_text}: beyond the intended radius by {len(unintended_components)} component(s)"
@@ -371,27 +404,32 @@ def _build_rollback(run: Run) -> list[str]:
 
 
 def _build_gates(run: Run) -> list[str]:
-    rows = [
-        f"| {Gate.find_label(g.name)} | {'mandatory' if g.mandatory else 'optional'} | {_PASS_WORDS[g.passed]} | "
-        f"{escape_markdown_cell(g.message)} |"
-        for g in run.gates
-    ]
-    return ["## Gates", "", *format_table_head("gate", "", "passed", "why"), *rows, ""] if rows else []
+    if not run.gates:
+        return []
+    rows = []
+    for gate in run.gates:
+        kind = "mandatory" if gate.mandatory else "optional"
+        message = escape_markdown_cell(gate.message)
+        rows.append(f"| {Gate.find_label(gate.name)} | {kind} | {_PASS_WORDS[gate.passed]} | {message} |")
+    return ["## Gates", "", *format_table_head("gate", "", "passed", "why"), *rows, ""]
 
 
 def _build_files(run: Run) -> list[str]:
-    return [
+    lines = [
         "## Files",
         "",
         "- `report.json`: Chaos Toolkit journal of this run",
         "- `behaviour.jsonl`: recording of this run",
         "- `recovery.json`: recovery times and samples",
         "- `plot.svg`: throughput and level over the run",
-        *(["- `history-register.jsonl`, `history-set.jsonl`: for `history check`"] if run.check else []),
-        *([f"- `{ARCHIVE_NAME}`: the finding, for TiKV's maintainers"] if run.status is Status.REJECTED else []),
-        "- `ci.sh`: repeats the run and exits with its result",
-        f"- repeat: `{escape_markdown(run.rerun_command)}`",
     ]
+    if run.check:
+        lines.append("- `history-register.jsonl`, `history-set.jsonl`: for `history check`")
+    if run.status is Status.REJECTED:
+        lines.append(f"- `{ARCHIVE_NAME}`: the finding, for TiKV's maintainers")
+    lines.append("- `ci.sh`: repeats the run and exits with its result")
+    lines.append(f"- repeat: `{escape_markdown(run.rerun_command)}`")
+    return lines
 
 
 def _format_list(items: Sequence[str]) -> list[str]:

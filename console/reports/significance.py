@@ -32,8 +32,11 @@ def calculate_p_value(first: Sequence[float], second: Sequence[float], resolutio
         resolution: The measurement error, which must be positive. A value below twice the resolution cannot be
             distinguished from zero, and counts as that limit.
     """
-    logs = [[math.log(max(value, 2 * resolution)) for value in values] for values in (first, second)]
-    difference = statistics.fmean(logs[0]) - statistics.fmean(logs[1]) - math.log(ratio)
+    floor = 2 * resolution
+    first_logs = [math.log(max(value, floor)) for value in first]
+    second_logs = [math.log(max(value, floor)) for value in second]
+    difference = statistics.fmean(first_logs) - statistics.fmean(second_logs) - math.log(ratio)
+    logs = (first_logs, second_logs)
     squared_errors = [statistics.variance(values) / len(values) for values in logs]
     total_error = sum(squared_errors)
     if total_error == 0:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Sequence
 from itertools import groupby
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct, to_builtins
 
@@ -14,6 +15,7 @@ from console.model.consistency import Verdict
 from console.model.election_advice import LEASE_KEY, TICK_KEY, describe_rollout, format_range
 from console.model.listed_rows import ComparisonRow
 from console.model.scratch import parse_setting
+from console.model.tuning import PauseResult
 
 from .run_comparison import compare_runs, compare_values
 from .tuning_verdict import TuningSide, TuningVerdict, evaluate_candidate
@@ -75,9 +77,9 @@ def build_report(baseline: TuningSide, candidate: TuningSide) -> TuningReport:
     if baseline.runs and candidate.runs:
         comparison = compare_runs(baseline.runs, candidate.runs)
         rows = [row for row in comparison.rows if row.name != "experiment" and not row.is_detail]
-        before, after = (_count_words([Verdict.find_label(each) for each in side.consistency]) for side in sides)
-        rows += [ComparisonRow("consistency", before, after), *_compare_settings(sides)]
-        cost_rows = _compare_costs(sides)
+        rows.append(ComparisonRow("consistency", _describe_consistency(baseline), _describe_consistency(candidate)))
+        rows += _compare_settings(sides)
+        cost_rows = _compare_costs(baseline, candidate)
     return TuningReport(
         baseline=baseline,
         candidate=candidate,
@@ -89,8 +91,10 @@ def build_report(baseline: TuningSide, candidate: TuningSide) -> TuningReport:
     )
 
 
-def _count_words(words: Sequence[str]) -> str:
-    return ", ".join(f"{word} ({len(list(same))} of {len(words)})" for word, same in groupby(sorted(words)))
+def _describe_consistency(side: TuningSide) -> str:
+    """Return how many runs had each consistency verdict, such as `valid (3 of 3)`."""
+    counts = Counter(Verdict.find_label(verdict) for verdict in side.consistency)
+    return ", ".join(f"{label} ({count} of {counts.total()})" for label, count in sorted(counts.items()))
 
 
 def _compare_settings(sides: Sequence[TuningSide]) -> list[ComparisonRow]:
@@ -108,47 +112,84 @@ def _compare_settings(sides: Sequence[TuningSide]) -> list[ComparisonRow]:
     return rows
 
 
-def _compare_costs(sides: Sequence[TuningSide]) -> list[ComparisonRow]:
-    before, after = (
-        [round(cost.idle_cpu_percent) for cost in side.costs if cost.idle_cpu_percent is not None] for side in sides
-    )
-    rows = [compare_values("idle CPU, all servers (100% = 1 core)", before, after, unit="%", more_is_better=False)]
-    for role, seconds in dict.fromkeys((p.role, p.seconds) for side in sides for c in side.costs for p in c.pauses):
-        cells = list[str]()
-        for side in sides:
-            pauses = [p for cost in side.costs for p in cost.pauses if (p.role, p.seconds) == (role, seconds)]
-            cells.append(f"{sum(p.lost for p in pauses)} of {sum(p.leaders for p in pauses)} leaders")
+def _compare_costs(baseline: TuningSide, candidate: TuningSide) -> list[ComparisonRow]:
+    cpu_before = _list_idle_cpu(baseline)
+    cpu_after = _list_idle_cpu(candidate)
+    rows = [
+        compare_values("idle CPU, all servers (100% = 1 core)", cpu_before, cpu_after, unit="%", more_is_better=False)
+    ]
+
+    pauses_before = _list_pauses(baseline)
+    pauses_after = _list_pauses(candidate)
+    for role, seconds in dict.fromkeys((pause.role, pause.seconds) for pause in pauses_before + pauses_after):
         target = "PD leader" if role is Role.PD else "store"
-        rows.append(ComparisonRow(f"elections after a {seconds:g}s {target} pause", cells[0], cells[1]))
+        before = _describe_lost_leaders(pauses_before, role, seconds)
+        after = _describe_lost_leaders(pauses_after, role, seconds)
+        rows.append(ComparisonRow(f"elections after a {seconds:g}s {target} pause", before, after))
     return rows
 
 
+def _list_idle_cpu(side: TuningSide) -> list[int]:
+    return [round(cost.idle_cpu_percent) for cost in side.costs if cost.idle_cpu_percent is not None]
+
+
+def _list_pauses(side: TuningSide) -> list[PauseResult]:
+    pauses: list[PauseResult] = []
+    for cost in side.costs:
+        pauses += cost.pauses
+    return pauses
+
+
+def _describe_lost_leaders(pauses: Sequence[PauseResult], role: Role, seconds: float) -> str:
+    matching = [pause for pause in pauses if pause.role == role and pause.seconds == seconds]
+    lost = sum(pause.lost for pause in matching)
+    total = sum(pause.leaders for pause in matching)
+    return f"{lost} of {total} leaders"
+
+
 def _convert_side(side: TuningSide) -> dict[str, Any]:
-    runs = [
-        {
-            "id": run.id,
-            "status": run.status,
-            "outage_s": run.outage_s,
-            "tso_stall_s": run.facts.get("tso_stall_s"),
-            "consistency": verdict,
-            "throughput": {key: values for key, values in run.facts.get("series", {}).items() if key != "level"},
-            "cost": to_builtins(cost),
-        }
-        for run, verdict, cost in zip(side.runs, side.consistency, side.costs, strict=False)
-    ]
+    runs = []
+    for run, verdict, cost in zip(side.runs, side.consistency, side.costs, strict=False):
+        throughput = {key: values for key, values in run.facts.get("series", {}).items() if key != "level"}
+        runs.append(
+            {
+                "id": run.id,
+                "status": run.status,
+                "outage_s": run.outage_s,
+                "tso_stall_s": run.facts.get("tso_stall_s"),
+                "consistency": verdict,
+                "throughput": throughput,
+                "cost": to_builtins(cost),
+            }
+        )
     return {"settings": list(side.settings), "runs": runs}
+
+
+class _ConfigKey(NamedTuple):
+    """The location of a setting. Sorting groups the keys by config file, then by TOML table."""
+
+    servers: str
+    table: str  # Empty for a top-level key.
+    name: str
 
 
 def format_snippet(settings: Sequence[str]) -> str:
     """Return settings as TOML, with a comment that names each config file. For a repeated key, the last value wins."""
-    values = {(each.servers, *each.key.rpartition(".")[::2]): each.value for each in map(parse_setting, settings)}
-    lines = list[str]()
-    for servers, of_servers in groupby(sorted(values), key=lambda key: key[0]):
-        lines += ["", f"# {_FILE_BY_SERVERS.get(servers, f'config file of {servers}')}"]
-        for table, keys in groupby(of_servers, key=lambda key: key[1]):
-            lines += [f"[{table}]"] if table else []
-            for key in keys:
-                if comment := _COMMENT_BY_KEY.get(f"{table}.{key[2]}"):
+    values = {}
+    for setting in map(parse_setting, settings):
+        table, _, name = setting.key.rpartition(".")
+        values[_ConfigKey(setting.servers, table, name)] = setting.value
+
+    files = []
+    for servers, file_keys in groupby(sorted(values), key=lambda key: key.servers):
+        file_name = _FILE_BY_SERVERS.get(servers, f"config file of {servers}")
+        lines = [f"# {file_name}"]
+        for table, table_keys in groupby(file_keys, key=lambda key: key.table):
+            if table:
+                lines.append(f"[{table}]")
+            for key in table_keys:
+                if comment := _COMMENT_BY_KEY.get(f"{table}.{key.name}"):
                     lines.append(f"# {comment}")
-                lines.append(f"{key[2]} = {json.dumps(values[key])}")
-    return "\n".join(lines[1:])
+                lines.append(f"{key.name} = {json.dumps(values[key])}")
+        files.append("\n".join(lines))
+    return "\n\n".join(files)

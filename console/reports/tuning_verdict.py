@@ -96,8 +96,8 @@ def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluatio
     tolerated = [RECOVERY_FIGURE.name] if _is_recovery_similar(baseline, candidate) else []
     worse = [row.name for row in rows if row.better is False and row.name not in tolerated]
     if "status" in worse:
-        rejected = next(run for run in candidate.runs if run.status != Status.CONFIRMED)
-        return Evaluation(TuningVerdict.WORSE, f"only the candidate failed the experiment: {rejected.why}")
+        rejected = [run for run in candidate.runs if run.status != Status.CONFIRMED]
+        return Evaluation(TuningVerdict.WORSE, f"only the candidate failed the experiment: {rejected[0].why}")
     if worse:
         return Evaluation(TuningVerdict.WORSE, f"the candidate is worse in {worse[0]}")
 

@@ -48,10 +48,13 @@ class WeekContext(Struct, frozen=True):
 async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> WeekContext:
     """Load the trend data for one cluster mode (`LIVE` or `SIMULATED`). Raises `StorageError`."""
     since = week.since - (TREND_WEEKS - 1) * WEEK_S
+    all_runs = await runs.list_runs(db, since, week.until)
+    watched_times = await watch_log.list_watched_times(db, since, week.until, (mode,))
+    trial_results = await trials.list_results(db, 1)
     return WeekContext(
-        [r for r in await runs.list_runs(db, since, week.until) if r.mode == mode and r.type != DEMO_TYPE],
-        await watch_log.list_watched_times(db, since, week.until, (mode,)),
-        [results[-1] for results in (await trials.list_results(db, 1)).values()],
+        runs=[run for run in all_runs if run.mode == mode and run.type != DEMO_TYPE],
+        watched=watched_times,
+        trials=[results[-1] for results in trial_results.values()],
     )
 
 
@@ -65,13 +68,17 @@ def format_week_context(week: PeriodFigures, context: WeekContext) -> str:
 
 def _list_open_tickets(week: PeriodFigures) -> list[str]:
     unresolved_tickets = [t for t, _ in week.histories if t.state is not TicketState.RESOLVED]
-    lines = [
-        f"- {t.id}, {t.severity}, {t.state.label}, since {format_utc_date(t.began_wall)}: "
-        + escape_markdown_cell(f"{t.component} {t.symptom}{' (from an injected fault)' if t.injection else ''}", 200)
-        for t in sorted(unresolved_tickets, key=lambda t: (t.severity != "critical", t.began_wall))
-    ]
-    hidden_count = len(lines) - MAX_OPEN_TICKETS
-    return [*lines[:MAX_OPEN_TICKETS], f"- and {hidden_count} more"] if hidden_count > 0 else lines[:MAX_OPEN_TICKETS]
+    # Critical tickets come first, then the oldest.
+    unresolved_tickets.sort(key=lambda ticket: (ticket.severity != "critical", ticket.began_wall))
+    lines = []
+    for ticket in unresolved_tickets[:MAX_OPEN_TICKETS]:
+        origin = " (from an injected fault)" if ticket.injection else ""
+        summary = escape_markdown_cell(f"{ticket.component} {ticket.symptom}{origin}", 200)
+        since = format_utc_date(ticket.began_wall)
+        lines.append(f"- {ticket.id}, {ticket.severity}, {ticket.state.label}, since {since}: {summary}")
+    if len(unresolved_tickets) > MAX_OPEN_TICKETS:
+        lines.append(f"- and {len(unresolved_tickets) - MAX_OPEN_TICKETS} more")
+    return lines
 
 
 def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
@@ -112,12 +119,15 @@ def build_subject(figures: PeriodFigures) -> str:
     is_evaluated = any(k.result == "PASS" for k in figures.kpis)
     if missed_count:
         result = f"{pluralize(missed_count, 'target')} missed"
+    elif is_evaluated:
+        result = "no target missed"
     else:
-        result = "no target missed" if is_evaluated else "no target measured"
-    incidents = (
-        pluralize(len(figures.outages), "incident") if figures.outages or figures.watched_s else ("not monitored")
-    )
-    return f"Resilience{' (simulated)' if figures.is_simulated else ''}, week to {day}: {incidents}, {result}"
+        result = "no target measured"
+
+    is_monitored = figures.outages or figures.watched_s
+    incidents = pluralize(len(figures.outages), "incident") if is_monitored else "not monitored"
+    title = "Resilience (simulated)" if figures.is_simulated else "Resilience"
+    return f"{title}, week to {day}: {incidents}, {result}"
 
 
 def build_text(
@@ -128,7 +138,8 @@ def build_text(
     Args:
         earlier_outages: The previous period's outages, for comparison.
     """
-    targets = format_kpi_table([k for k in figures.kpis if k.value is not None]) if figures.kpis else ""
+    measured_kpis = [kpi for kpi in figures.kpis if kpi.value is not None]
+    targets = format_kpi_table(measured_kpis) if figures.kpis else ""
     unmeasured_names = [k.label for k in figures.kpis if k.value is None]
     without_data = f"\nNot measured in this period: {', '.join(unmeasured_names)}.\n" if unmeasured_names else ""
     report = build_period_report(
@@ -165,17 +176,20 @@ def build_letter(
     message["Date"] = format_datetime(datetime.datetime.fromtimestamp(figures.until, datetime.UTC))
     message["Message-ID"] = make_msgid("chaos-console", domain="localhost")
     message["X-Unsent"] = "1"  # makes mail clients open it as a draft
+
     markdown = build_text(figures, earlier, context)
     message.set_content(format_plain_text(markdown))
-    shown = MarkdownIt("commonmark", {"html": False}).enable("table").render(markdown)
+    content = MarkdownIt("commonmark", {"html": False}).enable("table").render(markdown)
     cid = make_msgid("plot", domain="localhost")
-    picture = f'<p><img src="cid:{cid[1:-1]}" alt="Incidents per day"></p>'
-    html = f"<!doctype html><html><head><style>{_PAGE_STYLE}</style></head><body>{shown}{picture}</body></html>"
+    bare_cid = cid.strip("<>")
+    picture = f'<p><img src="cid:{bare_cid}" alt="Incidents per day"></p>'
+    html = f"<!doctype html><html><head><style>{_PAGE_STYLE}</style></head><body>{content}{picture}</body></html>"
     message.add_alternative(html, subtype="html")
+
     parts = message.get_payload()
-    assert isinstance(parts, list), "a letter with an alternative has parts"
+    assert isinstance(parts, list), "an email with an alternative is multipart"
     html_part = parts[1]
-    assert isinstance(html_part, EmailMessage), "made above"
+    assert isinstance(html_part, EmailMessage), "added above"
     svg = draw_plot(figures.outages, figures.since, figures.until).encode()
     html_part.add_related(svg, "image", "svg+xml", cid=cid, filename=PICTURE_NAME, disposition="inline")
     return message
