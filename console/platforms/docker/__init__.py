@@ -16,8 +16,9 @@ def _build_address(options: GivenOptions) -> str:
     engines = options.get("engines", ())
     if engines and any(options.get(name) for name in ("docker_host", "pd", "sim")):
         raise OpenError("--engine cannot be combined with --docker-host, --pd or --sim", ExitCode.USAGE)
-    if wrong := next((engine for engine in engines if "=" not in engine or len(engine.split()) != 1), None):
-        raise OpenError(f"--engine {wrong!r} must have the form HOST=CONTEXT or HOST=ADDRESS", ExitCode.USAGE)
+    malformed = [engine for engine in engines if "=" not in engine or len(engine.split()) != 1]
+    if malformed and malformed[0]:  # an empty value is not reported
+        raise OpenError(f"--engine {malformed[0]!r} must have the form HOST=CONTEXT or HOST=ADDRESS", ExitCode.USAGE)
     return " ".join(engines)
 
 

@@ -25,13 +25,14 @@ from console.util.structs import replace
 
 from .compose_lab import SQL_PROFILE, ComposeLab
 from .engine import Engine, EngineError, find_endpoint
-from .engine.compose import DEFAULT_PROJECT, STALL_TIMEOUT_S, ComposeError, run_compose
+from .engine.compose import DEFAULT_PROJECT, STALL_TIMEOUT_S, ComposeError, build_profile_options, run_compose
 from .engine.project import list_project_containers
 from .faults.helper import HELPER_IMAGE
 from .images import build_helper
 
 COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all profiles in the bundled Compose file
 ENGINE_DEADLINE_S = 20.0  # generous, so that a busy engine is not reported as missing
+MAX_LISTED_CONTAINERS = 3  # in the error about containers that `down` left behind
 
 
 @click.command()
@@ -52,9 +53,9 @@ def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, la
       chaos-console up --scratch --set tikv0:raftstore.raft-election-timeout-ticks=60 --set pd:lease=3
       chaos-console up --scratch --config tikv.toml --pd-config pd.toml
     """
-    if scratch and (profile or project != DEFAULT_PROJECT):
-        raise CommandError("--scratch cannot be combined with --profile or --project", ExitCode.USAGE)
     if scratch:
+        if profile or project != DEFAULT_PROJECT:
+            raise CommandError("--scratch cannot be combined with --profile or --project", ExitCode.USAGE)
         request = lab_args.build_request(ScratchSpec())
         return run_async(start_kept_lab(request, timeout))
     if lab_args.is_given:
@@ -78,7 +79,6 @@ async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
 
     This is clearer than the error that Compose prints for an unavailable engine.
     """
-
     try:
         endpoint = find_endpoint()
         engine = Engine(replace(endpoint, deadline_s=max(endpoint.deadline_s, ENGINE_DEADLINE_S)))
@@ -102,33 +102,37 @@ def down(project: str | None, volumes: bool) -> int:
 
 
 async def _remove_lab(project: str, volumes: bool) -> int:
-
     await _request_engine(lambda engine: engine.read_version())
     await _revert_all(project)
-    every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose skips unlisted profiles
+
+    profile_options = build_profile_options(COMPOSE_PROFILES)  # Compose skips unlisted profiles
     down_arguments = ["down", "-v"] if volumes else ["down"]
     try:
-        async for line in run_compose(project, *every_profile, *down_arguments):
+        async for line in run_compose(project, *profile_options, *down_arguments):
             click.echo(f"  {clean_line(line, 200)}")
     except ComposeError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
-    code = await _close_injections(project, volumes)
-    if remaining_containers := await _list_remaining_containers(project):
-        overflow_text = f" and {len(remaining_containers) - 3} more" if len(remaining_containers) > 3 else ""
+
+    exit_code = await _close_injections(project, volumes)
+    if remaining := await _list_remaining_containers(project):
+        names = ", ".join(remaining[:MAX_LISTED_CONTAINERS])
+        if len(remaining) > MAX_LISTED_CONTAINERS:
+            names += f" and {len(remaining) - MAX_LISTED_CONTAINERS} more"
         raise CommandError(
-            f"{', '.join(remaining_containers[:3])}{overflow_text} of project "
-            f"{clean_line(project, 80)} do not belong to the bundled lab and "
+            f"{names} of project {clean_line(project, 80)} do not belong to the bundled lab and "
             "remain: remove them with the Compose file that created them",
-            code or ExitCode.NOT_RUN,
+            exit_code or ExitCode.NOT_RUN,
         )
-    return code
+    return exit_code
 
 
 async def _list_remaining_containers(project: str) -> list[str]:
     """List the project's containers that the bundled Compose file does not define. Raises CommandError."""
-
-    rows = await _request_engine(lambda engine: list_project_containers(engine, project))
-    return sorted(clean_line(str((r.get("Names") or ["?"])[0]).lstrip("/"), 100) for r in rows)
+    names = []
+    for row in await _request_engine(lambda engine: list_project_containers(engine, project)):
+        row_names = row.get("Names") or ["?"]
+        names.append(clean_line(str(row_names[0]).lstrip("/"), 100))
+    return sorted(names)
 
 
 async def _close_injections(project: str, volumes: bool) -> int:
@@ -136,29 +140,27 @@ async def _close_injections(project: str, volumes: bool) -> int:
 
     A warning is printed for each fault that persists in the lab's volumes.
     """
-
     try:
         leftovers = await close_removed_lab(project, with_data=volumes)
     except (StorageError, EngineError) as error:
         raise CommandError(
             f"the lab was removed, but the journal was not updated: {error}", ExitCode.NOT_RUN
         ) from error
-    for i in leftovers:
+    for injection in leftovers:
         remedy = "remains in the data on its volumes; run `chaos-console up`, then `chaos-console revert`"
-        click.echo(f"chaos-console: {i.kind} on {clean_line(i.component, 100)} {remedy}", err=True)
+        click.echo(f"chaos-console: {injection.kind} on {clean_line(injection.component, 100)} {remedy}", err=True)
     return ExitCode.ROLLBACK if leftovers else ExitCode.OK
 
 
 async def _revert_all(project: str) -> None:
     """Revert all faults. Failures are reported but do not stop `down`."""
-
     try:
         result = await revert_labs(None, project=project, disarm=False, reason="the lab is being removed")
     except StorageError as error:
         click.echo(f"chaos-console: {clean_line(error, 600)}", err=True)
         return
-    for r in result.results:
-        click.echo(f"  {r.kind} on {r.component}: {r.outcome.value}")
+    for revert in result.results:
+        click.echo(f"  {revert.kind} on {revert.component}: {revert.outcome.value}")
     for reason in (*result.failed, *result.unreachable, *result.write_errors):
         click.echo(f"chaos-console: {clean_line(reason, 600)}", err=True)
 
@@ -171,7 +173,6 @@ def nettools(docker_host: str | None) -> int:
 
 
 async def _build_image(host: str | None) -> int:
-
     try:
         engine = Engine(find_endpoint(host))
     except EngineError as error:

@@ -32,7 +32,7 @@ from console.util.safe_output import clean_line
 
 from . import images, preflight
 from .engine import Engine, EngineError
-from .engine.compose import DEFAULT_PROJECT, ComposeError, read_services, run_compose
+from .engine.compose import DEFAULT_PROJECT, ComposeError, build_profile_options, read_services, run_compose
 from .engine.credentials import create_anonymous_config, find_helper_failure
 from .engine.facts import SERVICE_LABEL
 from .engine.project import ComposeProject, list_project_containers
@@ -75,7 +75,8 @@ class ComposeLab:
         """Start the lab, and wait until it is ready. Raises CommandError."""
         try:
             await self._refuse_mixed_data()
-            await self._create_containers(await self._prepare_engine())
+            variables = await self._prepare_engine()
+            await self._create_containers(variables)
             await self._wait_until_healthy()
             await self._spread_regions(self._lab.pd)
         except (ComposeError, EngineError) as error:
@@ -86,7 +87,8 @@ class ComposeLab:
     async def _refuse_mixed_data(self) -> None:
         rows = await list_project_containers(self._engine, self._project)
         services = {read_mapping(row.get("Labels")).get(SERVICE_LABEL) for row in rows}
-        if (RAW_SERVICE if self._has_sql else SQL_SERVICE) in services:
+        conflicting_service = RAW_SERVICE if self._has_sql else SQL_SERVICE
+        if conflicting_service in services:
             client = "go-ycsb" if self._has_sql else "TiDB (`--profile tidb`)"
             remedy = f"run `chaos-console down{self._project_option}` first, which keeps its data"
             raise CommandError(
@@ -105,8 +107,9 @@ class ComposeLab:
                 self._emit(warning)
         except EngineError as error:
             raise CommandError(str(error), ExitCode.NOT_RUN) from error
-        names = [service.image for service in services.values() if service.image]
-        await images.pull_missing(self._engine, names, self._emit, self._stall_s)
+
+        image_names = [service.image for service in services.values() if service.image]
+        await images.pull_missing(self._engine, image_names, self._emit, self._stall_s)
         await images.provide_helper(self._engine, self._emit, self._stall_s)
         return {
             "TIKV_MEMORY_USAGE_LIMIT": format_megabytes(budget.compute_usage_limit({})),
@@ -114,11 +117,12 @@ class ComposeLab:
         }
 
     async def _create_containers(self, variables: Mapping[str, str]) -> None:
-        arguments = [word for profile in self._profiles for word in ("--profile", profile)] + ["up", "-d"]
+        arguments = [*build_profile_options(self._profiles), "up", "-d"]
         if self._profiles:  # a profile's configuration may be newer than its image
             arguments.append("--build")
         if self._has_sql:
             arguments += ["--scale", f"{RAW_SERVICE}=0"]
+
         self._emit("Starting containers")
         # Compose pulls base images itself during a build, and fails if a credential helper fails.
         if self._profiles and (failure := await find_helper_failure()):
@@ -152,21 +156,25 @@ class ComposeLab:
         await self._check_containers()
         options = build_options(ClusterArgs(project=self._project), read_only=True, record=False)
         session = await start_session(options)
-        shown: LabWait | None = None
-        furthest = (LabStage.PD_LEADER, 0)
+        shown_wait: LabWait | None = None
+        best_progress = (LabStage.PD_LEADER, 0)  # the furthest stage so far, and the counter within that stage
         shown_at = advanced_at = read_loop_time()
         try:
             while wait := find_wait(session.view().cluster):
                 await self._check_containers()
                 now = read_loop_time()
-                if (wait.stage, wait.done) > furthest:
-                    furthest = (wait.stage, wait.done)
+                progress = (wait.stage, wait.done)
+                if progress > best_progress:
+                    best_progress = progress
                     advanced_at = now
-                is_due = wait != shown and now - shown_at >= images.PROGRESS_PERIOD_S
-                if shown is None or wait.stage is not shown.stage or is_due:
-                    shown = wait
+
+                is_new_stage = shown_wait is None or wait.stage is not shown_wait.stage
+                is_update_due = wait != shown_wait and now - shown_at >= images.PROGRESS_PERIOD_S
+                if is_new_stage or is_update_due:
+                    shown_wait = wait
                     shown_at = now
                     self._emit(wait.text)
+
                 if now - advanced_at >= self._stall_s:
                     detail = await self._quote_client(session) if wait.stage in _CLIENT_STAGES else ""
                     message = f"the lab made no progress for {self._stall_s:g}s: {wait.text}{detail}"
@@ -182,7 +190,8 @@ class ComposeLab:
             return
         exited = [c for c in await self._lab.list_instances() if c.state == "exited" and c.role is not Role.OTHER]
         if exited:
-            raise await self._explain_exit(max(exited, key=lambda container: container.oom))
+            culprit = max(exited, key=lambda container: container.oom)  # prefer one that was OOM-killed
+            raise await self._explain_exit(culprit)
 
     async def _explain_exit(self, container: InstanceFacts) -> CommandError:
         output = await self._engine.read_log_tail(container.id, caps.LAST_OUTPUT.most_items)
@@ -190,12 +199,14 @@ class ComposeLab:
         return CommandError(f"{failure}; {self._cleanup_hint}", ExitCode.NOT_RUN)
 
     async def _quote_client(self, session: Session) -> str:
-        client = next(c for c in session.view().cluster.instances.values() if c.role is Role.LOAD)
+        """Return an error message suffix that quotes the workload's output."""
+        clients = (instance for instance in session.view().cluster.instances.values() if instance.role is Role.LOAD)
+        client = next(clients)
         lines: list[str] = []
         with contextlib.suppress(PlatformError):
             lines = (await self._engine.read_log_tail(client.id, 50)).strip().splitlines()
-        last = next((line for line in reversed(lines) if line.startswith("panic")), lines[-1] if lines else "none")
-        return f"; last output: {clean_line(last, 200)}; set YCSB_IMAGE to use another go-ycsb build"
+        quoted_line = _find_last_panic_or_line(lines)
+        return f"; last output: {clean_line(quoted_line, 200)}; set YCSB_IMAGE to use another go-ycsb build"
 
     async def _spread_regions(self, pd: PdClient) -> None:
         """Spread the workload across all stores. The lab is usable without this, so a failure is only a warning."""
@@ -207,10 +218,26 @@ class ComposeLab:
         keys = [] if self._has_sql else list_workload_boundaries()
         # Otherwise PD merges the small regions again after an hour.
         response = await pd.request_any("POST", "/config", {"max-merge-region-size": 0})
-        pending = None if response.ok else response.failure
+        if response.ok:
+            problem = await self._wait_for_layout(pd, keys)
+        else:
+            problem = response.failure
+        if problem:
+            self._emit(f"warning: leaders are not balanced, so a store fault may not affect clients ({problem})")
+
+    async def _wait_for_layout(self, pd: PdClient, keys: list[bytes]) -> str | None:
+        """Advance the region layout until it is complete. On timeout, return what is still pending."""
         deadline = read_loop_time() + min(self._stall_s, LAYOUT_TIMEOUT_S)
-        while response.ok and (pending := await advance_layout(pd, keys)) and read_loop_time() < deadline:
+        while pending := await advance_layout(pd, keys):
+            if read_loop_time() >= deadline:
+                return pending
             await self._check_containers()
             await asyncio.sleep(POLL_S)
-        if pending:
-            self._emit(f"warning: leaders are not balanced, so a store fault may not affect clients ({pending})")
+        return None
+
+
+def _find_last_panic_or_line(lines: list[str]) -> str:
+    for line in reversed(lines):
+        if line.startswith("panic"):
+            return line
+    return lines[-1] if lines else "none"

@@ -68,8 +68,9 @@ async def _create_network(engine: Engine, name: str) -> None:
 
 def _find_ipv4_pool(network: Mapping[str, Any]) -> tuple[IPv4Network | None, str]:
     """Return a network's IPv4 subnet and its dynamic allocation range."""
-    for pool in map(read_mapping, read_list(read_mapping(network.get("IPAM")).get("Config"))):
-        with contextlib.suppress(ValueError):
+    ipam = read_mapping(network.get("IPAM"))
+    for pool in map(read_mapping, read_list(ipam.get("Config"))):
+        with contextlib.suppress(ValueError):  # not an IPv4 subnet
             return IPv4Network(str(pool.get("Subnet"))), str(pool.get("IPRange") or "")
     return None, ""
 
@@ -87,7 +88,8 @@ def _list_fixed_addresses(network: Mapping[str, Any]) -> list[str]:
 
 def list_advertised_ips(container: InstanceFacts) -> set[str]:
     """Return the IP addresses that a container's command line advertises, without ports."""
-    return set(filter(is_ip_address, map(get_host, list_advertised_addresses(container.command))))
+    hosts = [get_host(address) for address in list_advertised_addresses(container.command)]
+    return {host for host in hosts if is_ip_address(host)}
 
 
 async def find_own_address(engine: Engine, network: str, container: InstanceFacts) -> str | None:
@@ -95,10 +97,16 @@ async def find_own_address(engine: Engine, network: str, container: InstanceFact
     if not (advertised_ips := list_advertised_ips(container)):
         return None
     fixed_addresses = _list_fixed_addresses(await engine.inspect_network(network))
-    return next((address for address in fixed_addresses if address in advertised_ips), None)
+    for address in fixed_addresses:
+        if address in advertised_ips:
+            return address
+    return None
 
 
 async def find_free_address(engine: Engine, network: str, taken_hosts: set[str]) -> str | None:
     """Return an unused static address, or None if there are none left. Raises EngineError."""
     fixed_addresses = _list_fixed_addresses(await engine.inspect_network(network))
-    return next((address for address in fixed_addresses if address not in taken_hosts), None)
+    for address in fixed_addresses:
+        if address not in taken_hosts:
+            return address
+    return None

@@ -71,10 +71,13 @@ class DockerLab(Lab):
         based on their addresses. These are sorted so that the blast radius and the kill switch apply regardless of
         engine order.
         """
-        several = [engines] if isinstance(engines, Engine) else list(engines)
-        endpoints = sorted((engine.where for engine in several), key=lambda endpoint: endpoint.host)
-        place = await several[0].read_identity() if len(several) == 1 else format_addresses(endpoints)
-        return DockerLab.create_from_settings(f"{place}/{project}", several, project, settings or Settings())
+        engine_list = [engines] if isinstance(engines, Engine) else list(engines)
+        if len(engine_list) == 1:
+            identity = await engine_list[0].read_identity()
+        else:
+            endpoints = sorted((engine.where for engine in engine_list), key=lambda endpoint: endpoint.host)
+            identity = format_addresses(endpoints)
+        return DockerLab.create_from_settings(f"{identity}/{project}", engine_list, project, settings or Settings())
 
     @staticmethod
     def create_from_settings(lab_id: str, engines: Iterable[Engine], project: str, settings: Settings) -> DockerLab:
@@ -101,17 +104,23 @@ class DockerLab(Lab):
         return await self.request_once(f"clock of {host}", lambda: self._measure_clock_lead(host), CLOCK_CACHE_S)
 
     async def _measure_clock_lead(self, host: str) -> float:
-        asked_at = time.time()
+        requested_at = time.time()
         info = await self.compose.engines[host].read_info()
-        clock = _parse_time(str(info.get("SystemTime", "")))
-        return 0.0 if clock is None else clock - (asked_at + time.time()) / 2
+        engine_time = _parse_time(str(info.get("SystemTime", "")))
+        if engine_time is None:
+            return 0.0
+        request_midpoint = (requested_at + time.time()) / 2
+        return engine_time - request_midpoint
 
     async def find_scratch(self) -> ScratchRecord | None:
         """Return the scratch lab record, or None. The record must list the ID of one of this lab's containers."""
         record = read_record(self.project)
-        if record is None or not any(c.id in record.instances for c in await self.list_instances()):
+        if record is None:
             return None
-        return record
+        containers = await self.list_instances()
+        if any(container.id in record.instances for container in containers):
+            return record
+        return None
 
     async def find_added_store(self, address: str) -> InstanceFacts | None:
         for engine in self.compose.engines.values():
@@ -121,7 +130,8 @@ class DockerLab(Lab):
         return None
 
     async def count_cores(self) -> int | None:
-        return parse_int((await self.request_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
+        info = await self.request_once(f"info of {self.host}", self.engine.read_info)
+        return parse_int(info.get("NCPU"))
 
     async def list_instances(self) -> list[InstanceFacts]:
         return await self.compose.list_containers()
@@ -133,8 +143,10 @@ class DockerLab(Lab):
         return await self.compose.inspect_container(container, self.compose.engines.get(self.host))
 
     def find_control(self, container: str) -> Engine:
-        is_known = self.compose.has_listed(container) or self.host not in self.compose.engines
-        return self.compose.find_engine(container) if is_known else self.engine
+        # A container that no engine has listed, such as a helper, is assumed to be on this view's host.
+        if not self.compose.has_listed(container) and self.host in self.compose.engines:
+            return self.engine
+        return self.compose.find_engine(container)
 
     async def observe(self, sink: SourceSink) -> None:
         await DockerSource(self.compose, sink.directory, sink.clock, sink.emit, sink.pace).run()
@@ -150,8 +162,11 @@ class DockerLab(Lab):
 
     async def _connect_container(self, engine: Engine, container: InstanceFacts) -> str:
         """Connect a container to the networks of its peers, with its service alias and static address."""
-        neighbours = [c for c in await self.list_instances() if c.id != container.id and c.host == container.host]
-        missing = sorted({n for c in neighbours for n in c.networks} - set(container.networks))
+        peer_networks: set[str] = set()
+        for peer in await self.list_instances():
+            if peer.id != container.id and peer.host == container.host:
+                peer_networks.update(peer.networks)
+        missing = sorted(peer_networks - set(container.networks))
         for network in missing:
             address = await find_own_address(engine, network, container)
             await engine.connect(network, container.id, aliases=[container.service], ipv4_address=address)
@@ -175,33 +190,26 @@ class DockerLab(Lab):
         engines = self.compose.engines.values()
         responses = await asyncio.gather(*(e.read_info() for e in engines), return_exceptions=True)
         machines = []
+        errors = []
         for engine, info in zip(engines, responses, strict=True):
             if isinstance(info, dict):
                 name = engine.where.host or str(info.get("Name") or engine.where.url)
                 machines.append(Machine(name, _parse_time(str(info.get("SystemTime", "")))))
-            elif not isinstance(info, EngineError):
+            elif isinstance(info, EngineError):
+                errors.append(info)
+            else:
                 raise info
         if not machines:
-            raise next(a for a in responses if isinstance(a, EngineError))
+            raise errors[0]
         return machines
 
     async def take_snapshot(self) -> dict[str, Any]:
-        helpers = [r for e in self.compose.engines.values() for r in await e.list_containers({HELPER_LABEL: None})]
-        snapshot: dict[str, Any] = {"helpers": sorted(str(r["Id"]) for r in helpers)}
+        helpers = []
+        for engine in self.compose.engines.values():
+            helpers += await engine.list_containers({HELPER_LABEL: None})
+        snapshot: dict[str, Any] = {"helpers": sorted(str(row["Id"]) for row in helpers)}
         for container in await self.list_instances():
-            raw = await self.compose.inspect(container.id)
-            state = raw.get("State") or {}
-            host = raw.get("HostConfig") or {}
-            networks = (raw.get("NetworkSettings") or {}).get("Networks") or {}
-            snapshot[container.service] = {
-                "container": raw.get("Id"),
-                "state": {k: state.get(k) for k in ("Status", "Paused", "StartedAt", "Pid")},
-                "limits": {k: host.get(k) for k in _REVERTED_LIMITS},
-                "restart": host.get("RestartPolicy"),
-                "networks": {
-                    n: (end.get("IPAddress"), sorted(end.get("Aliases") or ())) for n, end in networks.items()
-                },
-            }
+            snapshot[container.service] = _build_container_snapshot(await self.compose.inspect(container.id))
         return snapshot
 
     async def disconnect(self) -> None:
@@ -209,9 +217,27 @@ class DockerLab(Lab):
         await self.compose.close()
 
 
+def _build_container_snapshot(inspection: dict[str, Any]) -> dict[str, Any]:
+    """Reduce an inspect response to the parts that a fault may change."""
+    state = inspection.get("State") or {}
+    host_config = inspection.get("HostConfig") or {}
+    network_settings = inspection.get("NetworkSettings") or {}
+    networks = {}
+    for name, endpoint in (network_settings.get("Networks") or {}).items():
+        networks[name] = (endpoint.get("IPAddress"), sorted(endpoint.get("Aliases") or ()))
+    return {
+        "container": inspection.get("Id"),
+        "state": {key: state.get(key) for key in ("Status", "Paused", "StartedAt", "Pid")},
+        "limits": {key: host_config.get(key) for key in _REVERTED_LIMITS},
+        "restart": host_config.get("RestartPolicy"),
+        "networks": networks,
+    }
+
+
 def _parse_time(text: str) -> float | None:
     """Convert an engine timestamp to Unix seconds, dropping the nanoseconds that Python cannot parse."""
+    with_microseconds = re.sub(r"(\.\d{6})\d*", r"\1", text)
     try:
-        return datetime.fromisoformat(re.sub(r"(\.\d{6})\d*", r"\1", text).replace("Z", "+00:00")).timestamp()
+        return datetime.fromisoformat(with_microseconds.replace("Z", "+00:00")).timestamp()
     except ValueError:
         return None

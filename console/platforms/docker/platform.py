@@ -115,6 +115,7 @@ async def _request_hosts(lab: DockerLab, send_request: Callable[[DockerLab], Awa
             swept.append((Orphan("unseen", "", f"the host {host}", unchecked_reason=str(response)), str(response)))
         else:
             swept += response
-    if all(isinstance(a, EngineError) for a in responses):
-        raise next(a for a in responses if isinstance(a, EngineError))
+    errors = [response for response in responses if isinstance(response, EngineError)]
+    if len(errors) == len(responses):
+        raise errors[0]
     return swept

@@ -76,8 +76,12 @@ class DockerSource:
             self._emit_containers(list(self._directory.instances.values()))
 
     def _emit_containers(self, containers: Sequence[InstanceFacts]) -> None:
-        rows = [{**build_row(c), "name": _qualify_name(c.name, c.host)} for c in containers]
-        rows = [{**r, "state": UNOBSERVABLE} if r.get("host") in self._unreachable else r for r in rows]
+        rows = []
+        for container in containers:
+            row = {**build_row(container), "name": _qualify_name(container.name, container.host)}
+            if row.get("host") in self._unreachable:
+                row["state"] = UNOBSERVABLE
+            rows.append(row)
         self._emit(Observation(self._clock.now(), DOCKER, "containers", rows))
 
 
@@ -102,16 +106,16 @@ class _EngineWatch:
         self._emit = emit
         self._host = engine.where.host
         name = name_engine_source(self._host)
-        self._health = HealthReporter(name, emit, clock, PERIODS[Poll.INSTANCES].full)
-        self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[Poll.INSTANCES].full)
-        self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[Poll.STATISTICS].full)
+        self._list_health = HealthReporter(name, emit, clock, PERIODS[Poll.INSTANCES].full)
+        self._event_health = HealthReporter(f"{name} events", emit, clock, PERIODS[Poll.INSTANCES].full)
+        self._stats_health = HealthReporter(f"{name} stats", emit, clock, PERIODS[Poll.STATISTICS].full)
         self._pace = Pace(lambda: len(directory.instances))
         self._probes = probes
-        self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
-        self._sample_gate = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
-        self._look = asyncio.Event()
+        self._inspect_semaphore = asyncio.Semaphore(MAX_PARALLEL_CALLS)
+        self._sample_semaphore = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
+        self._change_event = asyncio.Event()  # set when an engine event calls for a new listing
         self._responding_event = asyncio.Event()  # set while the engine is responding
-        self._hears_events = False  # whether the event stream is connected
+        self._is_stream_connected = False  # whether the event stream is connected
         self._all_sampled = False  # whether the last stats read succeeded; if not, batching is disabled
         self._containers: list[InstanceFacts] = []  # the result of the last inspection
         self._inspected_at = -INSPECT_PERIOD_S
@@ -119,23 +123,21 @@ class _EngineWatch:
     async def run(self) -> None:
         """Observe the engine until canceled."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(supervise(self._health.name, self._health, self._list_repeatedly))
-            group.create_task(supervise(self._events.name, self._events, self._follow_events))
-            group.create_task(
-                supervise(
-                    self._counters.name,
-                    self._counters,
-                    lambda: repeat_every(self._clock, self._get_stats_period, self._read_stats),
-                )
-            )
+            group.create_task(supervise(self._list_health.name, self._list_health, self._list_repeatedly))
+            group.create_task(supervise(self._event_health.name, self._event_health, self._follow_events))
+            group.create_task(supervise(self._stats_health.name, self._stats_health, self._read_stats_repeatedly))
+
+    async def _read_stats_repeatedly(self) -> None:
+        await repeat_every(self._clock, self._get_stats_period, self._read_stats)
 
     def _get_stats_period(self) -> float:
         return self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share())
 
     async def _list_repeatedly(self) -> None:
+        """List the containers after each engine event, and at least once per polling period."""
         has_changed = True
         while True:
-            self._look.clear()
+            self._change_event.clear()
             try:
                 await self._list_instances(has_changed)
             except EngineError:
@@ -143,12 +145,14 @@ class _EngineWatch:
                 self._source.mark_unreachable(self._host)
                 raise
             self._responding_event.set()
+
+            if self._is_stream_connected:
+                self._list_health.period_s = self._probes.get_period(Poll.INSTANCES)
+            else:  # without the event stream, polling is the only way to detect changes
+                self._list_health.period_s = PERIODS[Poll.INSTANCES].full
             try:
-                # Without the event stream, polling is the only way to detect changes.
-                full_s = PERIODS[Poll.INSTANCES].full
-                self._health.period_s = self._probes.get_period(Poll.INSTANCES) if self._hears_events else full_s
-                async with asyncio.timeout(self._clock.to_real_seconds(self._health.period_s)):
-                    await self._look.wait()
+                async with asyncio.timeout(self._clock.to_real_seconds(self._list_health.period_s)):
+                    await self._change_event.wait()
                 await self._clock.sleep(0.1)  # debounce, because a kill causes several events
                 has_changed = True
             except TimeoutError:
@@ -158,24 +162,27 @@ class _EngineWatch:
         listed_containers = await list_project_containers(self._engine, self._project.name, self._project.mapping)
         if changed or not self._is_unchanged(listed_containers):
             responses = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed_containers))
-            self._containers = [b for b in responses if b is not None]
+            self._containers = [container for container in responses if container is not None]
             self._inspected_at = self._clock.now()
-        self._source.publish(self._host, self._containers, self._health.report_ok)
+        self._source.publish(self._host, self._containers, self._list_health.report_ok)
 
     def _is_unchanged(self, listed_containers: Sequence[Mapping[str, Any]]) -> bool:
         """Return whether the cached inspect results are still valid.
 
         They are valid if they are recent, the event stream is connected, and the listed IDs and states are unchanged.
         """
-        if not self._hears_events or self._clock.now() - self._inspected_at > INSPECT_PERIOD_S * self._pace.get_share():
+        if not self._is_stream_connected:
             return False
-        return {(b.id, b.state) for b in self._containers} == {
-            (str(c["Id"]), str(c.get("State"))) for c in listed_containers
-        }
+        cache_age_s = self._clock.now() - self._inspected_at
+        if cache_age_s > INSPECT_PERIOD_S * self._pace.get_share():
+            return False
+        cached_states = {(container.id, container.state) for container in self._containers}
+        listed_states = {(str(row["Id"]), str(row.get("State"))) for row in listed_containers}
+        return cached_states == listed_states
 
     async def _inspect_container(self, container: str) -> InstanceFacts | None:
         try:
-            async with self._gate:
+            async with self._inspect_semaphore:
                 return parse_container(await self._engine.inspect(container), self._engine.where)
         except EngineError as error:
             if error.missing:
@@ -185,43 +192,48 @@ class _EngineWatch:
     async def _follow_events(self) -> None:
         # Wait for the engine, or the stream's health would flap between recovered and lost.
         await self._responding_event.wait()
-        self._events.report_ok()
-        self._hears_events = True
+        self._event_health.report_ok()
+        self._is_stream_connected = True
         try:
             async for event in self._engine.follow_events():
                 if self._is_from_project(event):
                     self._emit(Observation(self._clock.now(), DOCKER, "event", _trim_event(event, self._host)))
-                    self._look.set()
+                    self._change_event.set()
                     self._probes.resume_full_pace()
-                self._events.report_ok()
+                self._event_health.report_ok()
         finally:
-            self._hears_events = False
+            self._is_stream_connected = False
         raise EngineError("the event stream ended")
 
     def _is_from_project(self, event: Mapping[str, Any]) -> bool:
-        attributes = read_mapping(read_mapping(event.get("Actor")).get("Attributes"))
+        actor = read_mapping(event.get("Actor"))
+        attributes = read_mapping(actor.get("Attributes"))
         if event.get("Type") == "network":
-            known_ids = {f.id for f in self._directory.instances.values()}
-            return read_network_event(event)[0] in known_ids
+            container_id = read_network_event(event)[0]
+            return self._is_known_container(container_id)
         if HELPER_LABEL in attributes or str(event.get("Action", "")).startswith("exec_"):
             return False
         if self._project.name == NO_COMPOSE_PROJECT:
-            return str(read_mapping(event.get("Actor")).get("ID", "")) in {
-                b.id for b in self._directory.instances.values()
-            }
+            return self._is_known_container(str(actor.get("ID", "")))
         return attributes.get(PROJECT_LABEL) == self._project.name
 
+    def _is_known_container(self, container_id: str) -> bool:
+        return container_id in {container.id for container in self._directory.instances.values()}
+
     async def _read_stats(self) -> None:
-        running = [f for f in self._directory.instances.values() if f.running and f.host == self._host]
-        together = SAMPLES_PER_CALL if self._all_sampled and self._engine.samples_at_once else 1
-        self._all_sampled = False
-        await asyncio.gather(*(self._read_samples(running[n : n + together]) for n in range(0, len(running), together)))
+        running = [c for c in self._directory.instances.values() if c.running and c.host == self._host]
+        can_batch = self._all_sampled and self._engine.samples_at_once
+        batch_size = SAMPLES_PER_CALL if can_batch else 1
+        batches = [running[start : start + batch_size] for start in range(0, len(running), batch_size)]
+
+        self._all_sampled = False  # stays False if a read fails
+        await asyncio.gather(*(self._read_samples(batch) for batch in batches))
         self._all_sampled = True
-        self._counters.period_s = self._get_stats_period()
-        self._counters.report_ok()
+        self._stats_health.period_s = self._get_stats_period()
+        self._stats_health.report_ok()
 
     async def _read_samples(self, containers: Sequence[InstanceFacts]) -> None:
-        async with self._sample_gate:
+        async with self._sample_semaphore:
             samples = await self._engine.read_stats([c.id for c in containers])
         for container in containers:
             if (sample := samples.get(container.id)) is not None:
@@ -261,20 +273,23 @@ def reduce_stats(sample: Mapping[str, Any]) -> dict[str, int]:
     cache = _read_count(memory_stats, "total_inactive_file") or _read_count(memory_stats, "inactive_file")
     throttling = read_mapping(cpu.get("throttling_data"))
     networks = [read_mapping(n) for n in read_mapping(sample.get("networks")).values()]
-    disk = [
-        read_mapping(e) for e in read_list(read_mapping(sample.get("blkio_stats")).get("io_service_bytes_recursive"))
-    ]
+    block_io = read_mapping(sample.get("blkio_stats"))
+    disk_entries = [read_mapping(entry) for entry in read_list(block_io.get("io_service_bytes_recursive"))]
     return {
         "cpu_total_ns": _read_count(read_mapping(cpu.get("cpu_usage")), "total_usage"),
         "throttled_ns": _read_count(throttling, "throttled_time"),
         "throttled_periods": _read_count(throttling, "throttled_periods"),
         "mem": used_bytes - cache if cache < used_bytes else used_bytes,
         "mem_limit": _read_count(memory, "limit"),
-        "rx_bytes": sum(_read_count(n, "rx_bytes") for n in networks),
-        "tx_bytes": sum(_read_count(n, "tx_bytes") for n in networks),
-        "rx_packets": sum(_read_count(n, "rx_packets") for n in networks),
-        "tx_packets": sum(_read_count(n, "tx_packets") for n in networks),
-        "disk_read": sum(_read_count(e, "value") for e in disk if str(e.get("op")).lower() == "read"),
-        "disk_written": sum(_read_count(e, "value") for e in disk if str(e.get("op")).lower() == "write"),
+        "rx_bytes": sum(_read_count(network, "rx_bytes") for network in networks),
+        "tx_bytes": sum(_read_count(network, "tx_bytes") for network in networks),
+        "rx_packets": sum(_read_count(network, "rx_packets") for network in networks),
+        "tx_packets": sum(_read_count(network, "tx_packets") for network in networks),
+        "disk_read": _sum_disk_bytes(disk_entries, "read"),
+        "disk_written": _sum_disk_bytes(disk_entries, "write"),
         "pids": _read_count(read_mapping(sample.get("pids_stats")), "current"),
     }
+
+
+def _sum_disk_bytes(entries: Sequence[Mapping[str, Any]], operation: str) -> int:
+    return sum(_read_count(entry, "value") for entry in entries if str(entry.get("op")).lower() == operation)

@@ -96,11 +96,14 @@ class Engine:
 
     async def list_containers(self, labels: dict[str, str | None] | None = None) -> list[dict[str, Any]]:
         """List all containers with these labels, including stopped ones. A label value of None matches any value."""
-        label_filters = [k if v is None else f"{k}={v}" for k, v in (labels or {}).items()]
-        filters = {"filters": json.dumps({"label": label_filters})} if label_filters else {}
-        async with self._transport.request(
-            "list containers", "GET", "/containers/json", {"all": 1, **filters}
-        ) as response:
+        label_filters = []
+        for name, value in (labels or {}).items():
+            label_filters.append(name if value is None else f"{name}={value}")
+        query: dict[str, str | int] = {"all": 1}
+        if label_filters:
+            query["filters"] = json.dumps({"label": label_filters})
+        async with self._transport.request("list containers", "GET", "/containers/json", query) as response:
+            # Reading `Id` here makes a row without one fail as an invalid response.
             return [{"Id": row["Id"], **row} for row in await read_json(response)]
 
     async def inspect(self, container: str, *, urgent: bool = False) -> dict[str, Any]:
@@ -126,12 +129,14 @@ class Engine:
         """Return a stats sample, or None if the container is missing or not running."""
         if not self._transport.api_version:
             await self.read_version()
-        one_shot = {"one-shot": "true"} if is_at_least(self._transport.api_version, ONE_SHOT_API) else {}
+        query = {"stream": "false"}
+        if is_at_least(self._transport.api_version, ONE_SHOT_API):
+            query["one-shot"] = "true"
         try:
             return await self._transport.read_object(
                 f"stats {shorten_id(container)}",
                 build_path(container, "stats"),
-                {"stream": "false", **one_shot},
+                query,
                 deadline_s=self.deadline_s + SAMPLE_S,
             )
         except EngineError as error:
@@ -157,7 +162,9 @@ class Engine:
             async for piece in response.aiter_raw():
                 kept_bytes = (kept_bytes + piece)[-size:]
         # The tar header ends with NUL bytes, and the archive is padded with them after the file.
-        return kept_bytes.rstrip(b"\0").rpartition(b"\0")[2].decode("utf-8", "replace")
+        without_padding = kept_bytes.rstrip(b"\0")
+        _, _, content = without_padding.rpartition(b"\0")
+        return content.decode("utf-8", "replace")
 
     async def follow_events(self) -> AsyncIterator[dict[str, Any]]:
         """Stream container and network events until the connection ends."""
@@ -167,7 +174,9 @@ class Engine:
             async with aclosing(self._transport.follow("/events", query)) as pieces:
                 async for piece in pieces:
                     for line in splitter.split(piece):
-                        event = json_text.decode_json(line, caps.EVENT_LINE) if line.strip() else None
+                        if not line.strip():
+                            continue
+                        event = json_text.decode_json(line, caps.EVENT_LINE)
                         if isinstance(event, dict):
                             yield event
 
@@ -326,7 +335,7 @@ class Engine:
         )
 
     async def _transfer(
-        self, what: str, registry: str, start: Callable[[docker.APIClient], Any], on_step: StepListener
+        self, description: str, registry: str, start: Callable[[docker.APIClient], Any], on_step: StepListener
     ) -> None:
         """Run an image pull or build. Credential problems are passed to `on_step` as `{"warning": text}`."""
 
@@ -338,7 +347,7 @@ class Engine:
                 api._auth_configs = docker.auth.AuthConfig({"auths": {registry: dict(credentials)}})
                 _report_steps(start(api), on_step)
 
-            await self._sdk.call(what, work, deadline_s=MAX_TRANSFER_S)
+            await self._sdk.call(description, work, deadline_s=MAX_TRANSFER_S)
 
         await transfer_with_optional_login(registry, attempt, lambda text: on_step({"warning": text}))
 
@@ -387,9 +396,9 @@ def _wait_for_exit_code(api: docker.APIClient, exec_id: str) -> int:
 
     Raises EngineError.
     """
-    until = time.monotonic() + EXIT_CODE_TIMEOUT_S
+    deadline = time.monotonic() + EXIT_CODE_TIMEOUT_S
     while (code := api.exec_inspect(exec_id).get("ExitCode")) is None:
-        if time.monotonic() > until:
+        if time.monotonic() > deadline:
             raise EngineError("the command timed out")
         time.sleep(0.02)
     return int(code)

@@ -7,6 +7,7 @@ import itertools
 import os
 import re
 import shutil
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -67,23 +68,32 @@ async def find_compose_command() -> list[str]:
     raise ComposeError("neither `docker compose` nor `docker-compose` is installed")
 
 
+def build_profile_options(profiles: Sequence[str]) -> list[str]:
+    """Return the Compose options that enable these profiles."""
+    options = []
+    for profile in profiles:
+        options += ["--profile", profile]
+    return options
+
+
 async def read_services(project: str, profiles: Sequence[str]) -> dict[str, ComposeService]:
     """Return the active services as Compose resolves them, including variables from `.env`. Raises ComposeError."""
     from console.boundary.yaml_text import decode_yaml
 
-    options = [word for profile in profiles for word in ("--profile", profile)]
-    lines = [line async for line in run_compose(project, *options, "config")]
+    lines = [line async for line in run_compose(project, *build_profile_options(profiles), "config")]
     # Warnings precede the document.
     text = "\n".join(itertools.dropwhile(lambda line: line != "services:", lines))
     try:
-        services = read_mapping(read_mapping(decode_yaml(text, caps.EXPERIMENT_FILE)[0]).get("services"))
+        document, _ = decode_yaml(text, caps.EXPERIMENT_FILE)
+        services = read_mapping(read_mapping(document).get("services"))
     except ValueError as error:
         raise ComposeError(f"failed to parse the output of `docker compose config`: {error}") from error
+
     active = {}
     for name, value in services.items():
         service = read_mapping(value)
-        wanted_by = read_list(service.get("profiles"))
-        if not wanted_by or any(profile in wanted_by for profile in profiles):
+        service_profiles = read_list(service.get("profiles"))
+        if not service_profiles or any(profile in service_profiles for profile in profiles):
             memory_bytes = int(parse_size(str(service.get("mem_limit"))) or 0)
             active[name] = ComposeService(str(service.get("image", "")), memory_bytes)
     if not active:
@@ -120,12 +130,13 @@ async def run_compose(
         env=environment,
     )
     assert process.stdout is not None
-    tail: list[str] = []
+
+    tail: deque[str] = deque(maxlen=MAX_TAIL_LINES)
     try:
         while raw := await _wait_at_most(process.stdout.readline(), stall_s):
             line = raw.decode("utf-8", "replace").rstrip()
             if line:
-                tail = [*tail[-MAX_TAIL_LINES + 1 :], line]
+                tail.append(line)
                 yield line
         code = await _wait_at_most(process.wait(), stall_s)
     except TimeoutError as error:
@@ -157,7 +168,25 @@ def _build_environment(project: str, variables: Mapping[str, str]) -> dict[str, 
 
 def _find_verb(arguments: Sequence[str]) -> str:
     """Return the Compose subcommand, such as `up` in `--profile NAME up -d`."""
-    return next((word for word in arguments if word in ("up", "down", "config")), arguments[0])
+    for word in arguments:
+        if word in ("up", "down", "config"):
+            return word
+    return arguments[0]
+
+
+def _group_services_by_cause(tail: Sequence[str]) -> dict[str, set[str]]:
+    """Map each distinct error in the output, in order of appearance, to the services that it names."""
+    services_by_cause: dict[str, set[str]] = {}
+    for line in tail:
+        if not _ERROR_WORDS.search(line) or _WITHOUT_CAUSE.search(line):
+            continue
+        error = line.strip()
+        cause = _ENGINE_PREFIXES.sub("", _SERVICE_PREFIX.sub("", error))
+        services = services_by_cause.setdefault(cause, set())
+        service_match = _SERVICE_PREFIX.match(error)
+        if service_match and service_match[1]:
+            services.add(service_match[1])
+    return services_by_cause
 
 
 def _describe_cause(tail: Sequence[str]) -> str:
@@ -165,18 +194,16 @@ def _describe_cause(tail: Sequence[str]) -> str:
 
     Compose repeats an error for every failed service, and again in its summary.
     """
-    services: dict[str, list[str]] = {}
-    for line in tail:
-        if _ERROR_WORDS.search(line) and not _WITHOUT_CAUSE.search(line):
-            service_match = _SERVICE_PREFIX.match(line.strip())
-            reason = _ENGINE_PREFIXES.sub("", _SERVICE_PREFIX.sub("", line.strip()))
-            services.setdefault(reason, []).extend(
-                dict.fromkeys([service_match[1]] if service_match and service_match[1] else [])
-            )
-    causes = [f"{', '.join(sorted(set(named)))}: {reason}" if named else reason for reason, named in services.items()][
-        -MAX_CAUSES:
-    ]
-    message = " | ".join(causes) or (tail[-1].strip() if tail else "no output")
+    causes = []
+    for cause, services in _group_services_by_cause(tail).items():
+        if services:
+            causes.append(f"{', '.join(sorted(services))}: {cause}")
+        else:
+            causes.append(cause)
+    message = " | ".join(causes[-MAX_CAUSES:])
+    if not message:
+        message = tail[-1].strip() if tail else "no output"
+
     if "rlimit" in message:
         message += "; the open file limit may be too high for the engine: NOFILE=<its hard limit> chaos-console up"
     if "NanoCPUs" in message:

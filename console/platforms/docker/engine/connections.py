@@ -71,9 +71,11 @@ class EngineConnections:
         return self._pool
 
     def _build_pool(self, url: str) -> HttpPool:
-        scheme, _, place = url.rpartition("://")
+        """Create the pool for an engine URL. For a TCP address, this also sets `_base_url`. Raises ValueError."""
+        scheme, _, location = url.rpartition("://")
         if scheme in UNIX_SCHEMES:
-            return UnixPool(place.rstrip("/") or DEFAULT_URL.removeprefix("unix://"))
+            return UnixPool(location.rstrip("/") or DEFAULT_URL.removeprefix("unix://"))
+
         parts = urlsplit(url if scheme else f"tcp://{url}")
         if parts.query or parts.fragment or parts.password:
             raise ValueError("the URL must not contain a password, query or fragment")
@@ -83,9 +85,12 @@ class EngineConnections:
             raise ValueError("the URL must begin with unix://, tcp://, http://, https:// or ssh://")
         if not parts.port:
             raise ValueError("a port is required")
-        is_tls = parts.scheme == "https" or (parts.scheme == "tcp" and self._where.tls is not None)
+
+        http_scheme = parts.scheme
+        if parts.scheme == "tcp":
+            http_scheme = "http" if self._where.tls is None else "https"
         authority = format_authority(parts.hostname or "127.0.0.1", parts.port)
-        self._base_url = f"{'https' if is_tls else 'http'}://{authority}{parts.path.rstrip('/')}"
+        self._base_url = f"{http_scheme}://{authority}{parts.path.rstrip('/')}"
         return HttpPool()
 
 
@@ -98,7 +103,9 @@ class _SshPool(HttpPool):
             raise ValueError("the URL must have the form ssh://[USER@]HOST[:PORT]")
         user = ["-l", address.username] if address.username else []
         port = ["-p", str(address.port)] if address.port else []
-        host = address.netloc.rpartition("@")[2].removesuffix(f":{address.port}").strip("[]")  # keeps an alias's case
+        # `address.hostname` is lowercased, but an SSH alias must keep its case.
+        _, _, host_and_port = address.netloc.rpartition("@")
+        host = host_and_port.removesuffix(f":{address.port}").strip("[]")
         # Ctrl-C and SIGHUP reach every process on the terminal, but the revert that follows needs this connection.
         ignoring_interrupts = ["/bin/sh", "-c", 'trap "" INT HUP; exec "$@"', "sh"]
         self._command = [*ignoring_interrupts, "ssh", *user, *port, "--", host, "docker system dial-stdio"]

@@ -42,7 +42,9 @@ class CredentialError(Exception):
 def find_registry(image: str) -> str:
     """Return the name under which the credentials for an image's registry are stored."""
     host, has_path, _ = image.partition("/")
-    is_host = has_path and ("." in host or ":" in host or host == "localhost")
+    if not has_path:
+        return DOCKER_HUB
+    is_host = "." in host or ":" in host or host == "localhost"
     return host if is_host and host not in _DOCKER_HUB_HOSTS else DOCKER_HUB
 
 

@@ -30,6 +30,7 @@ UNIX_SCHEMES = ("unix", "http+unix")
 DEADLINE_S = 5.0
 MAX_DEADLINE_S = 60.0
 DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # also read by Compose and other SDK clients
+_MAX_DEADLINE_DIGITS = 9
 
 
 class EngineTls(Struct, frozen=True):
@@ -78,7 +79,8 @@ class EngineEndpoint(Struct, frozen=True):
         A local current context does not count, because Docker Desktop, Colima and rootless Docker set one
         automatically.
         """
-        return self.chosen and not (self.is_current_context and self.socket_path)
+        is_local_current_context = self.is_current_context and bool(self.socket_path)
+        return self.chosen and not is_local_current_context
 
     @property
     def socket_path(self) -> str:
@@ -87,7 +89,7 @@ class EngineEndpoint(Struct, frozen=True):
         return path if scheme in UNIX_SCHEMES else ""
 
 
-_HOST_NAME = re.compile(r"(?P<host>[A-Za-z0-9][\w.-]{0,30})=(?P<place>\S+)", re.ASCII)
+_HOST_NAME = re.compile(r"(?P<host>[A-Za-z0-9][\w.-]{0,30})=(?P<location>\S+)", re.ASCII)
 
 
 def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
@@ -101,17 +103,20 @@ def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
         if match is None:
             raise EngineError(f"{word[:80]!r} must have the form NAME=CONTEXT or NAME=ADDRESS, with a short plain name")
         host = match["host"]
-        place = match["place"]
+        location = match["location"]
         if host in endpoints:
             raise EngineError(f"duplicate engine name {host}")
-        endpoint = find_endpoint(place) if "://" in place else _find_in_context(place)
+        endpoint = find_endpoint(location) if "://" in location else _find_in_context(location)
         endpoints[host] = replace(endpoint, host=host, source=f"engine {host}", deadline_s=_read_deadline())
     return tuple(endpoints.values())
 
 
 def format_addresses(endpoints: Iterable[EngineEndpoint]) -> str:
     """Format endpoints as an address that `find_endpoints` can parse."""
-    return " ".join(f"{e.host}={e.url}" if e.host else e.url for e in endpoints)
+    words = []
+    for endpoint in endpoints:
+        words.append(f"{endpoint.host}={endpoint.url}" if endpoint.host else endpoint.url)
+    return " ".join(words)
 
 
 def find_endpoint(host: str | None = None) -> EngineEndpoint:
@@ -127,9 +132,11 @@ def _read_deadline() -> float:
     given_value = os.environ.get(DEADLINE_VARIABLE, "").strip()
     if not given_value:
         return DEADLINE_S
-    if not (given_value.isascii() and given_value.isdecimal() and int(given_value[:9])):
+    is_whole_number = given_value.isascii() and given_value.isdecimal()
+    digits = given_value[:_MAX_DEADLINE_DIGITS]
+    if not is_whole_number or int(digits) == 0:
         raise EngineError(f"{DEADLINE_VARIABLE} must be a whole number of seconds, 1 or more, not {given_value[:40]!r}")
-    return min(float(given_value[:9]), MAX_DEADLINE_S)
+    return min(float(digits), MAX_DEADLINE_S)
 
 
 def _find_address(host: str | None) -> EngineEndpoint:
@@ -158,12 +165,14 @@ def _build_context_endpoint(context: Any) -> EngineEndpoint:
 
 
 def _find_default_url() -> str:
-    desktop = os.path.expanduser(f"~/{DESKTOP_SOCKET}")
-    is_desktop_alone = not os.path.exists(DEFAULT_URL.removeprefix("unix://")) and os.path.exists(desktop)
-    return f"unix://{desktop}" if is_desktop_alone else DEFAULT_URL
+    desktop_socket = os.path.expanduser(f"~/{DESKTOP_SOCKET}")
+    if not os.path.exists(DEFAULT_URL.removeprefix("unix://")) and os.path.exists(desktop_socket):
+        return f"unix://{desktop_socket}"
+    return DEFAULT_URL
 
 
 def _read_context(name: str | None) -> Any:
+    """Return the SDK's context with this name, or the current one. Returns None for the default context."""
     if (name or _read_current_context_name()) == "default":
         return None
     from .sdk import ContextAPI, DockerException
@@ -198,12 +207,16 @@ def _read_context_tls(context: Any) -> EngineTls | None:
     create --docker host=...,ca=...`).
     """
     folder = Path(str(context.tls_path or "")) / "docker"
-    files = {path.stem: str(path) for path in sorted(folder.glob("*.pem"))} if folder.is_dir() else {}
-    pair = (files["cert"], files["key"]) if {"cert", "key"} <= set(files) else None
-    if not pair and "ca" not in files:
+    if not folder.is_dir():
         return None
-    skip = bool(context.endpoints.get("docker", {}).get("SkipTLSVerify", False))
-    return EngineTls(pair, files.get("ca"), verify=not skip)
+    files = {path.stem: str(path) for path in sorted(folder.glob("*.pem"))}
+    client_cert = None
+    if "cert" in files and "key" in files:
+        client_cert = (files["cert"], files["key"])
+    if client_cert is None and "ca" not in files:
+        return None
+    skips_verification = bool(context.endpoints.get("docker", {}).get("SkipTLSVerify", False))
+    return EngineTls(client_cert, files.get("ca"), verify=not skips_verification)
 
 
 def _find_tls(url: str) -> EngineTls | None:
@@ -220,10 +233,12 @@ def _find_context_tls(url: str) -> EngineTls | None:
     from .sdk import ContextAPI, DockerException
 
     try:
-        contexts = (context for context in ContextAPI.contexts() if str(context.Host) == url)
-        return next(filter(None, map(_read_context_tls, contexts)), None)
+        for context in ContextAPI.contexts():
+            if str(context.Host) == url and (tls := _read_context_tls(context)):
+                return tls
     except (DockerException, OSError, ValueError) as error:
         raise EngineError(f"failed to read the certificates for {url}: {error}") from error
+    return None
 
 
 def _read_environment_tls(url: str) -> EngineTls | None:
@@ -233,8 +248,11 @@ def _read_environment_tls(url: str) -> EngineTls | None:
     if not given_folder and not verify:
         return None
     folder = given_folder or os.path.expanduser("~/.docker")
-    cert, key, ca = (os.path.join(folder, f"{name}.pem") for name in ("cert", "key", "ca"))
-    for file in (cert, key, ca) if verify else (cert, key):
+    cert = os.path.join(folder, "cert.pem")
+    key = os.path.join(folder, "key.pem")
+    ca = os.path.join(folder, "ca.pem")
+    required_files = (cert, key, ca) if verify else (cert, key)
+    for file in required_files:
         if not os.path.isfile(file):
             raise EngineError(f"failed to read the certificates for {url}: {file} is missing")
     return EngineTls((cert, key), ca, verify)
@@ -246,7 +264,8 @@ def get_config_folder() -> Path:
 
 
 def _is_remote(url: str) -> bool:
-    return url.startswith("ssh://") or (
-        url.startswith(("tcp://", "http://", "https://"))
-        and not any(h in url for h in ("//127.", "//localhost", "//[::1]"))
-    )
+    if url.startswith("ssh://"):
+        return True
+    if not url.startswith(("tcp://", "http://", "https://")):
+        return False
+    return not any(loopback in url for loopback in ("//127.", "//localhost", "//[::1]"))

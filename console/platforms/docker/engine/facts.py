@@ -29,7 +29,10 @@ SERVICE_LABEL = "com.docker.compose.service"
 NUMBER_LABEL = "com.docker.compose.container-number"
 ONE_OFF_LABEL = "com.docker.compose.oneoff"  # "True" for a one-off container started by `compose run`
 
-
+_SHORT_ID_LENGTH = 12
+_LOOPBACK_HOST = re.compile(r"^(127\.|::1$|localhost)")
+_ANY_IPV4 = "0.0.0.0"  # noqa: S104 - what the engine says it bound
+_ANY_IPV6 = "::"
 _LIMIT_NAMES = (
     "CpuQuota",
     "CpuPeriod",
@@ -47,14 +50,18 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Inst
     """Parse an inspect response. Missing fields get empty values."""
     state = read_mapping(inspected.get("State"))
     config = read_mapping(inspected.get("Config"))
-    host = read_mapping(inspected.get("HostConfig"))
-    settings = read_mapping(inspected.get("NetworkSettings"))
+    host_config = read_mapping(inspected.get("HostConfig"))
+    network_settings = read_mapping(inspected.get("NetworkSettings"))
     labels = {str(k): str(v) for k, v in read_mapping(config.get("Labels")).items()}
     name = str(inspected.get("Name", "")).lstrip("/")
     service = labels.get(SERVICE_LABEL) or extract_service_name(name)
     image = str(config.get("Image", ""))
     command = _read_command(inspected, config)
-    networks = {str(k): dict(read_mapping(v)) for k, v in read_mapping(settings.get("Networks")).items()}
+    networks = {str(k): dict(read_mapping(v)) for k, v in read_mapping(network_settings.get("Networks")).items()}
+    published_ports = _list_published_ports(read_mapping(network_settings.get("Ports")), where)
+    if not published_ports:
+        published_ports = _list_host_ports(host_config, where, command)
+
     return InstanceFacts(
         id=str(inspected.get("Id", "")),
         name=name,
@@ -73,22 +80,17 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Inst
         unhealthy=read_mapping(state.get("Health")).get("Status") == "unhealthy",
         started_at=str(state.get("StartedAt", "")),
         restart_count=_parse_int(inspected.get("RestartCount")),
-        restart_policy=str(read_mapping(host.get("RestartPolicy")).get("Name", "")),
+        restart_policy=str(read_mapping(host_config.get("RestartPolicy")).get("Name", "")),
         pid=_parse_int(state.get("Pid")),
-        network_mode=str(host.get("NetworkMode", "")),
-        log_driver=str(read_mapping(host.get("LogConfig")).get("Type", "")),
+        network_mode=str(host_config.get("NetworkMode", "")),
+        log_driver=str(read_mapping(host_config.get("LogConfig")).get("Type", "")),
         labels=labels,
         networks=networks,
-        limits={k: _parse_int(host.get(k)) for k in _LIMIT_NAMES},
-        published=(
-            published_ports := _list_published_ports(read_mapping(settings.get("Ports")), where)
-            or _list_host_ports(host, where, command)
-        ),
-        own_addresses=()
-        if where.remote
-        else tuple(a for n in networks.values() if (a := _parse_ip(n.get("IPAddress")))),
+        limits={k: _parse_int(host_config.get(k)) for k in _LIMIT_NAMES},
+        published=published_ports,
+        own_addresses=() if where.remote else _list_ip_addresses(networks),
         addresses=_list_addresses(inspected, (service, name), networks, published_ports, command),
-        extra_hosts=dict(str(line).partition(":")[::2] for line in read_list(host.get("ExtraHosts"))),
+        extra_hosts=_parse_pairs(host_config.get("ExtraHosts"), ":"),
     )
 
 
@@ -106,13 +108,27 @@ def _find_role(service: str, image: str, command: Sequence[str]) -> Role:
     return named_role if named_role is not Role.OTHER else find_program_role(image, command)
 
 
+def _parse_pairs(entries: Any, separator: str) -> dict[str, str]:
+    """Parse a list of strings such as `NAME=VALUE`."""
+    pairs = {}
+    for entry in read_list(entries):
+        name, _, value = str(entry).partition(separator)
+        pairs[name] = value
+    return pairs
+
+
 def _read_command(inspected: Mapping[str, Any], config: Mapping[str, Any]) -> tuple[str, ...]:
-    environment = dict(str(e).partition("=")[::2] for e in read_list(config.get("Env")))
+    environment = _parse_pairs(config.get("Env"), "=")
     entrypoint = read_list(config.get("Entrypoint"))
     arguments = read_list(config.get("Cmd"))
-    return tuple(split_command([*entrypoint, *arguments], environment)) or tuple(
-        split_command(read_list(inspected.get("Args")))
-    )
+    if command := tuple(split_command([*entrypoint, *arguments], environment)):
+        return command
+    return tuple(split_command(read_list(inspected.get("Args"))))
+
+
+def _list_ip_addresses(networks: Mapping[str, Mapping[str, Any]]) -> tuple[str, ...]:
+    addresses = [_parse_ip(network.get("IPAddress")) for network in networks.values()]
+    return tuple(address for address in addresses if address)
 
 
 def _list_addresses(
@@ -126,21 +142,22 @@ def _list_addresses(
 
     These are its names, network aliases, IP addresses, advertised addresses and published ports.
     """
-    all_names = [
-        *names,
-        str(read_mapping(inspected.get("Config")).get("Hostname", "")),
-        str(inspected.get("Id", ""))[:12],
-    ]
-    all_names.append(read_pd_name(command))
-    hosts = {"127.0.0.1", "localhost"}
+    hostname = str(read_mapping(inspected.get("Config")).get("Hostname", ""))
+    short_id = str(inspected.get("Id", ""))[:_SHORT_ID_LENGTH]
+    addresses = [*names, hostname, short_id, read_pd_name(command)]
+
+    engine_hosts = {"127.0.0.1", "localhost"}  # a published port is also reachable at each of these
     for network in networks.values():
-        all_names += [str(a) for key in ("Aliases", "DNSNames") for a in read_list(network.get(key))]
-        all_names += [read_ipv4_address(network), _parse_ip(network.get("GlobalIPv6Address"))]
+        for key in ("Aliases", "DNSNames"):
+            addresses += [str(alias) for alias in read_list(network.get(key))]
+        addresses += [read_ipv4_address(network), _parse_ip(network.get("GlobalIPv6Address"))]
         if gateway := _parse_ip(network.get("Gateway")):
-            hosts.add(gateway)
-    for host, port in published.values():
-        all_names += [join_address(h, port) for h in sorted({host, *hosts})]
-    return tuple(dict.fromkeys(a for a in (*all_names, *list_advertised_addresses(command)) if a))
+            engine_hosts.add(gateway)
+    for bound_host, port in published.values():
+        addresses += [join_address(host, port) for host in sorted({bound_host, *engine_hosts})]
+
+    addresses += list_advertised_addresses(command)
+    return tuple(dict.fromkeys(address for address in addresses if address))
 
 
 def read_ipv4_address(endpoint: Mapping[str, Any]) -> str:
@@ -165,35 +182,38 @@ def _list_published_ports(ports: Mapping[str, Any], where: EngineEndpoint) -> di
     """Map published ports to addresses reachable from this machine, omitting those on a remote engine's loopback."""
     reachable: dict[str, tuple[str, int]] = {}
     for port, bindings in ports.items():
-        if isinstance(bindings, list):
-            for binding in bindings:
-                number = parse_int(str(read_mapping(binding).get("HostPort", "")))
-                address = str(read_mapping(binding).get("HostIp", "")) or "0.0.0.0"  # noqa: S104 - what the engine says it bound
-                if number is None or (where.remote and re.match(r"^(127\.|::1$|localhost)", address)):
-                    continue
-                if address in ("0.0.0.0", "::"):  # noqa: S104
-                    address = _find_engine_host(where)
-                reachable.setdefault(str(port), (address, number))
+        if not isinstance(bindings, list):
+            continue
+        for binding in map(read_mapping, bindings):
+            host_port = parse_int(str(binding.get("HostPort", "")))
+            address = str(binding.get("HostIp", "")) or _ANY_IPV4
+            is_remote_loopback = where.remote and _LOOPBACK_HOST.match(address)
+            if host_port is None or is_remote_loopback:
+                continue
+            if address in (_ANY_IPV4, _ANY_IPV6):
+                address = _find_engine_host(where)
+            reachable.setdefault(str(port), (address, host_port))
     return reachable
 
 
 def _list_host_ports(
-    host: Mapping[str, Any], where: EngineEndpoint, command: Sequence[str]
+    host_config: Mapping[str, Any], where: EngineEndpoint, command: Sequence[str]
 ) -> dict[str, tuple[str, int]]:
     """Return the ports of a container that uses host networking, which publishes none.
 
     Port numbers come from the command line, falling back to each role's default.
     """
-    if str(host.get("NetworkMode", "")) != "host":
+    if str(host_config.get("NetworkMode", "")) != "host":
         return {}
-    return {
-        role.health_port: (
-            _find_engine_host(where),
-            find_bound_port(command, role.traits.port_flag) or role.traits.port,
-        )
-        for role in SERVER_ROLES
-    }
+    engine_host = _find_engine_host(where)
+    ports = {}
+    for role in SERVER_ROLES:
+        port = find_bound_port(command, role.traits.port_flag) or role.traits.port
+        ports[role.health_port] = (engine_host, port)
+    return ports
 
 
 def _find_engine_host(where: EngineEndpoint) -> str:
-    return (urlsplit(where.url).hostname or "127.0.0.1") if where.remote else "127.0.0.1"
+    if not where.remote:
+        return "127.0.0.1"
+    return urlsplit(where.url).hostname or "127.0.0.1"

@@ -8,10 +8,11 @@ one additional cluster. A component is named after its service. A service scaled
 from __future__ import annotations
 
 import asyncio
+import itertools
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct, field
 
@@ -41,11 +42,20 @@ class ComponentMap(Struct, frozen=True):
 
     def find_role(self, *names: str) -> Role | None:
         """Return the configured role of the first name that has one, or None."""
-        role = next((self.roles[n] for n in names if n in self.roles), None)
-        return Role(role) if role is not None else None
+        for name in names:
+            if name in self.roles:
+                return Role(self.roles[name])
+        return None
 
 
 NO_MAP = ComponentMap()
+
+
+class _Placement(NamedTuple):
+    """The host and component name of a listed container."""
+
+    host: str
+    component: str
 
 
 class ComposeProject:
@@ -55,6 +65,9 @@ class ComposeProject:
 
     If a project contains several clusters, the name includes the PD members, as in `shop:pd0,pd1,pd2`, so that a revert
     in another process uses the same PD.
+
+    The project is stateful. Every listing goes through `adopt`, which records the host and component name of each
+    container. `has_listed`, `find_engine` and `inspect_container` depend on those records.
     """
 
     def __init__(self, name: str, engines: Iterable[Engine], mapping: ComponentMap = NO_MAP) -> None:
@@ -65,7 +78,7 @@ class ComposeProject:
         self.hidden: frozenset[str] = frozenset()  # components that belong to other clusters
         self.engines = {e.where.host: e for e in engines}
         self._containers: dict[str, list[InstanceFacts]] = {}  # the latest listing, by host
-        self._names: dict[str, tuple[str, str]] = {}  # host and component name, by container ID
+        self._placements: dict[str, _Placement] = {}  # by container ID; removed containers stay listed
 
     @property
     def address(self) -> str:
@@ -75,43 +88,62 @@ class ComposeProject:
     def adopt(self, host: str, containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
         """Record a host's current containers, and return the containers of all hosts with component names.
 
-        Other hosts keep their last listing, so names stay stable while an engine is unreachable.
+        Other hosts keep their last listing, so names stay stable while an engine is unreachable. PD members of other
+        clusters are added to `hidden`, and hidden components are not returned.
         """
         self._containers[host] = list(containers)
-        named_containers = name_components((c for found in self._containers.values() for c in found), self.mapping)
-        self._names.update((c.id, (c.host, c.service)) for c in named_containers)
+        all_containers = itertools.chain.from_iterable(self._containers.values())
+        named_containers = name_components(all_containers, self.mapping)
+
+        for container in named_containers:
+            self._placements[container.id] = _Placement(container.host, container.service)
         if self._members:
-            self.hidden |= {c.service for c in named_containers if c.role is Role.PD and c.service not in self._members}
-        return [c for c in named_containers if c.service not in self.hidden]
+            pd_members = {container.service for container in named_containers if container.role is Role.PD}
+            self.hidden |= pd_members - set(self._members)
+
+        return [container for container in named_containers if container.service not in self.hidden]
 
     async def may_have_several_clusters(self) -> bool:
         """Return whether the project may contain several clusters, judging only by the PD command lines."""
         listings = (list_project_containers(engine, self.name, self.mapping) for engine in self.engines.values())
-        # Errors are ignored here, because the session reports unreachable engines.
-        responses = await asyncio.gather(*listings, return_exceptions=True)
-        rows = [r for a in responses if isinstance(a, list) for r in a if _find_role(r, self.mapping) is Role.PD]
-        peers = {read_flags(split_command([r.get("Command") or ""])).get("--initial-cluster", "") for r in rows}
-        return len(rows) > 1 and (len(peers) > 1 or peers.pop().count("=") < len(rows))
+        pd_rows = []
+        for response in await asyncio.gather(*listings, return_exceptions=True):
+            # Errors are ignored here, because the session reports unreachable engines.
+            if isinstance(response, list):
+                pd_rows += [row for row in response if _find_role(row, self.mapping) is Role.PD]
+        initial_clusters = {read_flags(_read_command(row)).get("--initial-cluster", "") for row in pd_rows}
+
+        if len(pd_rows) <= 1:
+            return False
+        if len(initial_clusters) > 1:
+            return True
+        (initial_cluster,) = initial_clusters
+        member_count = initial_cluster.count("=")  # each member is listed as NAME=URL
+        return member_count < len(pd_rows)
 
     async def list_containers(self, *, reachable: bool = False) -> list[InstanceFacts]:
-        """Return all containers, sorted by component.
+        """Return all containers, sorted by component, and record each engine's listing with `adopt`.
 
         Raises EngineError if an engine is unreachable. With `reachable`, that engine's containers are omitted instead,
         unless all engines are unreachable.
         """
         responses = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
-        named_containers = []
-        unreachable_hosts = []
+        all_containers = []
+        errors_by_host: dict[str, EngineError] = {}
         for host, response in zip(self.engines, responses, strict=True):
             if isinstance(response, EngineError):
-                unreachable_hosts.append((host, response))
+                errors_by_host[host] = response
             elif isinstance(response, BaseException):
                 raise response
             else:
-                named_containers = self.adopt(host, response)
-        if unreachable_hosts and (len(unreachable_hosts) == len(self.engines) or not reachable):
-            raise unreachable_hosts[0][1]
-        return [c for c in named_containers if c.host not in dict(unreachable_hosts)]
+                # `adopt` returns the containers of all hosts, so the last result is the complete one.
+                all_containers = self.adopt(host, response)
+
+        errors = list(errors_by_host.values())
+        may_omit_hosts = reachable and len(errors) < len(self.engines)
+        if errors and not may_omit_hosts:
+            raise errors[0]
+        return [container for container in all_containers if container.host not in errors_by_host]
 
     async def _list_host(self, host: str) -> list[InstanceFacts]:
         engine = self.engines[host]
@@ -122,19 +154,23 @@ class ComposeProject:
     async def inspect_container(self, container: str, engine: Engine | None = None) -> InstanceFacts | None:
         """Return a container's current state with its component name, or None if it does not exist."""
         facts = await inspect_container(engine or self.find_engine(container), container)
-        return None if facts is None else replace(facts, service=self._names.get(facts.id, ("", facts.service))[1])
+        if facts is None:
+            return None
+        placement = self._placements.get(facts.id)
+        component = facts.service if placement is None else placement.component
+        return replace(facts, service=component)
 
     def has_listed(self, container: str) -> bool:
         """Return whether an engine has listed the container."""
-        return container in self._names
+        return container in self._placements
 
     def find_engine(self, container: str) -> Engine:
         """Return the engine of a container. Raises EngineError if there are several and none has listed it."""
         if len(self.engines) == 1:
             return next(iter(self.engines.values()))
-        if container not in self._names:
+        if container not in self._placements:
             raise EngineError(f"container {shorten_id(container)} not found on any engine")
-        return self.engines[self._names[container][0]]
+        return self.engines[self._placements[container].host]
 
     async def inspect(self, container: str) -> dict[str, Any]:
         """Return a container's full inspect response."""
@@ -160,16 +196,19 @@ async def list_project_containers(engine: Engine, project: str, mapping: Compone
 
     Raises EngineError.
     """
-    if project != NO_COMPOSE_PROJECT:
-        rows = await engine.list_containers({PROJECT_LABEL: project, SERVICE_LABEL: None})
+    if project == NO_COMPOSE_PROJECT:
+        rows = []
+        for row in await engine.list_containers():
+            if PROJECT_LABEL not in _read_labels(row) and _find_role(row, mapping) is not Role.OTHER:
+                rows.append(row)
     else:
-        listed = await engine.list_containers()
-        rows = [r for r in listed if PROJECT_LABEL not in _read_labels(r) and _find_role(r, mapping) is not Role.OTHER]
-    return [
-        r
-        for r in rows
-        if HELPER_LABEL not in _read_labels(r) and str(_read_labels(r).get(ONE_OFF_LABEL)).lower() != "true"
-    ]
+        rows = await engine.list_containers({PROJECT_LABEL: project, SERVICE_LABEL: None})
+    return [row for row in rows if not _is_helper_or_one_off(row)]
+
+
+def _is_helper_or_one_off(row: Mapping[str, Any]) -> bool:
+    labels = _read_labels(row)
+    return HELPER_LABEL in labels or str(labels.get(ONE_OFF_LABEL)).lower() == "true"
 
 
 async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[str, bool]:
@@ -183,20 +222,21 @@ async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[
         if HELPER_LABEL in labels or row.get("State") == "removing" or _find_role(row, mapping) not in VOTING_ROLES:
             continue
         name = str(labels.get(PROJECT_LABEL) or NO_COMPOSE_PROJECT)
-        is_allowed_by_project[name] = (
-            is_allowed_by_project.get(name, False) or str(labels.get(ALLOW_LABEL, "")).lower() == "true"
-        )
+        has_allow_label = str(labels.get(ALLOW_LABEL, "")).lower() == "true"
+        is_allowed_by_project[name] = is_allowed_by_project.get(name, False) or has_allow_label
     return is_allowed_by_project
 
 
 def name_components(containers: Iterable[InstanceFacts], mapping: ComponentMap = NO_MAP) -> list[InstanceFacts]:
     """Assign unique component names, apply the configured roles and addresses, and sort the containers."""
     current = _drop_replaced(containers)
-    services = Counter(b.service for b in current)
-    named_containers = [
-        b if services[b.service] == 1 else replace(b, service=_choose_name(b, current)) for b in current
-    ]
-    return sorted((_apply_map(b, mapping) for b in named_containers), key=lambda b: natural_sort_key(b.service))
+    service_sizes = Counter(container.service for container in current)
+    named_containers = []
+    for container in current:
+        if service_sizes[container.service] > 1:
+            container = replace(container, service=_choose_name(container, current))
+        named_containers.append(_apply_map(container, mapping))
+    return sorted(named_containers, key=lambda container: natural_sort_key(container.service))
 
 
 def _drop_replaced(containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
@@ -205,32 +245,34 @@ def _drop_replaced(containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
     While Compose recreates a container, a second one exists with a name prefix. Prefer the running one, then the most
     recently started.
     """
-    newest: dict[tuple[str, str], InstanceFacts] = {}
+    preferred: dict[tuple[str, str], InstanceFacts] = {}  # by host and container name
     for container in containers:
-        name = container.host, _RECREATED_PREFIX.sub("", container.name)
-        other_container = newest.get(name)
-        if other_container is None or (container.running, container.started_at) > (
-            other_container.running,
-            other_container.started_at,
-        ):
-            newest[name] = container
-    return list(newest.values())
+        key = (container.host, _RECREATED_PREFIX.sub("", container.name))
+        other = preferred.get(key)
+        if other is None or (container.running, container.started_at) > (other.running, other.started_at):
+            preferred[key] = container
+    return list(preferred.values())
 
 
 def _choose_name(container: InstanceFacts, containers: Sequence[InstanceFacts]) -> str:
     """Return a unique name for a container of a scaled service, based on its Compose number or container name."""
-    siblings = [b for b in containers if b.service == container.service]
-    if len({b.host for b in siblings}) > 1:
-        host_siblings = [b for b in siblings if b.host == container.host]
-        return (
-            f"{container.host}/"
-            f"{_choose_name(container, host_siblings) if len(host_siblings) > 1 else container.service}"
-        )
-    for name in (_build_numbered_name, lambda b: extract_service_name(b.name)):
-        names = [name(b) for b in siblings]
+    siblings = [other for other in containers if other.service == container.service]
+    hosts = {sibling.host for sibling in siblings}
+    if len(hosts) > 1:
+        host_siblings = [sibling for sibling in siblings if sibling.host == container.host]
+        name_on_host = _choose_name(container, host_siblings) if len(host_siblings) > 1 else container.service
+        return f"{container.host}/{name_on_host}"
+
+    # Use the first naming scheme that gives every sibling a different name.
+    for build_name in (_build_numbered_name, _build_short_name):
+        names = [build_name(sibling) for sibling in siblings]
         if len(set(names)) == len(names) and "" not in names:
-            return name(container)
+            return build_name(container)
     return container.name
+
+
+def _build_short_name(container: InstanceFacts) -> str:
+    return extract_service_name(container.name)
 
 
 def _build_numbered_name(container: InstanceFacts) -> str:
@@ -240,24 +282,27 @@ def _build_numbered_name(container: InstanceFacts) -> str:
 
 def _apply_map(container: InstanceFacts, mapping: ComponentMap) -> InstanceFacts:
     role = mapping.find_role(container.service, container.name) or container.role
-    addresses = [
-        address for address, component in mapping.addresses.items() if component in (container.service, container.name)
-    ]
-    return replace(
-        container, role=role, addresses=tuple(dict.fromkeys((*container.addresses, container.service, *addresses)))
-    )
+    addresses = [*container.addresses, container.service]
+    for address, component in mapping.addresses.items():
+        if component in (container.service, container.name):
+            addresses.append(address)
+    return replace(container, role=role, addresses=tuple(dict.fromkeys(addresses)))
 
 
 def _find_role(row: Mapping[str, Any], mapping: ComponentMap) -> Role:
     """Infer the role from a container list entry, which has fewer fields than an inspect response."""
-    names = [str(n).lstrip("/") for n in read_list(row.get("Names"))]
-    service = str(_read_labels(row).get(SERVICE_LABEL) or (extract_service_name(names[0]) if names else ""))
+    names = [str(name).lstrip("/") for name in read_list(row.get("Names"))]
+    service = str(_read_labels(row).get(SERVICE_LABEL) or "")
+    if not service and names:
+        service = extract_service_name(names[0])
     role = mapping.find_role(service, *names) or guess_role(service)
-    return (
-        role
-        if role is not Role.OTHER
-        else find_program_role(str(row.get("Image", "")), split_command([row.get("Command") or ""]))
-    )
+    if role is not Role.OTHER:
+        return role
+    return find_program_role(str(row.get("Image", "")), _read_command(row))
+
+
+def _read_command(row: Mapping[str, Any]) -> Sequence[str]:
+    return split_command([row.get("Command") or ""])
 
 
 def _read_labels(row: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -49,9 +49,11 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
         row = await lab.pd_queries.find_store(target.service)
         if row is None or row["state"] != "Up":
             raise EngineError(f"PD does not report {target.service} as Up: it might accept a second store in its place")
-        number = await lab.pd_queries.find_store_id(target.service)
-        address = next(str(row["addr"]) for row in await lab.pd_queries.list_stores() if row["id"] == number)
-        return {**await second_container.plan_store(lab, target, spec), "store": number, "address": address}
+        store_id = await lab.pd_queries.find_store_id(target.service)
+        stores = await lab.pd_queries.list_stores()
+        matching_stores = (store for store in stores if store["id"] == store_id)
+        address = str(next(matching_stores)["addr"])
+        return {**await second_container.plan_store(lab, target, spec), "store": store_id, "address": address}
 
     async def apply(self, lab: DockerLab, undo: TwinUndo) -> None:
         await second_container.start_container(lab, undo, TWIN_ROLE, undo["memory"])

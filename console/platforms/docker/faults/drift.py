@@ -23,7 +23,8 @@ from console.observe.instance_facts import CONFIG_FILES_LABEL, InstanceFacts
 
 from ..lab import DockerLab
 
-_VARIABLE_PATTERN = re.compile(r"\$\{(\w+):?-([^}]*)\}")
+NO_RATES_STATUS = 400  # returned by PD with store limit v2, which has no rates
+_VARIABLE_PATTERN = re.compile(r"\$\{(?P<name>\w+):?-(?P<default>[^}]*)\}")  # ${NAME:-DEFAULT} or ${NAME-DEFAULT}
 _NANO_CPUS_PER_CORE = 1_000_000_000
 
 
@@ -32,10 +33,14 @@ def read_declared_limits(containers: Iterable[InstanceFacts]) -> dict[str, dict[
 
     Files that are not on this machine or cannot be read are skipped.
     """
+    files: list[str] = []
+    for container in containers:
+        for file in container.labels.get(CONFIG_FILES_LABEL, "").split(","):
+            if file and file not in files:
+                files.append(file)
+
     limits: dict[str, dict[str, int]] = {}
-    for file in dict.fromkeys(
-        f for container in containers for f in container.labels.get(CONFIG_FILES_LABEL, "").split(",") if f
-    ):
+    for file in files:
         for service, service_config in _read_services(Path(file)).items():
             limits.setdefault(service, {}).update(_parse_limits(service_config))
     return limits
@@ -45,50 +50,49 @@ def _read_services(path: Path) -> dict[str, Mapping[str, Any]]:
     try:
         if not path.is_file():  # the label could point to anything, including a FIFO
             return {}
-        read, _ = yaml_text.decode_yaml(text_file.read_text_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)
+        text = text_file.read_text_file(path, caps.EXPERIMENT_FILE)
+        document, _ = yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)
     except (OSError, ValueError):
         return {}
-    services = read.get("services") if isinstance(read, dict) else None
-    return {str(k): v for k, v in services.items() if isinstance(v, dict)} if isinstance(services, dict) else {}
+    services = document.get("services") if isinstance(document, dict) else None
+    if not isinstance(services, dict):
+        return {}
+    return {str(name): service for name, service in services.items() if isinstance(service, dict)}
 
 
 def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
     """Return a service's limits, with 0 for unlimited. Unparsable values, such as bare variables, are skipped."""
     from ..engine.sdk import DockerException, parse_bytes
 
-    deployed_limits = service.get("deploy", {}).get("resources", {}).get("limits", {}) if "deploy" in service else {}
-    parsers = {
-        "Memory": (parse_bytes, service.get("mem_limit", deployed_limits.get("memory", 0))),
-        "NanoCpus": (
-            lambda cores: float(cores) * _NANO_CPUS_PER_CORE,
-            service.get("cpus", deployed_limits.get("cpus", 0)),
-        ),
-        "CpuQuota": (int, service.get("cpu_quota", 0)),
-    }
+    deploy_limits = service.get("deploy", {}).get("resources", {}).get("limits", {})
+    memory = service.get("mem_limit", deploy_limits.get("memory", 0))
+    cores = service.get("cpus", deploy_limits.get("cpus", 0))
+    quota = service.get("cpu_quota", 0)
+
+    parse_errors = (ValueError, TypeError, DockerException)
     limits: dict[str, int] = {}
-    for name, (parse, value) in parsers.items():
-        with suppress(ValueError, TypeError, DockerException):
-            limits[name] = round(parse(_VARIABLE_PATTERN.sub(lambda m: os.environ.get(m[1]) or m[2], str(value))))
+    with suppress(*parse_errors):
+        limits["Memory"] = round(parse_bytes(_expand_variables(memory)))
+    with suppress(*parse_errors):
+        limits["NanoCpus"] = round(float(_expand_variables(cores)) * _NANO_CPUS_PER_CORE)
+    with suppress(*parse_errors):
+        limits["CpuQuota"] = int(_expand_variables(quota))
     return limits
 
 
-NO_RATES_STATUS = 400  # returned by PD with store limit v2, which has no rates
+def _expand_variables(value: object) -> str:
+    return _VARIABLE_PATTERN.sub(lambda match: os.environ.get(match["name"]) or match["default"], str(value))
 
 
 async def find_drift(lab: DockerLab) -> list[str]:
     """Return one message per deviation. Raises EngineError if the engine does not respond."""
     containers = await lab.list_instances()
     declared_limits = await asyncio.to_thread(read_declared_limits, containers)
-    drifts = [
-        f"{container.service} is {container.state_text}"
-        for container in containers
-        if container.paused or not container.running
-    ]
+    drifts = [f"{c.service} is {c.state_text}" for c in containers if c.paused or not c.running]
     drifts += [f"{c.service} has no network" for c in containers if c.running and not c.networks]
     for container in containers:
-        drifts += _compare_limits(
-            container, declared_limits.get(container.service) or _find_peer_limits(container, containers)
-        )
+        expected_limits = declared_limits.get(container.service) or _find_peer_limits(container, containers)
+        drifts += _compare_limits(container, expected_limits)
     try:
         return drifts + await _find_pd_drift(lab)
     except PlatformError as error:
@@ -96,21 +100,22 @@ async def find_drift(lab: DockerLab) -> list[str]:
 
 
 def _compare_limits(container: InstanceFacts, expected_limits: Mapping[str, int]) -> list[str]:
-    wrong = [
-        (name, _normalize_limit(container.limits.get(name)), _normalize_limit(value))
-        for name, value in expected_limits.items()
-    ]
-    return [
-        f"{container.service}: {name} is {current_value}, not {baseline}"
-        for name, current_value, baseline in wrong
-        if current_value != baseline
-    ]
+    drifts = []
+    for name, limit in expected_limits.items():
+        actual = _normalize_limit(container.limits.get(name))
+        expected = _normalize_limit(limit)
+        if actual != expected:
+            drifts.append(f"{container.service}: {name} is {actual}, not {expected}")
+    return drifts
 
 
 def _find_peer_limits(container: InstanceFacts, containers: Sequence[InstanceFacts]) -> dict[str, int]:
     """Return the most common limits among containers of the same role, for when no Compose file can be read."""
-    peers = [c.limits for c in containers if c.role is container.role]
-    return {name: _find_most_common(_normalize_limit(p.get(name)) for p in peers) for name in container.limits}
+    peers = [peer for peer in containers if peer.role is container.role]
+    common_limits = {}
+    for name in container.limits:
+        common_limits[name] = _find_most_common(_normalize_limit(peer.limits.get(name)) for peer in peers)
+    return common_limits
 
 
 async def _find_pd_drift(lab: DockerLab) -> list[str]:
@@ -118,29 +123,47 @@ async def _find_pd_drift(lab: DockerLab) -> list[str]:
 
     These are leader evictions, shuffle schedulers, schedule limits of 0, and store limits that differ between stores.
     """
-    names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.pd_queries.list_stores()}
-    drifts = [
-        f"PD is evicting leaders from {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
-    ]
+    store_names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.pd_queries.list_stores()}
+    drifts = []
+    for store_id in sorted(await list_evicted_stores(lab)):
+        drifts.append(f"PD is evicting leaders from {store_names.get(store_id, store_id)}")
+
     running = await list_schedulers(lab)
     drifts += [f"PD runs {scheduler}" for scheduler, _ in SHUFFLE_SCHEDULERS.values() if scheduler in running]
+
     schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
     if isinstance(schedule, dict):
-        drifts += [f"PD's {k} is 0" for k in SCHEDULE_LIMITS if schedule.get(k) == 0]
+        drifts += [f"PD's {limit} is 0" for limit in SCHEDULE_LIMITS if schedule.get(limit) == 0]
+
+    return drifts + _compare_store_limits(await _read_store_limits(lab), store_names)
+
+
+async def _read_store_limits(lab: DockerLab) -> dict[str, dict[str, Any]]:
+    """Return each store's rate for each operation, such as `add-peer`, by store ID. Raises PlatformError."""
     try:
-        rates: Any = await pd_admin.request_pd(lab, "GET", "/stores/limit")
+        response = await pd_admin.request_pd(lab, "GET", "/stores/limit")
     except PlatformError as error:
         if error.status != NO_RATES_STATUS:
             raise
-        rates = {}
-    rates = {k: v for k, v in rates.items() if isinstance(v, dict)} if isinstance(rates, dict) else {}
-    for move in sorted({name for rate in rates.values() for name in rate}):
-        baseline = _find_most_common(rate.get(move) for rate in rates.values())
-        drifts += [
-            f"PD's {move} limit of {names.get(int(store), store)} is {rate.get(move)}, not {baseline}"
-            for store, rate in rates.items()
-            if rate.get(move) != baseline
-        ]
+        return {}
+    if not isinstance(response, dict):
+        return {}
+    return {store_id: rates for store_id, rates in response.items() if isinstance(rates, dict)}
+
+
+def _compare_store_limits(rates_by_store: Mapping[str, Mapping[str, Any]], store_names: Mapping[int, str]) -> list[str]:
+    operations: set[str] = set()
+    for rates in rates_by_store.values():
+        operations.update(rates)
+
+    drifts = []
+    for operation in sorted(operations):
+        baseline = _find_most_common(rates.get(operation) for rates in rates_by_store.values())
+        for store_id, rates in rates_by_store.items():
+            rate = rates.get(operation)
+            if rate != baseline:
+                store = store_names.get(int(store_id), store_id)
+                drifts.append(f"PD's {operation} limit of {store} is {rate}, not {baseline}")
     return drifts
 
 

@@ -17,7 +17,7 @@ from console.faults import helper_owner
 from console.faults.kind import InstanceUndo, MarkedUndo, finish_despite_cancel
 from console.model.fault import Availability
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
-from console.platforms.docker.engine import EngineError
+from console.platforms.docker.engine import Engine, EngineError
 
 from ..lab import LAB_LABEL, DockerLab
 
@@ -74,7 +74,7 @@ def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool =
 
 
 def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[str, Any]:
-    host: dict[str, Any] = {
+    host_config: dict[str, Any] = {
         "NetworkMode": f"container:{spec.join}" if spec.join else "none",
         "CapAdd": list(spec.capabilities),
         "Memory": spec.memory_bytes,
@@ -84,17 +84,20 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
         "LogConfig": {"Type": "json-file", "Config": {"max-size": "64k", "max-file": "1"}},
     }
     if spec.volumes_from:
-        host["VolumesFrom"] = [spec.volumes_from]
+        host_config["VolumesFrom"] = [spec.volumes_from]
     if spec.binds:
-        host["Binds"] = list(spec.binds)
+        host_config["Binds"] = list(spec.binds)
     if spec.cgroup_parent:
-        host["CgroupParent"] = spec.cgroup_parent
+        host_config["CgroupParent"] = spec.cgroup_parent
     if spec.sees_control_groups:
-        host["CgroupnsMode"] = "host"
+        host_config["CgroupnsMode"] = "host"
     if spec.sees_processes_of:
-        host["PidMode"] = f"container:{spec.sees_processes_of}"
-    config = {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
-    return {**config, "Entrypoint": ["/bin/sh", "-c"]} if spec.shell_image else config
+        host_config["PidMode"] = f"container:{spec.sees_processes_of}"
+
+    config: dict[str, Any] = {"HostConfig": host_config, "Labels": labels, "StopSignal": "SIGTERM"}
+    if spec.shell_image:
+        config["Entrypoint"] = ["/bin/sh", "-c"]
+    return config
 
 
 async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> None:
@@ -106,12 +109,13 @@ async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> No
     await engine.start(name)
     deadline = time.monotonic() + READY_TIMEOUT_S
     while time.monotonic() < deadline:
-        log = (await engine.read_log_tail(name, 20)).strip()
-        if "applied" in log.splitlines():
+        log_lines = (await engine.read_log_tail(name, 20)).strip().splitlines()
+        if "applied" in log_lines:
             return
         state = (await engine.inspect(name, urgent=True)).get("State", {})
         if not state.get("Running"):
-            raise EngineError(f"the helper could not apply the fault: {log.splitlines()[-1] if log else 'no output'}")
+            last_line = log_lines[-1] if log_lines else "no output"
+            raise EngineError(f"the helper could not apply the fault: {last_line}")
         await asyncio.sleep(0.1)
     raise EngineError(f"the helper did not apply the fault within {READY_TIMEOUT_S:g}s")
 
@@ -125,26 +129,31 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
     engine = lab.engine
     name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
     labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S, held=False)
-    creating_task = asyncio.create_task(
-        engine.create(name, spec.shell_image or HELPER_IMAGE, list(command), _build_container_config(spec, labels))
-    )
+    image = spec.shell_image or HELPER_IMAGE
+    create_task = asyncio.create_task(engine.create(name, image, list(command), _build_container_config(spec, labels)))
     try:
-        await asyncio.shield(creating_task)
+        await asyncio.shield(create_task)  # on cancellation, the cleanup below waits for this task
         await engine.start(name)
-        deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
-        while time.monotonic() < deadline:
-            state = (await engine.inspect(name, urgent=True)).get("State", {})
-            if not state.get("Running") and state.get("Status") != "created":
-                output = await engine.read_log_tail(name, 400)
-                if state.get("ExitCode"):
-                    raise EngineError(
-                        f"the helper failed: {output.strip().splitlines()[-1] if output.strip() else '?'}"
-                    )
-                return output
-            await asyncio.sleep(0.05)
-        raise EngineError("the helper timed out")
+        return await _wait_for_output(engine, name)
     finally:
-        await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, creating_task)))
+        await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, create_task)))
+
+
+async def _wait_for_output(engine: Engine, name: str) -> str:
+    """Wait for a one-shot helper to exit, and return its output. Raises EngineError if it fails or times out."""
+    deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
+    while time.monotonic() < deadline:
+        state = (await engine.inspect(name, urgent=True)).get("State", {})
+        has_exited = not state.get("Running") and state.get("Status") != "created"
+        if has_exited:
+            output = await engine.read_log_tail(name, 400)
+            if state.get("ExitCode"):
+                lines = output.strip().splitlines()
+                last_line = lines[-1] if lines else "?"
+                raise EngineError(f"the helper failed: {last_line}")
+            return output
+        await asyncio.sleep(0.05)
+    raise EngineError("the helper timed out")
 
 
 async def _remove_container(lab: DockerLab, name: str, create_task: asyncio.Task[str]) -> None:
@@ -172,7 +181,8 @@ async def is_process_alive(lab: DockerLab, undo: InstanceUndo) -> bool:
 
 async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
     """Raise EngineError if the target shares its PID namespace, since a helper would affect other processes."""
-    mode = str(((await lab.engine.inspect(target.id)).get("HostConfig") or {}).get("PidMode") or "")
+    host_config = (await lab.engine.inspect(target.id)).get("HostConfig") or {}
+    mode = str(host_config.get("PidMode") or "")
     if mode not in ("", "private"):
         raise EngineError(
             f"{target.service} shares its PID namespace (pid: {mode}), so other processes would be affected"
@@ -182,9 +192,13 @@ async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
 async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:
     """Return the target's data volume, or None if its data is in the container's writable layer."""
     mounts = (await lab.engine.inspect(target.id)).get("Mounts") or []
-    named_volumes = [m for m in mounts if m.get("Type") == "volume" and m.get("RW")]
-    data = [m for m in named_volumes if "data" in str(m.get("Destination", ""))]
-    return str((data or named_volumes)[0]["Name"]) if named_volumes else None
+    volumes = [mount for mount in mounts if mount.get("Type") == "volume" and mount.get("RW")]
+    if not volumes:
+        return None
+    for volume in volumes:
+        if "data" in str(volume.get("Destination", "")):
+            return str(volume["Name"])
+    return str(volumes[0]["Name"])
 
 
 async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:
@@ -196,11 +210,11 @@ async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Avail
     if isinstance(kernel_abilities, Availability):
         return kernel_abilities
     for alternatives in needs:
-        if not any(kernel_abilities.get(name) == "" for name in alternatives):
-            name = alternatives[0]
-            return Availability(
-                ok=False, reason=f"the engine's kernel has no {name}: {kernel_abilities.get(name, 'not probed')}"
-            )
+        is_supported = any(kernel_abilities.get(feature) == "" for feature in alternatives)
+        if not is_supported:
+            feature = alternatives[0]
+            error = kernel_abilities.get(feature, "not probed")
+            return Availability(ok=False, reason=f"the engine's kernel has no {feature}: {error}")
     return Availability(ok=True)
 
 
@@ -217,12 +231,15 @@ async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability
 
 
 async def _probe_kernel(lab: DockerLab) -> dict[str, str]:
-    mark = f"probe{time.monotonic_ns() % 10**6}"
-    output = await run_once(lab, mark, ("probe",), HelperSpec(join="", command=("probe",)))
+    """Run `chx probe`, which prints `FEATURE ok` or `FEATURE no REASON` for each feature."""
+    probe_id = f"probe{time.monotonic_ns() % 10**6}"
+    output = await run_once(lab, probe_id, ("probe",), HelperSpec(join="", command=("probe",)))
     kernel_abilities = {}
     for line in output.splitlines():
-        name, _, rest = line.partition(" ")
-        verdict, _, why = rest.partition(" ")
-        if verdict in ("ok", "no"):
-            kernel_abilities[name] = "" if verdict == "ok" else why or "refused"
+        feature, _, rest = line.partition(" ")
+        verdict, _, reason = rest.partition(" ")
+        if verdict == "ok":
+            kernel_abilities[feature] = ""
+        elif verdict == "no":
+            kernel_abilities[feature] = reason or "refused"
     return kernel_abilities

@@ -53,10 +53,8 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo:
         # Podman does not report which addresses are static, and assigns a new one on reconnect unless one is given.
         keeps_address = await lab.engine.is_podman()
-        return {
-            **build_undo(target),
-            "networks": {name: _read_endpoint(target, n, keeps_address) for name, n in target.networks.items()},
-        }
+        networks = {name: _read_endpoint(target, settings, keeps_address) for name, settings in target.networks.items()}
+        return {**build_undo(target), "networks": networks}
 
     async def apply(self, lab: DockerLab, undo: PartitionUndo) -> None:
         for network in undo["networks"]:
@@ -64,9 +62,9 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
 
     async def check_effect(self, lab: DockerLab, undo: PartitionUndo) -> str:
         facts = await require_instance(lab, undo)
-        still = sorted(set(facts.networks) & set(undo["networks"]))
-        if still:
-            raise NoEffectError(f"{facts.service} is still on {', '.join(still)}")
+        still_connected = sorted(set(facts.networks) & set(undo["networks"]))
+        if still_connected:
+            raise NoEffectError(f"{facts.service} is still on {', '.join(still_connected)}")
         return f"{facts.service} has no network"
 
     async def find_end(self, lab: DockerLab, undo: PartitionUndo) -> str:
@@ -74,7 +72,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
 
     async def revert(self, lab: DockerLab, undo: PartitionUndo) -> None:
         facts = await require_instance(lab, undo)
-        failed: EngineError | None = None
+        last_error: EngineError | None = None
         for name, endpoint in undo["networks"].items():
             present = facts.networks.get(name)
             if present is not None and not _list_missing(present, endpoint):
@@ -85,9 +83,9 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
                 await lab.engine.connect(name, facts.id, **_build_connect_arguments(endpoint))
             except EngineError as error:
                 if "already exists" not in str(error):
-                    failed = error  # a missing network must not stop the container from joining the others
-        if failed is not None:
-            raise failed
+                    last_error = error  # a missing network must not stop the container from joining the others
+        if last_error is not None:
+            raise last_error
 
     async def verify(self, lab: DockerLab, undo: PartitionUndo) -> list[Check]:
         facts = await require_instance(lab, undo)
@@ -95,8 +93,11 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
         for name, endpoint in undo["networks"].items():
             present = facts.networks.get(name)
             missing_parts = _list_missing(present, endpoint) if present is not None else ["the network itself"]
-            state = f"lacks {', '.join(missing_parts)} on {name}" if missing_parts else f"is on {name} with its aliases"
-            checks.append(Check(not missing_parts, f"{facts.service} {state}", final=not missing_parts))
+            if missing_parts:
+                message = f"{facts.service} lacks {', '.join(missing_parts)} on {name}"
+                checks.append(Check(ok=False, message=message, final=False))
+            else:
+                checks.append(Check(ok=True, message=f"{facts.service} is on {name} with its aliases", final=True))
         if facts.started_at != undo["started_at"] and not facts.running:
             return [*checks, Check(ok=True, message=f"{facts.service} is {facts.state_text} (external cause)")]
         return [*checks, *await check_running(lab, undo)]
@@ -104,7 +105,9 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
     def describe_revert(self, undo: PartitionUndo) -> str:
         lines = []
         for name, endpoint in undo["networks"].items():
-            options = [word for alias in endpoint["aliases"] for word in ("--alias", alias)]
+            options = []
+            for alias in endpoint["aliases"]:
+                options += ["--alias", alias]
             if endpoint["ipv4"]:
                 options += ["--ip", endpoint["ipv4"]]
             lines.append(shlex.join(["docker", "network", "connect", *options, name, undo["name"]]))
@@ -117,13 +120,18 @@ def _read_endpoint(target: InstanceFacts, endpoint: Mapping[str, Any], keeps_add
     Args:
         keeps_address: Treat the current address as static.
     """
-    aliases = [a for a in endpoint.get("Aliases") or () if a and not target.id.startswith(a)]
-    ipam = endpoint.get("IPAMConfig") or {}
+    aliases = [alias for alias in endpoint.get("Aliases") or () if alias and not target.id.startswith(alias)]
+    static_addresses = endpoint.get("IPAMConfig") or {}
+    ipv4 = static_addresses.get("IPv4Address")
+    ipv6 = static_addresses.get("IPv6Address")
+    if keeps_address:
+        ipv4 = ipv4 or endpoint.get("IPAddress")
+        ipv6 = ipv6 or endpoint.get("GlobalIPv6Address")
     return {
         "aliases": aliases,
         "links": list(endpoint.get("Links") or ()),
-        "ipv4": ipam.get("IPv4Address") or (endpoint.get("IPAddress") if keeps_address else None) or None,
-        "ipv6": ipam.get("IPv6Address") or (endpoint.get("GlobalIPv6Address") if keeps_address else None) or None,
+        "ipv4": ipv4 or None,
+        "ipv6": ipv6 or None,
         "driver_opt": endpoint.get("DriverOpts") or None,
     }
 
@@ -139,10 +147,11 @@ def _build_connect_arguments(endpoint: Endpoint) -> dict[str, Any]:
     return {k: v for k, v in options.items() if v}
 
 
-def _list_missing(present_networks: Mapping[str, Any], endpoint: Endpoint) -> list[str]:
-    have = set(present_networks.get("Aliases") or ())
-    missing_parts = [f"alias {a}" for a in endpoint["aliases"] if a not in have]
-    address = (present_networks.get("IPAMConfig") or {}).get("IPv4Address") or present_networks.get("IPAddress")
+def _list_missing(present: Mapping[str, Any], endpoint: Endpoint) -> list[str]:
+    """Describe the aliases and the address of `endpoint` that the container's present network settings lack."""
+    present_aliases = set(present.get("Aliases") or ())
+    missing_parts = [f"alias {alias}" for alias in endpoint["aliases"] if alias not in present_aliases]
+    address = (present.get("IPAMConfig") or {}).get("IPv4Address") or present.get("IPAddress")
     if endpoint["ipv4"] and address != endpoint["ipv4"]:
         missing_parts.append(f"address {endpoint['ipv4']}")
     return missing_parts

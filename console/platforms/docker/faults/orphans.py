@@ -28,6 +28,7 @@ MAX_PARALLEL_SCANS = 8
 LARGE_LAB_CONTAINERS = 16
 MAX_PARALLEL_SCANS_LARGE_LAB = 2  # lower, to avoid adding load to a large lab
 SCAN_MARK = "scan"  # used as the injection ID on scan helpers
+_CLOCK_TOLERANCE_S = 1  # a helper may appear to have been created this far in the future
 T = TypeVar("T")
 
 
@@ -52,7 +53,12 @@ async def sweep_helpers(lab: DockerLab, live_ids: Collection[str]) -> Sweep:
     These are helpers that the engine created late, or whose creator crashed.
     """
     rows = await _list_orphaned_rows(lab, live_ids)
-    return [(_build_orphan(row), await _try_removal(remove_helper(lab, row))) for row in rows]
+    swept: Sweep = []
+    for row in rows:
+        orphan = _build_orphan(row)
+        error = await _try_removal(remove_helper(lab, row))
+        swept.append((orphan, error))
+    return swept
 
 
 async def list_orphans(lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> list[Orphan]:
@@ -62,30 +68,34 @@ async def list_orphans(lab: DockerLab, live_ids: Collection[str], containers: Co
     containers = {*containers, *joined_containers}
 
     async def find_unknown_marks(container: InstanceFacts) -> list[Orphan]:
-        return [o for o in await _find_marks(lab, container) if o.injection not in live_ids]
+        return [mark for mark in await _find_marks(lab, container) if mark.injection not in live_ids]
 
-    return await list_orphaned_helpers(lab, live_ids) + await _scan_containers(lab, containers, find_unknown_marks)
+    helpers = await list_orphaned_helpers(lab, live_ids)
+    marks = await _scan_containers(lab, containers, find_unknown_marks)
+    return helpers + marks
 
 
 async def _scan_containers(
-    lab: DockerLab, left_alone: Collection[str], send_request: Callable[[InstanceFacts], Awaitable[list[T]]]
+    lab: DockerLab, skipped_ids: Collection[str], scan: Callable[[InstanceFacts], Awaitable[list[T]]]
 ) -> list[T]:
-    """Run `send_request` for every running container not in `left_alone`, and combine the results."""
+    """Run `scan` for every running container not in `skipped_ids`, and combine the results."""
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
         return []  # without the helper image, no such faults can exist and scanning is impossible
     host_containers = [c for c in await lab.list_reachable() if c.host == lab.host]
-    to_scan = [c for c in host_containers if c.running and c.id not in left_alone]
-    gate = asyncio.Semaphore(
-        MAX_PARALLEL_SCANS if len(to_scan) <= LARGE_LAB_CONTAINERS else MAX_PARALLEL_SCANS_LARGE_LAB
-    )
+    to_scan = [c for c in host_containers if c.running and c.id not in skipped_ids]
+    is_large_lab = len(to_scan) > LARGE_LAB_CONTAINERS
+    semaphore = asyncio.Semaphore(MAX_PARALLEL_SCANS_LARGE_LAB if is_large_lab else MAX_PARALLEL_SCANS)
 
     async def scan_with_limit(container: InstanceFacts) -> list[T]:
-        async with gate:
-            return await send_request(container)
+        async with semaphore:
+            return await scan(container)
 
     async with asyncio.TaskGroup() as group:  # on cancellation, waits for every scan to remove its helper
-        scans = [group.create_task(scan_with_limit(c)) for c in to_scan]
-    return [response for task in scans for response in task.result()]
+        tasks = [group.create_task(scan_with_limit(container)) for container in to_scan]
+    results: list[T] = []
+    for task in tasks:
+        results += task.result()
+    return results
 
 
 async def list_orphaned_helpers(lab: DockerLab, live_ids: Collection[str]) -> list[Orphan]:
@@ -95,77 +105,94 @@ async def list_orphaned_helpers(lab: DockerLab, live_ids: Collection[str]) -> li
 
 async def _list_orphaned_rows(lab: DockerLab, live_ids: Collection[str]) -> list[dict[str, Any]]:
     rows = []
-    lead = await lab.read_clock_lead(lab.host)
+    clock_lead_s = await lab.read_clock_lead(lab.host)
     for row in await _list_helper_rows(lab):
-        orphan = _build_orphan(row)
-        if (
-            orphan.injection not in live_ids
-            and not _may_be_in_use(row, _read_name(row), lead)
-            and not helper_owner.is_owned_elsewhere(row.get("Labels") or {}, lab.folder)
-        ):
+        if _build_orphan(row).injection in live_ids or _may_be_in_use(row, clock_lead_s):
+            continue
+        if not helper_owner.is_owned_elsewhere(_read_labels(row), lab.folder):
             rows.append(row)
     return rows
 
 
 def _build_orphan(row: Mapping[str, Any]) -> Orphan:
-    return Orphan("helper", str(row["Id"]), _read_name(row), str((row.get("Labels") or {}).get(HELPER_LABEL, "")))
+    return Orphan("helper", str(row["Id"]), _read_name(row), str(_read_labels(row).get(HELPER_LABEL, "")))
+
+
+def _read_labels(row: Mapping[str, Any]) -> Mapping[str, Any]:
+    return row.get("Labels") or {}
 
 
 def _read_name(row: Mapping[str, Any]) -> str:
-    return str((row.get("Names") or [row["Id"][:12]])[0]).lstrip("/")
+    """Return a container's name, falling back to its short ID."""
+    names = row.get("Names")
+    name = names[0] if names else row["Id"][:12]
+    return str(name).lstrip("/")
 
 
 async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
     return await lab.engine.list_containers({HELPER_LABEL: None, LAB_LABEL: lab.id})
 
 
-def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
+def _may_be_in_use(row: Mapping[str, Any], clock_lead_s: float) -> bool:
     """Return whether a helper was created recently by a process that is still running.
 
     That process may be about to write it to the journal or read its output.
 
     Args:
-        lead: How many seconds the engine's clock is ahead of the local clock.
+        clock_lead_s: How many seconds the engine's clock is ahead of the local clock.
     """
-    in_use = row.get("State") in ("created", "running") or helper.is_one_shot(name)
-    young = -1 <= time.time() + lead - float(row.get("Created") or 0) < HELPER_GRACE_S
-    return in_use and young and helper_owner.is_maker_alive(row.get("Labels") or {})
+    may_be_needed = row.get("State") in ("created", "running") or helper.is_one_shot(_read_name(row))
+    age_s = time.time() + clock_lead_s - float(row.get("Created") or 0)
+    is_recent = -_CLOCK_TOLERANCE_S <= age_s < HELPER_GRACE_S
+    return may_be_needed and is_recent and helper_owner.is_maker_alive(_read_labels(row))
 
 
 async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
     """Return the IDs of injections that belong to other data directories, and of the containers that they target."""
-    foreign_helpers = [
-        r for r in await _list_helper_rows(lab) if helper_owner.is_owned_elsewhere(r.get("Labels") or {}, lab.folder)
-    ]
-    modes = [str((r.get("HostConfig") or {}).get("NetworkMode", "")) for r in foreign_helpers]
-    joined_ids = {mode.removeprefix("container:") for mode in modes if mode.startswith("container:")}
-    return {str(r["Labels"][HELPER_LABEL]) for r in foreign_helpers}, joined_ids
+    injection_ids = set()
+    container_ids = set()
+    for row in await _list_helper_rows(lab):
+        if not helper_owner.is_owned_elsewhere(_read_labels(row), lab.folder):
+            continue
+        injection_ids.add(str(row["Labels"][HELPER_LABEL]))
+        host_config = row.get("HostConfig") or {}
+        network_mode = str(host_config.get("NetworkMode", ""))
+        if network_mode.startswith("container:"):
+            container_ids.add(network_mode.removeprefix("container:"))
+    return injection_ids, container_ids
 
 
 async def _sweep_container(lab: DockerLab, container: InstanceFacts, live_ids: Collection[str]) -> Sweep:
-    marks = [o for o in await _find_marks(lab, container) if o.injection not in live_ids]
-    orphans = [o for o in marks if not o.unchecked_reason]
-    if not orphans:
-        return [(o, o.unchecked_reason) for o in marks]
+    marks = [mark for mark in await _find_marks(lab, container) if mark.injection not in live_ids]
+    orphans = [mark for mark in marks if not mark.unchecked_reason]
+    if not orphans:  # the container is clean, or its scan failed
+        return [(mark, mark.unchecked_reason) for mark in marks]
     try:
         spec = await _build_scan_spec(lab, container)
-    except EngineError as why:
-        return [(o, str(why)) for o in orphans]
-    sweep: Sweep = []
-    for injection in sorted({o.injection or SCAN_MARK for o in orphans}):
+    except EngineError as spec_error:
+        return [(orphan, str(spec_error)) for orphan in orphans]
+
+    orphans_by_injection: dict[str, list[Orphan]] = {}
+    for orphan in orphans:
+        injection = orphan.injection or SCAN_MARK  # a qdisc has no injection ID
+        orphans_by_injection.setdefault(injection, []).append(orphan)
+
+    swept: Sweep = []
+    for injection in sorted(orphans_by_injection):
         error = await _try_removal(helper.run_once(lab, SCAN_MARK, ("undo", injection), spec))
-        sweep += [(o, error) for o in orphans if (o.injection or SCAN_MARK) == injection]
-    return sweep
+        swept += [(orphan, error) for orphan in orphans_by_injection[injection]]
+    return swept
 
 
 async def _find_marks(lab: DockerLab, container: InstanceFacts) -> list[Orphan]:
     """Return all resources tagged by the console in a container's namespaces and on its volume."""
     try:
-        output = await helper.run_once(lab, SCAN_MARK, ("marks",), await _build_scan_spec(lab, container))
+        spec = await _build_scan_spec(lab, container)
+        output = await helper.run_once(lab, SCAN_MARK, ("marks",), spec)
     except EngineError as error:
         with contextlib.suppress(EngineError):
-            now = await lab.inspect_instance(container.id)
-            if now is None or not now.running or now.started_at != container.started_at:
+            current = await lab.inspect_instance(container.id)
+            if current is None or not current.running or current.started_at != container.started_at:
                 return []  # the container exited during the scan, which removed its namespace
         return [Orphan("unseen", container.id, container.service, unchecked_reason=str(error))]
     return _parse_marks(output, container)
@@ -174,7 +201,10 @@ async def _find_marks(lab: DockerLab, container: InstanceFacts) -> list[Orphan]:
 def _parse_marks(output: str, container: InstanceFacts) -> list[Orphan]:
     """Parse the output of `chx marks`. Each line is an injection ID, `qdisc`, or `file ID`."""
     orphans = []
-    for words in (line.split() for line in output.splitlines() if line.strip()):
+    for line in output.splitlines():
+        words = line.split()
+        if not words:
+            continue
         leftover_kind = words[0] if words[0] in ("qdisc", "file") else "rules"
         injection = words[-1] if leftover_kind != "qdisc" else ""
         orphans.append(Orphan(leftover_kind, container.id, container.service, injection))
@@ -187,9 +217,10 @@ async def _build_scan_spec(lab: DockerLab, container: InstanceFacts) -> helper.H
     return helper.HelperSpec(join=container.id, command=(), binds=(f"{volume}:/fill",) if volume else ())
 
 
-async def _try_removal(work: Any) -> str:
+async def _try_removal(removal: Awaitable[object]) -> str:
+    """Await a removal, and return its error message, or an empty string if it succeeds."""
     try:
-        await work
+        await removal
     except PlatformError as error:
         return str(error)
     return ""

@@ -64,12 +64,15 @@ def add_properties(entry: Sequence[str], command: Sequence[str], properties: Seq
     For `sh -c "... exec go-ycsb run ..."`, they are appended to the script. Otherwise, they become extra arguments.
     """
     words = [*entry, *command]
-    flags = [word for p in properties for word in ("-p", p)]
-    if len(words) >= 3 and words[0].rsplit("/", 1)[-1] in ("sh", "bash", "ash") and "-c" in words[:-1]:
+    flags = []
+    for assignment in properties:
+        flags += ["-p", assignment]
+    is_shell = len(words) >= 3 and words[0].rsplit("/", 1)[-1] in ("sh", "bash", "ash")
+    if is_shell and "-c" in words[:-1]:
         if not command or "go-ycsb" not in command[-1]:
             raise EngineError("the load generator is not running go-ycsb")
-        last = command[-1].rsplit(";", 1)[-1].strip()  # skip the load phase, since the records already exist
-        return [*command[:-1], f"{last} {' '.join(flags)}"]
+        run_phase = command[-1].rsplit(";", 1)[-1].strip()  # skip the load phase, since the records already exist
+        return [*command[:-1], f"{run_phase} {' '.join(flags)}"]
     if not any("go-ycsb" in word for word in words):
         raise EngineError("the load generator is not running go-ycsb")
     return [*command, *flags]

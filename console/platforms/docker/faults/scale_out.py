@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import re
 import shlex
 from collections.abc import Mapping
@@ -147,5 +146,8 @@ async def _choose_host(lab: DockerLab, target: InstanceFacts, spec: InjectionSpe
         if address := await find_free_address(lab.engine, network, taken_hosts):
             return address
         raise EngineError(f"the network {network} has no static IP address available for a new store")
-    names = (f"{Role.STORE.traits.family}{number}" for number in itertools.count(1))
-    return next(name for name in names if name not in taken_hosts)
+    family = Role.STORE.traits.family
+    number = 1
+    while f"{family}{number}" in taken_hosts:
+        number += 1
+    return f"{family}{number}"

@@ -32,6 +32,7 @@ from .held_fault import HeldFault
 
 _DROP_MECHANISM = "iptables DROP to and from {}, in the target's namespace"
 _DIRECTION_WORDS = ("in", "out", "both")
+_LOCAL_ADDRESSES = ("127.0.0.1", "0.0.0.0", "::1", "::")  # noqa: S104 - these never identify another host
 
 
 class ShapingUndo(helper.HelperUndo):
@@ -63,8 +64,8 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
         await helper.start_helper(lab, undo, helper.HelperSpec(join=undo["container"], command=command))
 
     async def check_effect(self, lab: DockerLab, undo: ShapingUndo) -> str:
-        absent = "no fault rules found in the target's namespace"
-        lines = await held_fault.check_effect(lab, undo, _hold(undo), absent)
+        absent_message = "no fault rules found in the target's namespace"
+        lines = await held_fault.check_effect(lab, undo, _build_held_fault(undo), absent_message)
         return f"{self.spec.title.lower()} is active ({len(lines)} lines in the namespace of {undo['service']})"
 
     async def find_end(self, lab: DockerLab, undo: ShapingUndo) -> str:
@@ -72,7 +73,7 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
 
     async def revert(self, lab: DockerLab, undo: ShapingUndo) -> None:
         if await helper.is_process_alive(lab, undo):
-            await held_fault.revert(lab, undo, _hold(undo))
+            await held_fault.revert(lab, undo, _build_held_fault(undo))
         else:
             await lab.engine.remove(helper.build_helper_name(undo["id"]))
 
@@ -82,14 +83,14 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
             raise TargetGoneError(
                 f"{undo['name']} exited, which removed its namespace: {facts.state_text} (external cause)"
             )
-        clean = f"no fault rules or qdiscs in {undo['service']}'s namespace"
-        return await held_fault.verify(lab, undo, _hold(undo), clean)
+        clean_message = f"no fault rules or qdiscs in {undo['service']}'s namespace"
+        return await held_fault.verify(lab, undo, _build_held_fault(undo), clean_message)
 
     def describe_revert(self, undo: ShapingUndo) -> str:
         return f"removing this fault's iptables chain and qdisc from the network namespace of {undo['name']}"
 
 
-def _hold(undo: ShapingUndo) -> HeldFault:
+def _build_held_fault(undo: ShapingUndo) -> HeldFault:
     spec = helper.HelperSpec(join=undo["container"], command=())
     return HeldFault(show=("show", undo["id"]), revert=("undo", undo["id"]), spec=spec)
 
@@ -104,17 +105,22 @@ def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFact
     Raises PlatformError if there are none, if the address of an instance on another host is unknown, or if an address
     is shared with a container that should not be affected.
     """
-    peers = [o for o in other_instances if o.id != target.id]
+    peers = [instance for instance in other_instances if instance.id != target.id]
     for peer in peers:
         if peer.running and peer.host != target.host and not _list_reached(target, peer):
             raise EngineError(
                 f"cannot partition {target.service} from {peer.service} on {peer.host}, whose address is unknown: "
                 f"advertise an IP address, or add it to the extra_hosts of {target.service}"
             )
-    addresses = {a for peer in peers for a in _list_reached(target, peer)}
+
+    addresses: set[str] = set()
+    for peer in peers:
+        addresses |= _list_reached(target, peer)
     if not addresses:
         raise EngineError(f"no container to partition {target.service} from: none has an address on its networks")
-    bystanders = [o for o in spec.others if o.id != target.id and o.id not in {m.id for m in peers}]
+
+    peer_ids = {peer.id for peer in peers}
+    bystanders = [other for other in spec.others if other.id != target.id and other.id not in peer_ids]
     for bystander in bystanders:
         if shared_addresses := addresses & _list_reached(target, bystander):
             raise EngineError(
@@ -130,18 +136,24 @@ def _list_reached(target: InstanceFacts, peer: InstanceFacts) -> set[str]:
     These are its addresses on shared networks. For a container on another host, they are its advertised addresses,
     resolved through the target's hosts file.
     """
-    shared_addresses = {
-        address
-        for name, endpoint in peer.networks.items()
-        if name in target.networks
-        and (address := read_ipv4_address(endpoint))
-        and (peer.host == target.host or endpoint.get("NetworkID") == target.networks[name].get("NetworkID"))
-    }
-    if shared_addresses or peer.host == target.host:
+    is_same_host = peer.host == target.host
+    shared_addresses = set()
+    for name, endpoint in peer.networks.items():
+        if name not in target.networks:
+            continue
+        # Networks on different hosts can have the same name without being the same network.
+        is_same_network = is_same_host or endpoint.get("NetworkID") == target.networks[name].get("NetworkID")
+        address = read_ipv4_address(endpoint)
+        if address and is_same_network:
+            shared_addresses.add(address)
+    if shared_addresses or is_same_host:
         return shared_addresses
-    hosts = {get_host(a) for a in list_advertised_addresses(peer.command)}
-    hosts = {target.extra_hosts.get(name, name) for name in hosts or {peer.service}}
-    return {h for h in hosts if is_ip_address(h) and h not in ("127.0.0.1", "0.0.0.0", "::1", "::")}  # noqa: S104
+
+    advertised_hosts = {get_host(address) for address in list_advertised_addresses(peer.command)}
+    if not advertised_hosts:
+        advertised_hosts = {peer.service}
+    resolved_hosts = {target.extra_hosts.get(host, host) for host in advertised_hosts}
+    return {host for host in resolved_hosts if is_ip_address(host) and host not in _LOCAL_ADDRESSES}
 
 
 class Cut(NamespaceFault):
@@ -149,7 +161,8 @@ class Cut(NamespaceFault):
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         direction = _get_direction(spec) if self.spec.kind == FaultWord.ONE_WAY else "both"
-        return ["drop", direction, list_addresses(target, list_cut_off(self.spec.kind, target, spec), spec)]
+        far_side = list_cut_off(self.spec.kind, target, spec)
+        return ["drop", direction, list_addresses(target, far_side, spec)]
 
 
 class DomainPartition(NamespaceFault):
@@ -162,10 +175,11 @@ class DomainPartition(NamespaceFault):
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         inside, _ = spec.split_by_domain()
-        peers = [each for each in inside if each.id != target.id]
+        peers = [instance for instance in inside if instance.id != target.id]
         if not peers:
             return ["drop", "both", "all"]
-        return ["drop", "both", ",".join(exclude_addresses(list_addresses(target, peers, spec).split(",")))]
+        peer_addresses = list_addresses(target, peers, spec).split(",")
+        return ["drop", "both", ",".join(exclude_addresses(peer_addresses))]
 
 
 def exclude_addresses(addresses: Iterable[str]) -> list[str]:
@@ -178,10 +192,12 @@ def exclude_addresses(addresses: Iterable[str]) -> list[str]:
         excluded = ip_network(address)
         if not isinstance(excluded, IPv4Network):
             continue
-        for block in [each for each in blocks if excluded.subnet_of(each)]:
+        containing_blocks = [block for block in blocks if excluded.subnet_of(block)]
+        for block in containing_blocks:
             blocks.remove(block)
             blocks += block.address_exclude(excluded)
-    return [str(block) for block in sorted(blocks, key=lambda block: (-block.prefixlen, block))]
+    blocks.sort(key=lambda block: (-block.prefixlen, block))
+    return [str(block) for block in blocks]
 
 
 class PacketLoss(NamespaceFault):
@@ -246,9 +262,13 @@ class Bandwidth(NamespaceFault):
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """Describe the expected symptoms, or report none if the current traffic is below the limit."""
-        stats = [container.stats for t in targets if (container := cluster.instances.get(t)) is not None]
+        byte_rates = []
+        for target in targets:
+            container = cluster.instances.get(target)
+            if container is not None and container.stats is not None:
+                byte_rates.append(container.stats.tx_rate or 0.0)
         # Convert to kbit/s, the unit of the limit.
-        sent_kbit = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000
+        sent_kbit = max(byte_rates, default=0.0) * 8 / 1000
         if 0 < sent_kbit < params["rate"]:
             return f"none currently: {' and '.join(targets)} sent {sent_kbit:,.0f} kbit/s, less than the cap"
         return super().predict_signs(cluster, targets, params)
