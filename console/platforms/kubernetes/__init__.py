@@ -20,8 +20,10 @@ def _build_address(options: GivenOptions) -> str:
     is_cluster_of_pods = cluster and not options.get("project")  # --cluster also applies to Compose projects
     if not ("kube" in options or namespace or is_cluster_of_pods):
         return ""
-    names_another = any(options.get(name) for name in ("docker_host", "engines", "pd", "project"))
-    if names_another or (options.get("sim") and (context or namespace or cluster)):
+    names_other_platform = any(options.get(name) for name in ("docker_host", "engines", "pd", "project"))
+    names_real_cluster = context or namespace or cluster
+    conflicts_with_simulator = options.get("sim") and names_real_cluster
+    if names_other_platform or conflicts_with_simulator:
         raise OpenError(
             "--kube, --namespace and --cluster cannot be combined with other cluster options", ExitCode.USAGE
         )

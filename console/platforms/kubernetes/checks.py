@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec import Struct
@@ -39,24 +40,27 @@ class Permission(Struct, frozen=True):
     group: str = ""
 
 
+def _build_chaos_permissions(resources: Iterable[str], verbs: Sequence[str], purpose: str) -> tuple[Permission, ...]:
+    """Return a permission for every verb on every Chaos Mesh resource."""
+    permissions = []
+    for resource in resources:
+        permissions += [Permission(verb, resource, purpose, CHAOS_GROUP) for verb in verbs]
+    return tuple(permissions)
+
+
 OBJECT_KINDS = (*CHAOS_KINDS, PodClockSkew())
-_USED_CHAOS = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in OBJECT_KINDS})
+_CHAOS_RESOURCES = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in OBJECT_KINDS})
+_CHAOS_VERBS = ("get", "list", "create", "patch", "delete")
 NEEDED_PERMISSIONS: tuple[Permission, ...] = (
     *(Permission(verb, "pods", "cannot observe the cluster") for verb in ("get", "list", "watch")),
     Permission("delete", "pods", "cannot inject stop"),
     Permission("get", "pods/log", "cannot read client metrics or logs"),
     Permission("get", "namespaces", f"cannot read the label {to_kube_label(ALLOW_LABEL)}, so faults are not allowed"),
-    *(
-        Permission(verb, resource, "cannot inject this fault type", CHAOS_GROUP)
-        for resource in _USED_CHAOS
-        for verb in ("get", "list", "create", "patch", "delete")
-    ),
+    *_build_chaos_permissions(_CHAOS_RESOURCES, _CHAOS_VERBS, "cannot inject this fault type"),
 )
 # Optional. Without these, a fault that a node cannot apply must be removed manually.
-WITHDRAWAL_PERMISSIONS = tuple(
-    Permission(verb, resource, "a fault that a node cannot apply locks the lab", CHAOS_GROUP)
-    for resource in POD_RESOURCE_BY_KIND.values()
-    for verb in ("get", "patch")
+WITHDRAWAL_PERMISSIONS = _build_chaos_permissions(
+    POD_RESOURCE_BY_KIND.values(), ("get", "patch"), "a fault that a node cannot apply locks the lab"
 )
 PROXY_PERMISSIONS = (
     Permission("get", "pods/proxy", "cannot query PD or stores"),
@@ -76,21 +80,28 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     """Check permissions, consent and every fault type. Raises PlatformError if the API server does not respond."""
     version = read_mapping(await lab.pods.api.request("GET", "/version"))
     server_text = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
-    ways = (*PROXY_PERMISSIONS, *CLIENT_PERMISSIONS) if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
-    permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
-    missing = [r for r, is_allowed in zip(permissions, await _review(lab, permissions), strict=True) if not is_allowed]
-    all_there = DoctorCheck("rights", ok=True, message=f"all {len(permissions)} required permissions granted")
-    checks = [DoctorCheck("kubernetes", ok=True, message=server_text), *(_describe_permissions(missing) or [all_there])]
-    if any(r.resource == "pods" and r.verb != "delete" for r in missing):
+    checks = [DoctorCheck("kubernetes", ok=True, message=server_text)]
+
+    permissions = _list_permissions(lab)
+    missing = await _list_missing_permissions(lab, permissions)
+    if missing:
+        checks += _describe_permissions(missing)
+    else:
+        checks.append(DoctorCheck("rights", ok=True, message=f"all {len(permissions)} required permissions granted"))
+    cannot_read_pods = any(permission.resource == "pods" and permission.verb != "delete" for permission in missing)
+    if cannot_read_pods:
         return checks
+
     pods = await lab.list_instances()
-    count = {role: sum(p.role is role for p in pods) for role in (Role.PD, Role.STORE, Role.LOAD)}
-    text = f"{count[Role.PD]} PD members, {count[Role.STORE]} stores and {count[Role.LOAD]} load clients"
-    if not count[Role.PD] or not count[Role.STORE]:
-        return [*checks, await _explain_missing_pods(lab, text)]
-    checks += [DoctorCheck("pods", ok=True, message=text), _check_permission(lab)]
+    counts = Counter(pod.role for pod in pods)
+    pods_text = f"{counts[Role.PD]} PD members, {counts[Role.STORE]} stores and {counts[Role.LOAD]} load clients"
+    if not counts[Role.PD] or not counts[Role.STORE]:
+        return [*checks, await _explain_missing_pods(lab, pods_text)]
+
     return [
         *checks,
+        DoctorCheck("pods", ok=True, message=pods_text),
+        _check_allow_label(lab),
         _check_zones(pods),
         *await _check_kinds(lab, pods),
         await _check_runtime(lab),
@@ -98,7 +109,14 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     ]
 
 
-async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]:
+def _list_permissions(lab: KubeLab) -> tuple[Permission, ...]:
+    """Return the permissions to check. Pods are reached through the API server's proxy, or through tunnels with TLS."""
+    if lab.pods.bridge.tls.context is None:
+        return (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *PROXY_PERMISSIONS, *CLIENT_PERMISSIONS)
+    return (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *TUNNEL_PERMISSIONS)
+
+
+async def _list_missing_permissions(lab: KubeLab, permissions: Sequence[Permission]) -> list[Permission]:
     async def is_allowed(permission: Permission) -> bool:
         resource, _, subresource = permission.resource.partition("/")
         attributes = {
@@ -115,25 +133,33 @@ async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]
         response = read_mapping(await lab.pods.api.request("POST", REVIEWS_PATH, body))
         return read_mapping(response.get("status")).get("allowed") is True
 
-    return list(await asyncio.gather(*(is_allowed(r) for r in permissions)))
+    results = await asyncio.gather(*(is_allowed(permission) for permission in permissions))
+    return [permission for permission, is_granted in zip(permissions, results, strict=True) if not is_granted]
 
 
 def _describe_permissions(missing_permissions: Sequence[Permission]) -> list[DoctorCheck]:
-    by_resource: dict[tuple[str, str, str], list[str]] = {}
+    """Return one check for each resource and purpose, with the RBAC rule that grants the missing verbs."""
+    grouped: dict[tuple[str, str, str], list[Permission]] = {}
     for permission in missing_permissions:
-        by_resource.setdefault((permission.group, permission.resource, permission.purpose), []).append(permission.verb)
-    return [
-        DoctorCheck(
-            "rights",
-            None if Permission(verbs[0], resource, purpose, group) in _OPTIONAL_PERMISSIONS else False,
-            f"{purpose}: missing permission to {', '.join(verbs)} {resource}",
-            f'{{apiGroups: ["{group}"], resources: [{resource}], verbs: [{", ".join(verbs)}]}}; all: {ROLE_FILE}',
+        key = (permission.group, permission.resource, permission.purpose)
+        grouped.setdefault(key, []).append(permission)
+
+    checks = []
+    for (group, resource, purpose), permissions in grouped.items():
+        verbs = ", ".join(permission.verb for permission in permissions)
+        is_optional = permissions[0] in _OPTIONAL_PERMISSIONS
+        checks.append(
+            DoctorCheck(
+                "rights",
+                ok=None if is_optional else False,
+                message=f"{purpose}: missing permission to {verbs} {resource}",
+                remedy=f'{{apiGroups: ["{group}"], resources: [{resource}], verbs: [{verbs}]}}; all: {ROLE_FILE}',
+            )
         )
-        for (group, resource, purpose), verbs in by_resource.items()
-    ]
+    return checks
 
 
-async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
+async def _explain_missing_pods(lab: KubeLab, pods_text: str) -> DoctorCheck:
     """Explain why no cluster was found. A nonexistent namespace also returns an empty pod list."""
     location = f"the namespace {lab.pods.namespace}"
     try:
@@ -147,12 +173,12 @@ async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
     return DoctorCheck(
         "pods",
         ok=False,
-        message=f"{location} has {text}{cluster_text}",
+        message=f"{location} has {pods_text}{cluster_text}",
         remedy="specify another: --namespace NS, --cluster NAME",
     )
 
 
-def _check_permission(lab: KubeLab) -> DoctorCheck:
+def _check_allow_label(lab: KubeLab) -> DoctorCheck:
     label = to_kube_label(ALLOW_LABEL)
     if lab.pods.permissions.get(ALLOW_LABEL, "").lower() == "true":
         return DoctorCheck("permission", ok=True, message=f"the namespace has the label {label}=true")
@@ -171,32 +197,38 @@ def _check_zones(pods: Sequence[InstanceFacts]) -> DoctorCheck:
 
 async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[DoctorCheck]:
     """Submit a Chaos Mesh object for each fault type as a dry run. Nothing is injected."""
-    target = next((p for p in pods if p.role is Role.STORE), None)
-    if target is None:
+    stores = [pod for pod in pods if pod.role is Role.STORE]
+    if not stores:
         return []
+    target = stores[0]
 
     async def try_kind(kind: ChaosFault) -> str:
-        defaults = {p.name: p.default for p in kind.spec.params}
+        defaults = {param.name: param.default for param in kind.spec.params}
         try:
             await kind.plan(lab, target, InjectionSpec("doctor", defaults, TRIED_DURATION_S, pods))
         except PlatformError as error:
             return _NO_WEBHOOK if "failed calling webhook" in str(error) else str(error)
         return ""
 
-    errors = dict(zip(OBJECT_KINDS, await asyncio.gather(*(try_kind(k) for k in OBJECT_KINDS)), strict=True))
-    fine = [kind.spec.kind for kind, reason in errors.items() if not reason]
-    checks = [DoctorCheck("faults", ok=True, message=f"accepted in a dry run: {', '.join(fine)}")] if fine else []
-    reasons: dict[str, list[str]] = {}
-    for kind, reason in errors.items():
-        if reason:
-            reasons.setdefault(reason, []).append(kind.spec.kind)
-    if reasons.pop(_NO_WEBHOOK, None):
+    errors = await asyncio.gather(*(try_kind(kind) for kind in OBJECT_KINDS))
+    accepted_kinds = []
+    kinds_by_error: dict[str, list[str]] = {}
+    for kind, error in zip(OBJECT_KINDS, errors, strict=True):
+        if error:
+            kinds_by_error.setdefault(error, []).append(kind.spec.kind)
+        else:
+            accepted_kinds.append(kind.spec.kind)
+
+    checks = []
+    if accepted_kinds:
+        checks.append(DoctorCheck("faults", ok=True, message=f"accepted in a dry run: {', '.join(accepted_kinds)}"))
+    if _NO_WEBHOOK in kinds_by_error:
         remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
         checks.append(DoctorCheck("faults", ok=False, message=_NO_WEBHOOK, remedy=remedy))
-    return [
-        *checks,
-        *(DoctorCheck("faults", None, f"{', '.join(kinds)}: {reason}") for reason, kinds in reasons.items()),
-    ]
+    for error, kinds in kinds_by_error.items():
+        if error != _NO_WEBHOOK:
+            checks.append(DoctorCheck("faults", ok=None, message=f"{', '.join(kinds)}: {error}"))
+    return checks
 
 
 async def _check_runtime(lab: KubeLab) -> DoctorCheck:
@@ -208,15 +240,25 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
     except PlatformError:
         hint = "comparing it with the node runtime requires permissions on nodes and its namespace"
         return DoctorCheck("chaos-daemon", None, hint)
-    statuses = [read_mapping(read_mapping(n).get("status")) for n in read_list(nodes.get("items"))]
-    versions = [str(read_mapping(s.get("nodeInfo")).get("containerRuntimeVersion", "")) for s in statuses]
-    runtimes = sorted({v.partition(":")[0].replace("-", "") for v in versions} - {""})  # "cri-o" becomes "crio"
+    runtimes = _list_node_runtimes(nodes)
     expected = _read_expected_runtime(daemon)
     text = f"it expects {expected}, the nodes run {', '.join(runtimes) or 'an unknown runtime'}"
-    if any(r != expected for r in runtimes):
+    if any(runtime != expected for runtime in runtimes):
         remedy = f"helm upgrade chaos-mesh ... --set chaosDaemon.runtime={runtimes[0]}"
         return DoctorCheck("chaos-daemon", ok=False, message=text, remedy=remedy)
     return DoctorCheck("chaos-daemon", ok=True, message=text)
+
+
+def _list_node_runtimes(nodes: Mapping[str, Any]) -> list[str]:
+    """Return the nodes' distinct container runtimes, named as chaos-daemon names them."""
+    runtimes = set()
+    for node in read_list(nodes.get("items")):
+        status = read_mapping(read_mapping(node).get("status"))
+        version = str(read_mapping(status.get("nodeInfo")).get("containerRuntimeVersion", ""))
+        name, _, _ = version.partition(":")
+        if runtime := name.replace("-", ""):  # "cri-o" becomes "crio"
+            runtimes.add(runtime)
+    return sorted(runtimes)
 
 
 async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
@@ -230,9 +272,13 @@ async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
         namespace = read_mapping(await lab.pods.api.request("GET", f"/api/v1/namespaces/{lab.pods.namespace}"))
     except PlatformError:
         return []
-    settings = [e for c in _list_containers(controller) for e in read_list(c.get("env"))]
-    filter_annotation = read_mapping(read_mapping(namespace.get("metadata")).get("annotations")).get(FILTER_ANNOTATION)
-    if filter_annotation == "enabled" or {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} not in settings:
+
+    variables: list[Any] = []
+    for container in _list_containers(controller):
+        variables += read_list(container.get("env"))
+    is_filter_enabled = {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} in variables
+    annotations = read_mapping(read_mapping(namespace.get("metadata")).get("annotations"))
+    if not is_filter_enabled or annotations.get(FILTER_ANNOTATION) == "enabled":
         return []
     remedy = f"kubectl annotate namespace {lab.pods.namespace} {FILTER_ANNOTATION}=enabled"
     return [
@@ -248,6 +294,8 @@ def _list_containers(workload: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def _read_expected_runtime(daemon: Mapping[str, Any]) -> str:
-    containers = _list_containers(daemon)
-    words = [str(w) for c in containers for key in ("command", "args") for w in read_list(c.get(key))]
+    words = []
+    for container in _list_containers(daemon):
+        for key in ("command", "args"):
+            words += [str(word) for word in read_list(container.get(key))]
     return read_flags(words).get("--runtime", "docker")

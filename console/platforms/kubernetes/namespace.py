@@ -106,15 +106,25 @@ class KubePods:
         A local port is opened for each pod's health port.
         """
         pods_by_key = {self._get_key(pod): pod for pod in pods}
-        read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in pods_by_key.items()}
-        own_pods = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
-        self._pods = {f.id: pods_by_key[key] for key, f in own_pods.items()}
+        own_pods = {}
+        for key, pod in pods_by_key.items():
+            facts = self._facts.get(key) or parse_pod(pod, self.permissions)
+            if facts.role is not Role.OTHER and self.cluster in ("", facts.project):
+                own_pods[key] = facts
+        self._pods = {facts.id: pods_by_key[key] for key, facts in own_pods.items()}
         allow_files_for(len(own_pods))
-        for node in {f.host for f in own_pods.values() if not f.zone} - self._labels_by_node.keys():
+
+        nodes_without_zone = {facts.host for facts in own_pods.values() if not facts.zone}
+        for node in nodes_without_zone - self._labels_by_node.keys():
             if not await self.read_node_labels(node):
                 break  # the remaining lookups would fail too
-        self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in own_pods.items()}
-        return sorted(self._facts.values(), key=lambda f: natural_sort_key(f.service))
+
+        published_pods = {}
+        for key, facts in own_pods.items():
+            is_complete = facts.published and facts.zone
+            published_pods[key] = facts if is_complete else await self._publish(facts)
+        self._facts = published_pods
+        return sorted(self._facts.values(), key=lambda facts: natural_sort_key(facts.service))
 
     def _get_key(self, pod: Mapping[str, Any]) -> tuple[str, ...]:
         """Return a cache key that changes whenever the pod or the namespace's labels change."""

@@ -10,7 +10,7 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
@@ -130,8 +130,17 @@ def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = 
 
 def list_files() -> list[Path]:
     """Return the existing kubeconfig files from KUBECONFIG, or the default `~/.kube/config`."""
-    named_paths = [Path(p) for p in os.environ.get("KUBECONFIG", "").split(os.pathsep) if p]
-    return [p.absolute() for p in (named_paths or [Path.home() / ".kube" / "config"]) if text_file.has_file(p)]
+    paths = [Path(name) for name in os.environ.get("KUBECONFIG", "").split(os.pathsep) if name]
+    if not paths:
+        paths = [Path.home() / ".kube" / "config"]
+    return [path.absolute() for path in paths if text_file.has_file(path)]
+
+
+class _RawEntry(NamedTuple):
+    """An unvalidated context, cluster or user."""
+
+    content: Any
+    folder: Path  # the directory of the file that defines it
 
 
 class _MergedFiles:
@@ -140,7 +149,7 @@ class _MergedFiles:
     def __init__(self, files: Sequence[Path]) -> None:
         self.files = tuple(files)
         self.current_context = ""
-        self.entries: dict[tuple[str, str], tuple[Any, Path]] = {}  # (entry, directory) by kind and name
+        self.entries: dict[tuple[str, str], _RawEntry] = {}  # by kind and name
         for file in files:
             try:
                 self._add_file(file)
@@ -153,7 +162,8 @@ class _MergedFiles:
         if not isinstance(content, dict):
             raise ValueError("not a kubeconfig: expected clusters, users and contexts")
         self.current_context = self.current_context or str(content.get("current-context") or "")
-        entries: dict[tuple[str, str], tuple[Any, Path]] = {}
+
+        entries: dict[tuple[str, str], _RawEntry] = {}
         for kind in ("context", "cluster", "user"):
             listed_entries = content.get(f"{kind}s") or []
             if not isinstance(listed_entries, list):
@@ -162,14 +172,14 @@ class _MergedFiles:
                 name = str(entry.get("name", ""))
                 if (kind, name) in entries:
                     raise ValueError(f"duplicate {kind} name {name!r}")
-                entries[kind, name] = entry.get(kind) or {}, file.parent
-        self.entries = entries | self.entries
+                entries[kind, name] = _RawEntry(entry.get(kind) or {}, file.parent)
+        self.entries = entries | self.entries  # entries from earlier files win
 
     def read_entry(self, kind: str, name: str, shape: type[T]) -> tuple[T, Path]:
         """Return an entry and its directory. An unknown name gives an empty entry. Raises ValueError."""
-        entry, folder = self.entries.get((kind, name), ({}, Path()))
+        entry = self.entries.get((kind, name), _RawEntry({}, Path()))
         try:
-            return msgspec.convert(_drop_nulls(entry), shape), folder
+            return msgspec.convert(_drop_nulls(entry.content), shape), entry.folder
         except msgspec.ValidationError as error:
             raise ValueError(f"the {kind} {name!r}: {str(error).replace('`$.', '`')}") from error
 
@@ -179,43 +189,53 @@ def decode_document(text: str) -> Any:
     try:
         return json_text.decode_json(text.encode(), caps.KUBECONFIG)
     except ValueError:
-        return next((value for value, _ in yaml_text.decode_yaml_documents(text, caps.KUBECONFIG)), None)
+        documents = yaml_text.decode_yaml_documents(text, caps.KUBECONFIG)
+        if not documents:
+            return None
+        value, _ = documents[0]
+        return value
 
 
 def _drop_nulls(value: Any) -> Any:
     if isinstance(value, Mapping):
         return {name: _drop_nulls(item) for name, item in value.items() if item is not None}
-    return [_drop_nulls(item) for item in value] if isinstance(value, list) else value
+    if isinstance(value, list):
+        return [_drop_nulls(item) for item in value]
+    return value
 
 
-def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAccess:
+def _choose_access(merged: _MergedFiles, context_name: str, namespace: str) -> KubeAccess:
     """Validate a context and return its connection settings. Raises ValueError."""
-    if not chosen:
+    if not context_name:
         raise ValueError("current-context is not set; specify one with --kube CONTEXT")
-    if ("context", chosen) not in merged.entries:
+    if ("context", context_name) not in merged.entries:
         known_contexts = ", ".join(sorted(name for kind, name in merged.entries if kind == "context")) or "none"
-        raise ValueError(f"context {chosen!r} not found (available: {known_contexts})")
-    context = read_mapping(merged.entries["context", chosen][0])
+        raise ValueError(f"context {context_name!r} not found (available: {known_contexts})")
+
+    context = read_mapping(merged.entries["context", context_name].content)
     cluster_name = str(context.get("cluster") or "")
     user_name = str(context.get("user") or "")
     cluster, cluster_folder = merged.read_entry("cluster", cluster_name, ClusterEntry)
     user, user_folder = merged.read_entry("user", user_name, UserEntry)
+
     if not cluster.server:
-        raise ValueError(f"context {chosen!r} references cluster {cluster_name!r}, which has no server")
+        raise ValueError(f"context {context_name!r} references cluster {cluster_name!r}, which has no server")
     server = _parse_server(cluster.server)
     if server.startswith("https:"):
         if user_name and ("user", user_name) not in merged.entries:
-            raise ValueError(f"context {chosen!r} references undefined user {user_name!r}")
-        if cluster.insecure_skip_tls_verify and (cluster.certificate_authority or cluster.certificate_authority_data):
+            raise ValueError(f"context {context_name!r} references undefined user {user_name!r}")
+        has_authority = cluster.certificate_authority or cluster.certificate_authority_data
+        if cluster.insecure_skip_tls_verify and has_authority:
             raise ValueError("insecure-skip-tls-verify and certificate-authority are mutually exclusive")
-    if flaw := _find_flaw(user):
-        raise ValueError(f"the user {user_name!r}: {flaw}")
+    if problem := _find_user_problem(user):
+        raise ValueError(f"the user {user_name!r}: {problem}")
     namespace = namespace or str(context.get("namespace") or "default")
     if not _NAMESPACE_PATTERN.fullmatch(namespace):
         raise ValueError(f"{namespace!r} is not a valid namespace name")
+
     proxy = choose_proxy(server, cluster.proxy_url)
     return KubeAccess(
-        context=chosen,
+        context=context_name,
         server=server,
         namespace=namespace,
         proxy=proxy,
@@ -229,42 +249,56 @@ def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAcc
 
 def _parse_server(text: str) -> str:
     """Return the API server's base URL. As in kubectl, the scheme defaults to HTTP. Raises ValueError."""
-    try:
-        parts = urlsplit(text.strip() if "://" in text else f"http://{text.strip()}")
-        is_valid = parts.scheme in ("http", "https") and bool((parts.hostname or "").encode("idna")) and parts.port != 0
-    except ValueError:
-        is_valid = False
-    if not is_valid or " " in parts.netloc or not text.strip().isprintable():
-        raise ValueError(f"server must have the form https://HOST:PORT, not {text.rpartition('@')[2]!r}")
+    url = text.strip()
+    if "://" not in url:
+        url = f"http://{url}"
+    if not _is_valid_server(url):
+        _, _, without_credentials = text.rpartition("@")
+        raise ValueError(f"server must have the form https://HOST:PORT, not {without_credentials!r}")
+    parts = urlsplit(url)
     if "@" in parts.netloc:
         raise ValueError("credentials in the server URL are not supported; use username and password")
     return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
 
 
-def _find_flaw(user: UserEntry) -> str:
+def _is_valid_server(url: str) -> bool:
+    try:  # each of these raises ValueError for an invalid part
+        parts = urlsplit(url)
+        encoded_host = (parts.hostname or "").encode("idna")
+        port = parts.port
+    except ValueError:
+        return False
+    if parts.scheme not in ("http", "https") or not encoded_host or port == 0:
+        return False
+    return " " not in parts.netloc and url.isprintable()
+
+
+def _find_user_problem(user: UserEntry) -> str:
     """Return why a user entry is invalid or unsupported, or an empty string."""
+    has_token = user.token or user.token_file
+    if has_token and user.username:
+        return "token and username are mutually exclusive"
+
+    has_certificate = user.client_certificate or user.client_certificate_data
+    has_key = user.client_key or user.client_key_data
+    if has_certificate and not has_key:
+        return "client-certificate requires a client-key"
+
+    has_impersonation_details = user.as_uid or user.as_groups or user.as_user_extra
+    if has_impersonation_details and not user.as_user:
+        return "as-uid, as-groups and as-user-extra need a user in `as`"
+
     plugin = user.exec
     provider = user.auth_provider
-    has_certificate = user.client_certificate or user.client_certificate_data
-    flaws = (
-        ((user.token or user.token_file) and user.username, "token and username are mutually exclusive"),
-        (has_certificate and not (user.client_key or user.client_key_data), "client-certificate requires a client-key"),
-        (
-            (user.as_uid or user.as_groups or user.as_user_extra) and not user.as_user,
-            "as-uid, as-groups and as-user-extra need a user in `as`",
-        ),
-        (plugin and provider, "exec and auth-provider are mutually exclusive"),
-        (plugin and not plugin.command, "exec has no command"),
-        (
-            plugin and plugin.api_version not in PLUGIN_VERSIONS,
-            f"exec apiVersion {plugin and plugin.api_version!r} is not supported; use {PLUGIN_VERSIONS[0]}",
-        ),
-        (
-            provider and provider.name != "oidc",
-            f"auth-provider {provider and provider.name!r} is not supported here or by kubectl; use its exec plugin",
-        ),
-    )
-    return next((message for is_found, message in flaws if is_found), "")
+    if plugin and provider:
+        return "exec and auth-provider are mutually exclusive"
+    if plugin and not plugin.command:
+        return "exec has no command"
+    if plugin and plugin.api_version not in PLUGIN_VERSIONS:
+        return f"exec apiVersion {plugin.api_version!r} is not supported; use {PLUGIN_VERSIONS[0]}"
+    if provider and provider.name != "oidc":
+        return f"auth-provider {provider.name!r} is not supported here or by kubectl; use its exec plugin"
+    return ""
 
 
 def _load_service_account(namespace: str) -> KubeAccess | None:

@@ -30,6 +30,8 @@ QUIET_WAIT_S = 5.0  # delay before showing a waiting message
 POLL_S = 0.02
 MAX_SHOWN_BYTES = 64_000
 CLUSTER_EXTENSION = "client.authentication.k8s.io/exec"
+_MAX_QUOTED_CHARS = 250  # per line of output in an error message
+_MIN_SECRET_CHARS = 16  # a single word of this length may be a credential
 
 
 class PluginResponse(msgspec.Struct, frozen=True, rename="camel"):
@@ -47,15 +49,17 @@ async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) 
     spec: dict[str, Any] = {"interactive": is_interactive}
     if plugin.provide_cluster_info:
         spec["cluster"] = _describe_cluster(access, authority)
-    question = json.dumps({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec}, default=str)
-    environment = {**os.environ, **{v.name: v.value for v in plugin.env}, "KUBERNETES_EXEC_INFO": question}
+    exec_info = json.dumps({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec}, default=str)
+    plugin_variables = {variable.name: variable.value for variable in plugin.env}
+    environment = {**os.environ, **plugin_variables, "KUBERNETES_EXEC_INFO": exec_info}
     command = str(access.user_folder / plugin.command) if "/" in plugin.command else plugin.command
+
     try:
         if plugin.interactive_mode == "Always" and not is_interactive:
             reason = "the UI is using it; restart the console" if is_screen_open() else "stdin is not a terminal"
             raise ValueError(f"requires a terminal (interactiveMode: Always), and {reason}")
         output = await _run_command([command, *plugin.args], environment, is_interactive=is_interactive)
-        return _parse_answer(output, plugin.api_version)
+        return _parse_response(output, plugin.api_version)
     except OSError as error:
         hint = f"; {' '.join(plugin.install_hint.split())}" if plugin.install_hint else ""
         failure = f"cannot be run: {error.strerror}{hint}"
@@ -74,8 +78,10 @@ def _describe_cluster(access: KubeAccess, authority: bytes) -> dict[str, Any]:
         "proxy-url": cluster.proxy_url,
         "disable-compression": cluster.disable_compression,
     }
-    config = next((e.extension for e in cluster.extensions if e.name == CLUSTER_EXTENSION), None)
-    return {**{name: value for name, value in fields.items() if value}, "config": config}
+    description: dict[str, Any] = {name: value for name, value in fields.items() if value}
+    configs = [entry.extension for entry in cluster.extensions if entry.name == CLUSTER_EXTENSION]
+    description["config"] = configs[0] if configs else None
+    return description
 
 
 async def _run_command(words: list[str], environment: dict[str, str], *, is_interactive: bool) -> bytes:
@@ -83,7 +89,8 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
 
     This waits for the process to exit rather than for EOF, because a browser that it opened may inherit the pipes.
     """
-    has_terminal = (os.isatty(0) or os.isatty(2)) and not is_screen_open()
+    is_tty = os.isatty(0) or os.isatty(2)
+    has_terminal = is_tty and not is_screen_open()
     output = bytearray()
     prompts = bytearray()
 
@@ -93,26 +100,28 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
             show_prompt(piece.decode("utf-8", "replace"))
 
     with _start_process(words, environment, is_interactive, has_terminal) as process:
-        began = time.monotonic()
-        has_reported = False
+        started_at = time.monotonic()
+        has_shown_waiting = False
         while True:
-            code = process.poll()
-            _read_waiting(process.stdout, output.extend)
-            _read_waiting(process.stderr, show)
+            exit_code = process.poll()  # before reading, so that the last output is not lost
+            _read_available(process.stdout, output.extend)
+            _read_available(process.stderr, show)
             if len(output) > caps.KUBECONFIG.most_bytes:
                 raise ValueError(f"printed more than {caps.KUBECONFIG.most_bytes} bytes")
-            if code is not None:
+            if exit_code is not None:
                 break
-            waited_s = time.monotonic() - began
-            limit_s = ATTENDED_TIMEOUT_S if prompts or has_terminal or is_screen_open() else SILENT_TIMEOUT_S
+
+            waited_s = time.monotonic() - started_at
+            is_attended = bool(prompts) or has_terminal or is_screen_open()
+            limit_s = ATTENDED_TIMEOUT_S if is_attended else SILENT_TIMEOUT_S
             if waited_s > limit_s:
                 raise ValueError(f"returned no credentials within {limit_s:g}s")
-            if waited_s > QUIET_WAIT_S and not (prompts or has_reported):
-                has_reported = True
+            if waited_s > QUIET_WAIT_S and not prompts and not has_shown_waiting:
+                has_shown_waiting = True
                 show_prompt(f"waiting for the kubeconfig plugin {words[0]}\n")
             await asyncio.sleep(POLL_S)
-    if code:
-        raise ValueError(f"failed with exit code {code}{_quote_output(prompts or output)}")
+    if exit_code:
+        raise ValueError(f"failed with exit code {exit_code}{_quote_output(prompts or output)}")
     return bytes(output)
 
 
@@ -140,21 +149,33 @@ def _start_process(
                 kill(process.pid, signal.SIGKILL)
 
 
-def _read_waiting(pipe: Any, take: Callable[[bytes], None]) -> None:
+def _read_available(pipe: Any, on_data: Callable[[bytes], None]) -> None:
     os.set_blocking(pipe.fileno(), False)
     with contextlib.suppress(BlockingIOError):
         if piece := os.read(pipe.fileno(), caps.KUBECONFIG.most_bytes):
-            take(piece)
+            on_data(piece)
 
 
 def _quote_output(output: bytes | bytearray) -> str:
     """Return the first and last readable output lines for an error message, skipping any that may be credentials."""
-    lines = [line.strip() for line in output.decode("utf-8", "replace").partition('{"')[0].splitlines()]
-    readable_lines = [line[:250] for line in lines if (" " in line or 0 < len(line) < 16) and line[0] not in '{}"']
-    return f": {' … '.join(dict.fromkeys((readable_lines[0], readable_lines[-1])))}" if readable_lines else ""
+    before_json, _, _ = output.decode("utf-8", "replace").partition('{"')
+    lines = [line.strip() for line in before_json.splitlines()]
+    safe_lines = [line[:_MAX_QUOTED_CHARS] for line in lines if _is_safe_to_quote(line)]
+    if not safe_lines:
+        return ""
+    first = safe_lines[0]
+    last = safe_lines[-1]
+    return f": {first}" if first == last else f": {first} … {last}"
 
 
-def _parse_answer(output: bytes, version: str) -> PluginResponse:
+def _is_safe_to_quote(line: str) -> bool:
+    """Return whether a line is a message, as opposed to a blank line, a JSON fragment or a possible token."""
+    if not line or line.startswith(("{", "}", '"')):
+        return False
+    return " " in line or len(line) < _MIN_SECRET_CHARS
+
+
+def _parse_response(output: bytes, version: str) -> PluginResponse:
     """Return the credentials in a plugin's output, which is JSON or YAML. Raises ValueError."""
     try:
         response = read_mapping(decode_document(output.decode("utf-8-sig")))
@@ -170,6 +191,7 @@ def _parse_answer(output: bytes, version: str) -> PluginResponse:
         raise ValueError(f"returned an invalid status: {str(error).replace('`$.', '`')}") from error
     if bool(status.client_certificate_data) != bool(status.client_key_data):
         raise ValueError("returned only one of clientCertificateData and clientKeyData")
-    if not ((status.token or "").strip() or status.client_key_data):
+    token = (status.token or "").strip()
+    if not token and not status.client_key_data:
         raise ValueError("returned neither a token nor a certificate")
     return status

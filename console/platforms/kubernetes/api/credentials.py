@@ -84,12 +84,12 @@ def read_authority(access: KubeAccess) -> bytes:
 def _list_impersonation(user: UserEntry) -> tuple[tuple[str, str], ...]:
     extras = {f"Extra-{quote(key, _HEADER_PUNCTUATION)}": values for key, values in user.as_user_extra.items()}
     impersonation = {"User": (user.as_user,), "Uid": (user.as_uid,), "Group": user.as_groups, **extras}
-    headers = tuple(
-        (f"Impersonate-{name}", value) for name, values in impersonation.items() for value in values if value
-    )
+    headers = []
+    for name, values in impersonation.items():
+        headers += [(f"Impersonate-{name}", value) for value in values if value]
     if any(_CONTROL_CHARACTER.search(value) or not value.strip() for _, value in headers):
         raise PlatformError("kubeconfig field as, as-uid, as-groups or as-user-extra is blank or has a line break")
-    return headers
+    return tuple(headers)
 
 
 def _choose_authorization(user: UserEntry, folder: Path) -> tuple[str, str]:

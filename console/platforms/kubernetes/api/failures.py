@@ -50,8 +50,12 @@ def describe_foreign_answer(access: KubeAccess, response: ApiResponse, raw: byte
         content = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"
     else:
         content = quote_body(raw) or clean_line(response.reason or "no text", 100)
-    is_proxy = access.proxy and (response.status_code == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
-    responder = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
+    is_plain_http = access.server.startswith("http:")  # with HTTPS, a proxy cannot respond inside the tunnel
+    may_be_proxy = response.status_code == PROXY_LOGIN_STATUS or is_plain_http
+    if access.proxy and may_be_proxy:
+        responder = f"the proxy {describe_proxy(access.proxy)}"
+    else:
+        responder = f"a gateway at {access.server}"
     return f"{responder} responded instead of Kubernetes with HTTP {response.status_code}: {content}"
 
 

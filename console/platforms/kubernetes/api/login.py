@@ -84,11 +84,14 @@ class KubeLogin:
     async def wait_for_credentials(self) -> Credentials:
         """Return valid credentials, waiting for a renewal if necessary. Raises PlatformError."""
         self._begin_due_renewal()
-        if self._renewal is not None and (self._present is None or self._present.expires <= time.time()):
+        if self._renewal is not None and not self._has_valid_credentials():
             await asyncio.wait({self._renewal})
             if self._present is not None:
                 return self._present
         return self.get_credentials()
+
+    def _has_valid_credentials(self) -> bool:
+        return self._present is not None and time.time() < self._present.expires
 
     def note_refusal(self, credentials: Credentials) -> None:
         """Record that the server rejected these credentials. This is ignored if they have already been replaced."""

@@ -75,5 +75,8 @@ def _is_listed(host: str, port: int, entry: str) -> bool:
     try:
         return ipaddress.ip_address(host) in ipaddress.ip_network(entry, strict=False)
     except ValueError:
+        if entry in ("*", host):
+            return True
         domain = entry.removeprefix("*")
-        return entry in ("*", host) or (bool(domain) and host.endswith(f".{domain.removeprefix('.')}"))
+        subdomain_suffix = f".{domain.removeprefix('.')}"
+        return bool(domain) and host.endswith(subdomain_suffix)

@@ -31,7 +31,22 @@ _NO_UPGRADE = "Upgrade request required"  # the 400 error behind a gateway that 
 
 
 class TunnelPool:
-    """The tunnels shared by all requests to one pod port."""
+    """The tunnels shared by all requests to one pod port.
+
+    Each tunnel moves through these states:
+
+    - Opening (`_is_opening`, one at a time). It becomes idle, or the error is recorded and opening pauses for a while.
+    - Idle (`_idle`). It becomes busy when a request takes it, or is closed if its connection has ended by then.
+    - Busy (`_busy`). It is lent to a request, or is draining the response that the request abandoned. It then becomes
+      idle again, or is closed if it cannot be reused.
+
+    A request that finds no idle tunnel waits, and checks again whenever an attempt to open one ends or a busy one is
+    released. `_last_failure` determines what happens if it gets none:
+
+    - None: there has been no failure since a tunnel last became idle. The request fails with a retryable error.
+    - TimeoutError: the pod is unresponsive. The request keeps waiting, as it would on a direct connection.
+    - Any other error: the request fails with that error.
+    """
 
     def __init__(self, api: KubeApi, pod_path: str, port: int, tls: TlsAccess, url: str) -> None:
         self._api = api
@@ -39,11 +54,11 @@ class TunnelPool:
         self._port = port
         self._tls = tls
         self._url = url  # the key for the certificate names in `tls`
-        self._free: list[PodTunnel] = []
+        self._idle: list[PodTunnel] = []  # longest idle first
         self._busy: dict[PodTunnel, str] = {}  # maps each tunnel to its request
         self._is_opening = False
-        self._failure: Exception | None = None  # cleared on success; TimeoutError if the pod is unresponsive
-        self._paused_until = 0.0
+        self._last_failure: Exception | None = None
+        self._paused_until = 0.0  # no tunnel is opened before this time; infinite once the pool is closed
         self._changed = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -59,56 +74,79 @@ class TunnelPool:
         try:
             yield tunnel
         except ssl.SSLError as error:  # TLS 1.3 rejects a client certificate after the handshake
-            raise self._note_failure(error) from error
+            failure = _convert_error(error)
+            self._record_failure(failure)
+            raise failure from error
         finally:
             if tunnel.is_answering:
-                self._start_task(self._finish_answer(tunnel))
+                self._start_task(self._drain_and_release(tunnel))
             else:
                 self._release(tunnel)
 
     async def _take_tunnel(self, request: str, timeout_s: float) -> PodTunnel:
-        began = time.monotonic()
+        """Wait for an idle tunnel and remove it from the idle list, opening a new one if necessary."""
+        waiting_since = time.monotonic()
         while True:
-            if request in self._busy.values():  # the same request is pending, so another tunnel would not help
+            if request in self._busy.values():
+                # The same request is pending, so another tunnel would not help. The timeout restarts afterward.
                 await self._wait_for_change(None)
-                began = time.monotonic()
+                waiting_since = time.monotonic()
                 continue
-            while self._free:
-                if (tunnel := self._free.pop(0)).is_ready:  # round-robin, since gateways drop idle tunnels
-                    return tunnel
-                self._close_tunnel(tunnel)
-            waited_s = time.monotonic() - began
+
+            tunnel = self._pop_ready_tunnel()
+            if tunnel is not None:
+                return tunnel
+
+            waited_s = time.monotonic() - waiting_since
             if not self._busy or waited_s >= SHARING_WAIT_S:
-                self._begin_opening()
-            is_over = waited_s >= timeout_s or not (self._is_opening or self._busy)
-            if is_over and not isinstance(self._failure, TimeoutError):
-                opening_error = PlatformError("the port-forward is being opened", retryable=True)
-                raise (self._failure or opening_error).with_traceback(None)
+                self._start_opening_if_allowed()
+            if self._should_give_up(has_timed_out=waited_s >= timeout_s):
+                failure = self._last_failure or PlatformError("the port-forward is being opened", retryable=True)
+                raise failure.with_traceback(None)  # a recorded error is raised many times
             await self._wait_for_change(SHARING_WAIT_S)
+
+    def _pop_ready_tunnel(self) -> PodTunnel | None:
+        """Remove and return the next usable idle tunnel, closing any dead ones before it."""
+        while self._idle:
+            tunnel = self._idle.pop(0)  # round-robin, since gateways drop idle tunnels
+            if tunnel.is_ready:
+                return tunnel
+            self._close_tunnel(tunnel)
+        return None
+
+    def _should_give_up(self, *, has_timed_out: bool) -> bool:
+        is_pod_unresponsive = isinstance(self._last_failure, TimeoutError)
+        if is_pod_unresponsive:
+            return False
+        may_get_tunnel = self._is_opening or bool(self._busy)
+        return has_timed_out or not may_get_tunnel
 
     async def _wait_for_change(self, timeout_s: float | None) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._changed.wait()
 
-    def _announce_change(self) -> None:
+    def _wake_waiters(self) -> None:
         self._changed.set()
-        self._changed = asyncio.Event()
+        self._changed = asyncio.Event()  # later waiters wait for the next change
 
-    def _begin_opening(self) -> None:
-        if not self._is_opening and len(self._busy) < MAX_TUNNELS and time.monotonic() >= self._paused_until:
-            self._is_opening = True
-            self._start_task(self._open_tunnel())
+    def _start_opening_if_allowed(self) -> None:
+        if self._is_opening or len(self._busy) >= MAX_TUNNELS:
+            return
+        if time.monotonic() < self._paused_until:
+            return
+        self._is_opening = True
+        self._start_task(self._open_tunnel())
 
     async def _open_tunnel(self) -> None:
         try:
-            self._free.append(await self._tls.connect_by_name(self._url, self._connect))
-            self._failure = None
+            tunnel = await self._tls.connect_by_name(self._url, self._connect)
+            self._add_idle(tunnel)
         except (OSError, PlatformError) as error:
-            self._note_failure(error)
+            self._record_failure(_convert_error(error))
         finally:
             self._is_opening = False
-            self._announce_change()
+            self._wake_waiters()
 
     async def _connect(self, name: str) -> PodTunnel:
         assert self._tls.context is not None
@@ -124,26 +162,30 @@ class TunnelPool:
             raise
         return tunnel
 
-    def _note_failure(self, error: Exception) -> Exception:
-        """Convert an error to the form that callers expect, cache it for the retry pause, and return it."""
-        if isinstance(error, ssl.SSLError):
-            error = PlatformError(describe_tls_error(error))
-        elif isinstance(error, PlatformError) and error.status in NO_POD_STATUSES and _NO_UPGRADE not in str(error):
-            error = ConnectionResetError(str(error))
-        is_refused = isinstance(error, PlatformError) and not error.retryable
-        self._failure = error
-        self._paused_until = time.monotonic() + (REFUSED_PAUSE_S if is_refused else RETRY_PAUSE_S)
-        return error
+    def _add_idle(self, tunnel: PodTunnel) -> None:
+        """Make a working tunnel available, which also clears the last failure."""
+        self._idle.append(tunnel)
+        self._last_failure = None
 
-    async def _finish_answer(self, tunnel: PodTunnel) -> None:
-        size = 0
+    def _record_failure(self, failure: Exception) -> None:
+        """Keep an error for waiting requests, and pause the opening of tunnels."""
+        is_refused = isinstance(failure, PlatformError) and not failure.retryable
+        pause_s = REFUSED_PAUSE_S if is_refused else RETRY_PAUSE_S
+        self._last_failure = failure
+        self._paused_until = time.monotonic() + pause_s
+
+    async def _drain_and_release(self, tunnel: PodTunnel) -> None:
+        """Discard the rest of an abandoned response, so that the tunnel can be reused."""
+        drained_bytes = 0
         try:
             async with asyncio.timeout(ABANDONED_DEADLINE_S):
                 async for piece in tunnel.read_body():
-                    if (size := size + len(piece)) > MAX_ABANDONED_BYTES:
+                    drained_bytes += len(piece)
+                    if drained_bytes > MAX_ABANDONED_BYTES:
                         break
         except TimeoutError as error:
-            self._failure = self._failure if self._free else error
+            if not self._idle:  # no other tunnel shows that the pod is responsive
+                self._last_failure = error
         except (OSError, PlatformError):
             pass  # the next request opens a new tunnel and gets the error
         finally:
@@ -152,19 +194,18 @@ class TunnelPool:
     def _release(self, tunnel: PodTunnel) -> None:
         del self._busy[tunnel]
         if tunnel.is_ready:
-            self._free.append(tunnel)
-            self._failure = None
+            self._add_idle(tunnel)
         else:
             self._close_tunnel(tunnel)
-        self._announce_change()
+        self._wake_waiters()
 
     def _close_tunnel(self, tunnel: PodTunnel) -> None:
-        self._keep_task(tunnel.close())
+        self._track_task(tunnel.close())
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
-        self._keep_task(asyncio.create_task(work))
+        self._track_task(asyncio.create_task(work))
 
-    def _keep_task(self, task: asyncio.Task[None]) -> None:
+    def _track_task(self, task: asyncio.Task[None]) -> None:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -174,7 +215,16 @@ class TunnelPool:
         for task in self._tasks:
             if not task.cancelling():
                 task.cancel()
-        for tunnel in (*self._free, *self._busy):
+        for tunnel in (*self._idle, *self._busy):
             self._close_tunnel(tunnel)
         while self._tasks:
             await asyncio.wait(self._tasks)
+
+
+def _convert_error(error: Exception) -> Exception:
+    """Convert an error to the form that callers expect. A missing pod is reported like a closed port."""
+    if isinstance(error, ssl.SSLError):
+        return PlatformError(describe_tls_error(error))
+    if isinstance(error, PlatformError) and error.status in NO_POD_STATUSES and _NO_UPGRADE not in str(error):
+        return ConnectionResetError(str(error))
+    return error

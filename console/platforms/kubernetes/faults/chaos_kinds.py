@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, ClassVar, NotRequired
 
 from console.boundary.shapes import read_list, read_mapping
@@ -41,6 +41,8 @@ PROCESSOR_LABEL = "kubernetes.io/arch"
 BURST_S = 0.016
 QUEUE_S = 0.4
 MIN_BURST_BYTES = 10_000  # large enough for one big packet
+_ONE_WAY_DIRECTIONS = ("from", "to")  # indexed by the `direction` parameter
+_LINUX_ENOSPC = 28
 _DATA_WARNING = "Chaos Mesh warns that its disk faults can corrupt data."
 
 
@@ -72,10 +74,11 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         return await lab.pods.api.request("GET", path, parameters={"limit": "1"})
 
     def choose_duration(self, targets: Sequence[InstanceFacts]) -> float:
-        max_s = MAX_PD_S if any(self._is_limited(t) for t in targets) else math.inf
-        return min(self.spec.default_duration_s, max_s)
+        if any(self._has_duration_limit(target) for target in targets):
+            return min(self.spec.default_duration_s, MAX_PD_S)
+        return self.spec.default_duration_s
 
-    def _is_limited(self, target: InstanceFacts) -> bool:
+    def _has_duration_limit(self, target: InstanceFacts) -> bool:
         """Return whether the operator would replace the target if the fault lasted too long."""
         return target.role is Role.PD and self.spec.removes_target and not self.spec.momentary
 
@@ -85,20 +88,16 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
     async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
         """Build the Chaos Mesh object, and validate it with a server-side dry run."""
-        if self._is_limited(target) and spec.duration_s > MAX_PD_S:
+        if self._has_duration_limit(target) and spec.duration_s > MAX_PD_S:
             raise PlatformError(
                 f"{spec.duration_s:g}s is too long for a PD member: TiDB Operator replaces a member that is unhealthy "
                 f"for five minutes, so the maximum is {MAX_PD_S}s"
             )
-        duration_field = {} if self.spec.momentary else {"duration": f"{int(spec.duration_s) + EXTRA_LIFETIME_S}s"}
-        body = {
-            "mode": "all",
-            "selector": select_pods(lab, [target]),
-            **self.build_spec(lab, target, spec),
-            **duration_field,
-        }
-        owner = chaos_objects.build_annotations(lab, spec.duration_s + EXTRA_LIFETIME_S)
-        chaos = chaos_objects.build_object(self.object_kind, spec.id, body, owner)
+        body = {"mode": "all", "selector": select_pods(lab, [target]), **self.build_spec(lab, target, spec)}
+        if not self.spec.momentary:
+            body["duration"] = f"{int(spec.duration_s) + EXTRA_LIFETIME_S}s"
+        annotations = chaos_objects.build_annotations(lab, spec.duration_s + EXTRA_LIFETIME_S)
+        chaos = chaos_objects.build_object(self.object_kind, spec.id, body, annotations)
         await chaos_objects.create(lab.pods, chaos, dry=True)
         return {**build_undo(target), "id": spec.id, "object": chaos}
 
@@ -116,12 +115,17 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         name = chaos_objects.get_name(undo["id"])
         pod = await lab.pods.find_pod(undo["name"])
         chaos = await chaos_objects.read(lab.pods, self.object_kind, name)
-        if pod is None or pod.id != undo["container"]:
-            return f"the pod {undo['name']} was {'removed' if pod is None else 'replaced'}"
-        if chaos is None or chaos_objects.is_stopped(chaos):
-            return f"the object {name} was {'deleted' if chaos is None else 'paused'}"
-        is_new = self.ends_with_process and pod.running and pod.started_at != undo["started_at"]
-        return f"the container of {undo['name']} was restarted" if is_new else ""
+        if pod is None:
+            return f"the pod {undo['name']} was removed"
+        if pod.id != undo["container"]:
+            return f"the pod {undo['name']} was replaced"
+        if chaos is None:
+            return f"the object {name} was deleted"
+        if chaos_objects.is_stopped(chaos):
+            return f"the object {name} was paused"
+        if self.ends_with_process and pod.running and pod.started_at != undo["started_at"]:
+            return f"the container of {undo['name']} was restarted"
+        return ""
 
     async def revert(self, lab: KubeLab, undo: ChaosUndo) -> None:
         name = chaos_objects.get_name(undo["id"])
@@ -134,11 +138,11 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
             raise TargetGoneError(f"the pod {undo['name']} was removed")
-        gone_check = Check(ok=True, message=f"Chaos Mesh has recovered {undo['name']}, and its object was deleted")
-        on_present_pod = undo.copy()
-        on_present_pod["container"] = pod.id
-        checks = [gone_check, *await check_running(lab, on_present_pod)]
-        if pod.id != undo["container"] and all(c.ok for c in checks):
+        recovered_check = Check(ok=True, message=f"Chaos Mesh has recovered {undo['name']}, and its object was deleted")
+        current_undo = undo.copy()  # the pod may have been replaced, so check the one that exists now
+        current_undo["container"] = pod.id
+        checks = [recovered_check, *await check_running(lab, current_undo)]
+        if pod.id != undo["container"] and all(check.ok for check in checks):
             raise TargetGoneError(
                 f"the pod {undo['name']} was replaced, which ended the fault early; the new pod is healthy"
             )
@@ -192,17 +196,16 @@ class PodFailure(_PodFault):
 
     async def _kill_process(self, lab: KubeLab, undo: ChaosUndo) -> None:
         """Send SIGKILL using a second object. It may fail harmlessly if the process has just exited."""
-        failure = undo["object"]
+        pod_failure = undo["object"]
         name = _get_kill_name(undo)
         spec = {
             "mode": "all",
-            "selector": failure["spec"]["selector"],
+            "selector": pod_failure["spec"]["selector"],
             "action": "container-kill",
             "containerNames": [get_container_name(lab.pods.get_pod(undo["container"]))],
         }
-        await chaos_objects.create(
-            lab.pods, {**failure, "metadata": {**failure["metadata"], "name": name}, "spec": spec}
-        )
+        metadata = {**pod_failure["metadata"], "name": name}
+        await chaos_objects.create(lab.pods, {**pod_failure, "metadata": metadata, "spec": spec})
         await chaos_objects.wait_until_tried(lab.pods, self.object_kind, name)
         await chaos_objects.recover(lab.pods, self.object_kind, name, one_shot=True)
 
@@ -243,16 +246,18 @@ class PodCut(ChaosFault):
     """Partitions the target from all traffic, or from one group of pods."""
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        direction = ("from", "to")[int(spec.params["direction"])] if self.spec.kind == FaultWord.ONE_WAY else "both"
-        cut = {"action": "partition", "direction": direction}
+        direction = "both"
+        if self.spec.kind == FaultWord.ONE_WAY:
+            direction = _ONE_WAY_DIRECTIONS[int(spec.params["direction"])]
+        partition = {"action": "partition", "direction": direction}
         inside, outside = spec.split_by_domain()
         if self.spec.kind != FaultWord.PARTITION:
             peers = list_cut_off(self.spec.kind, target, spec)
         elif len(inside) > 1:
             peers = outside  # Chaos Mesh cannot exempt pods, so only the cluster's other pods are blocked.
         else:
-            return cut
-        return {**cut, "target": {"mode": "all", "selector": select_pods(lab, peers)}}
+            return partition  # without a `target`, all traffic is blocked
+        return {**partition, "target": {"mode": "all", "selector": select_pods(lab, peers)}}
 
 
 class PodNetem(ChaosFault):
@@ -263,21 +268,17 @@ class PodNetem(ChaosFault):
 
         It must include the action's settings. Chaos Mesh accepts an object without them, but can never recover it.
         """
-        word = str(self.spec.kind)
-        given_params = {name: f"{value:g}" for name, value in spec.params.items()}
-        blocks: dict[str, Any]
-        if word == FaultWord.LATENCY:
-            blocks = {"delay": {"latency": f"{given_params['delay']}ms", "jitter": f"{given_params['jitter']}ms"}}
-        elif word == FaultWord.REORDER:
-            blocks = {
-                "delay": {
-                    "latency": f"{given_params['delay']}ms",
-                    "reorder": {"reorder": given_params["percent"], "gap": 5},
-                }
-            }
+        kind = str(self.spec.kind)
+        params = {name: f"{value:g}" for name, value in spec.params.items()}
+        settings: dict[str, Any]
+        if kind == FaultWord.LATENCY:
+            settings = {"delay": {"latency": f"{params['delay']}ms", "jitter": f"{params['jitter']}ms"}}
+        elif kind == FaultWord.REORDER:
+            reorder = {"reorder": params["percent"], "gap": 5}
+            settings = {"delay": {"latency": f"{params['delay']}ms", "reorder": reorder}}
         else:
-            blocks = {word: {word: given_params["percent"]}}
-        return {"action": "netem", "direction": "to", **blocks}
+            settings = {kind: {kind: params["percent"]}}  # for example, {"loss": {"loss": "20"}}
+        return {"action": "netem", "direction": "to", **settings}
 
 
 class PodBandwidth(ChaosFault):
@@ -318,9 +319,10 @@ class _DiskFault(ChaosFault):
     ends_with_process: ClassVar[bool] = True
 
     async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
-        processor = (await lab.pods.read_node_labels(target.host)).get(PROCESSOR_LABEL, "amd64")
-        if processor != "amd64":
-            raise PlatformError(f"Chaos Mesh disk faults require amd64, and {target.host} is {processor}")
+        node_labels = await lab.pods.read_node_labels(target.host)
+        architecture = node_labels.get(PROCESSOR_LABEL, "amd64")
+        if architecture != "amd64":
+            raise PlatformError(f"Chaos Mesh disk faults require amd64, and {target.host} is {architecture}")
         return await super().plan(lab, target, spec)
 
     def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
@@ -378,7 +380,7 @@ class PodDiskFull(_DiskFault):
     )
 
     def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
-        return {"action": "fault", "errno": 28, "methods": ["write", "create"]}
+        return {"action": "fault", "errno": _LINUX_ENOSPC, "methods": ["write", "create"]}
 
 
 def _find_data_path(pod: Any, container: str) -> str:
@@ -386,13 +388,20 @@ def _find_data_path(pod: Any, container: str) -> str:
 
     The path must be a mount point, or Chaos Mesh can never recover the object.
     """
-    containers = map(read_mapping, read_list(read_mapping(pod.get("spec")).get("containers")))
-    mounts = next((read_list(c.get("volumeMounts")) for c in containers if c.get("name") == container), ())
-    paths = [str(read_mapping(m).get("mountPath")) for m in mounts if not read_mapping(m).get("readOnly")]
-    data_path = next((p for p in paths if "lib" in p or "data" in p), None)
-    if data_path is None:
-        raise PlatformError(f"no data volume is mounted in the container {container}")
-    return data_path
+    for mount in _list_volume_mounts(pod, container):
+        path = str(mount.get("mountPath"))
+        looks_like_data = "lib" in path or "data" in path
+        if looks_like_data and not mount.get("readOnly"):
+            return path
+    raise PlatformError(f"no data volume is mounted in the container {container}")
+
+
+def _list_volume_mounts(pod: Any, container_name: str) -> list[Mapping[str, Any]]:
+    containers = read_list(read_mapping(pod.get("spec")).get("containers"))
+    for container in map(read_mapping, containers):
+        if container.get("name") == container_name:
+            return [read_mapping(mount) for mount in read_list(container.get("volumeMounts"))]
+    return []
 
 
 class PodDnsFailure(ChaosFault):

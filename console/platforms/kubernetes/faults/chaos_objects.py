@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
@@ -48,6 +48,7 @@ _CAUSE_BY_WORDS = {
     "expected docker://": "chaos-daemon expects another container runtime; `doctor --kube` prints the setting",
     "toda": "its file system, toda, requires amd64 nodes with FUSE",
 }
+_MAX_MESSAGE_CHARS = 400
 MAX_CONFLICTS = 5
 FAILING_S = 4.0  # give up on an injection that keeps failing for this long
 INJECT_TIMEOUT_S = 20.0
@@ -87,11 +88,14 @@ async def create(pods: KubePods, chaos: Mapping[str, Any], *, dry: bool = False)
     Args:
         dry: Use a server-side dry run, which only checks validation, webhooks and permissions.
     """
-    query = {"fieldValidation": "Strict"} | ({"dryRun": "All"} if dry else {})
+    query = {"fieldValidation": "Strict"}
+    if dry:
+        query["dryRun"] = "All"
     try:
         await pods.api.request("POST", get_path(pods, chaos["kind"]), chaos, parameters=query)
     except PlatformError as error:
-        raise (PlatformError(NOT_INSTALLED, error.status) if error.missing else error) from error
+        failure = PlatformError(NOT_INSTALLED, error.status) if error.missing else error
+        raise failure from error
 
 
 async def read(pods: KubePods, kind: str, name: str) -> Mapping[str, Any] | None:
@@ -116,14 +120,15 @@ async def list_objects(pods: KubePods) -> list[Mapping[str, Any]]:
             if error.missing:
                 continue
             raise
-        objects += [{**read_mapping(o), "kind": kind} for o in read_list(read_mapping(response).get("items"))]
+        items = read_list(read_mapping(response).get("items"))
+        objects += [{**read_mapping(item), "kind": kind} for item in items]
     return objects
 
 
 async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
     """Wait until the fault is active on every target. Raises PlatformError with the reason from Chaos Mesh."""
-    chaos = await _wait_for(pods, kind, name, INJECT_TIMEOUT_S, lambda c: is_injected(c) or _is_failing(c))
-    if chaos is not None and _is_failing(chaos):
+    chaos = await _wait_for(pods, kind, name, INJECT_TIMEOUT_S, _is_injected_or_failing)
+    if chaos is not None and _is_failing(chaos):  # Chaos Mesh retries, so it may still succeed
         chaos = await _wait_for(pods, kind, name, FAILING_S, is_injected)
     if chaos is None:
         raise PlatformError(f"the object {name} was deleted before Chaos Mesh had injected it")
@@ -138,22 +143,26 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
 
 async def wait_until_tried(pods: KubePods, kind: str, name: str) -> None:
     """Wait up to `TRY_TIMEOUT_S` for an injection to succeed or fail. Raises PlatformError."""
-    await _wait_for(pods, kind, name, TRY_TIMEOUT_S, lambda c: is_injected(c) or _is_failing(c))
+    await _wait_for(pods, kind, name, TRY_TIMEOUT_S, _is_injected_or_failing)
 
 
 def is_injected(chaos: Mapping[str, Any]) -> bool:
     """Return whether every target of an object has the fault."""
     records = _list_records(chaos)
-    return bool(records) and all(str(r.get("phase")) == "Injected" for r in records)
+    return bool(records) and all(str(record.get("phase")) == "Injected" for record in records)
 
 
 def is_stopped(chaos: Mapping[str, Any]) -> bool:
     """Return whether an object is paused, deleted or expired."""
-    return read_mapping(read_mapping(chaos.get("status")).get("experiment")).get("desiredPhase") == "Stop"
+    return _read_experiment(chaos).get("desiredPhase") == "Stop"
 
 
 def _is_failing(chaos: Mapping[str, Any]) -> bool:
     return not is_injected(chaos) and bool(find_message(chaos, "Apply"))
+
+
+def _is_injected_or_failing(chaos: Mapping[str, Any]) -> bool:
+    return is_injected(chaos) or _is_failing(chaos)
 
 
 async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> None:
@@ -166,28 +175,47 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
     path = get_path(pods, kind, name)
     was_withdrawn = await _withdraw_failed(pods, kind, chaos)
     if not one_shot:  # one-shot actions, such as a kill, never report recovery
-        try:
-            # The timestamp makes every request a change, which makes Chaos Mesh retry without its long backoff.
-            asked_at = {ASKED_ANNOTATION: f"{time.time():.3f}"}
-            await pods.api.request("PATCH", path, {"metadata": {"annotations": {PAUSE_ANNOTATION: "true", **asked_at}}})
-        except PlatformError as error:
-            if error.missing:
-                return
-            await _delete(pods, path)  # works without the controller, which recovers the pods later
-            raise NotConfirmedError(f"{error}; is chaos-controller-manager running?") from error
-        chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
-        if chaos is not None and was_withdrawn and _is_never_injected(chaos):
-            # The desired state is gone but the daemon still fails, so Chaos Mesh would wait forever.
-            await pods.api.request("PATCH", path, {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}})
-        elif chaos is not None and not _is_recovered(chaos):
-            reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # a failing apply blocks recovery
-            reason = reason or "no response from chaos-controller-manager; try restarting it"
-            raise NotConfirmedError(
-                f"{reason}; see `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`"
-            )
+        still_exists = await _pause(pods, path)
+        if not still_exists:
+            return
+        await _confirm_recovery(pods, kind, name, was_withdrawn=was_withdrawn)
+
     await _delete(pods, path)
-    if await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, lambda _: False) is not None:
+    remaining = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, lambda _: False)  # wait until it is gone
+    if remaining is not None:
         raise NotConfirmedError(f"the object {name} is still being deleted")
+
+
+async def _pause(pods: KubePods, path: str) -> bool:
+    """Pause an object, and return False if it no longer exists.
+
+    If it cannot be paused, this deletes it and raises NotConfirmedError.
+    """
+    # The timestamp makes every request a change, which makes Chaos Mesh retry without its long backoff.
+    annotations = {PAUSE_ANNOTATION: "true", ASKED_ANNOTATION: f"{time.time():.3f}"}
+    try:
+        await pods.api.request("PATCH", path, {"metadata": {"annotations": annotations}})
+    except PlatformError as error:
+        if error.missing:
+            return False
+        await _delete(pods, path)  # works without the controller, which recovers the pods later
+        raise NotConfirmedError(f"{error}; is chaos-controller-manager running?") from error
+    return True
+
+
+async def _confirm_recovery(pods: KubePods, kind: str, name: str, *, was_withdrawn: bool) -> None:
+    """Wait until a paused object is safe to delete. Raises NotConfirmedError if its pods have not recovered."""
+    chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
+    if chaos is None:
+        return
+    if was_withdrawn and _is_never_injected(chaos):
+        # The desired state is gone but the daemon still fails, so Chaos Mesh would wait forever.
+        patch = {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}}
+        await pods.api.request("PATCH", get_path(pods, kind, name), patch)
+    elif not _is_recovered(chaos):
+        reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # a failing apply blocks recovery
+        reason = reason or "no response from chaos-controller-manager; try restarting it"
+        raise NotConfirmedError(f"{reason}; see `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
 
 
 async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) -> bool:
@@ -198,19 +226,21 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
     Chaos Mesh retries such an injection forever, even for a paused object, and does not start recovery until it
     succeeds. This removes its entries from the per-pod Chaos Mesh objects. Raises PlatformError.
     """
-    waiting_records = [r for r in _list_records(chaos) if r.get("phase") == _HALF_INJECTED]
+    waiting_records = [record for record in _list_records(chaos) if record.get("phase") == _HALF_INJECTED]
     if not waiting_records or kind not in POD_RESOURCE_BY_KIND or not _is_failing(chaos):
         return False
+
+    resource = POD_RESOURCE_BY_KIND[kind]
     source = f"{pods.namespace}/{read_mapping(chaos.get('metadata')).get('name')}"
-    for pod in sorted({f"{r.get('id')}/".split("/")[1] for r in waiting_records if "/" in str(r.get("id"))}):
+    for pod in _list_pod_names(waiting_records):
         try:
-            await _remove_desired_states(pods, POD_RESOURCE_BY_KIND[kind], pod, source)
+            await _remove_desired_states(pods, resource, pod, source)
         except PlatformError as error:
             if error.status == HTTPStatus.FORBIDDEN:
-                by_hand = f"kubectl -n {pods.namespace} edit {POD_RESOURCE_BY_KIND[kind]} {pod}"
+                edit_command = f"kubectl -n {pods.namespace} edit {resource} {pod}"
                 raise NotConfirmedError(
                     "the fault never started, but removing it requires permission to get and patch "
-                    f"{POD_RESOURCE_BY_KIND[kind]}; grant it, or remove the entries of {source} with `{by_hand}`; "
+                    f"{resource}; grant it, or remove the entries of {source} with `{edit_command}`; "
                     "then revert again"
                 ) from error
             if not error.missing:
@@ -218,24 +248,35 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
     return True
 
 
+def _list_pod_names(records: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return the distinct pods of these records, whose IDs have the form NAMESPACE/POD[/CONTAINER]."""
+    names = set()
+    for record in records:
+        id_parts = str(record.get("id")).split("/")
+        if len(id_parts) > 1:
+            names.add(id_parts[1])
+    return sorted(names)
+
+
 async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source: str) -> None:
+    """Remove the entries that `source` added to a per-pod object, retrying on conflicts. Raises PlatformError."""
     path = f"{GROUP_PATH}/namespaces/{pods.namespace}/{resource}/{quote(pod, safe='')}"
     for attempts_left in reversed(range(MAX_CONFLICTS)):
-        chaos_object = read_mapping(await pods.api.request("GET", path))
-        desired_states = {
-            key: list(read_list(read_mapping(chaos_object.get("spec")).get(key))) for key in _DESIRED_STATE_LISTS
-        }
-        kept_records = {
-            key: [w for w in listed_states if read_mapping(w).get("source") != source]
-            for key, listed_states in desired_states.items()
-        }
+        pod_object = read_mapping(await pods.api.request("GET", path))
+        spec = read_mapping(pod_object.get("spec"))
+        changes = {}
+        for key in _DESIRED_STATE_LISTS:
+            entries = read_list(spec.get(key))
+            kept_entries = [entry for entry in entries if read_mapping(entry).get("source") != source]
+            if len(kept_entries) < len(entries):
+                changes[key] = kept_entries
+        if not changes:
+            return
+
         # Including the resourceVersion makes the patch fail if the desired state was changed concurrently.
-        version = {"resourceVersion": read_mapping(chaos_object.get("metadata")).get("resourceVersion")}
+        metadata = {"resourceVersion": read_mapping(pod_object.get("metadata")).get("resourceVersion")}
         try:
-            if changes := {
-                key: kept_records[key] for key in _DESIRED_STATE_LISTS if kept_records[key] != desired_states[key]
-            }:
-                await pods.api.request("PATCH", path, {"metadata": version, "spec": changes})
+            await pods.api.request("PATCH", path, {"metadata": metadata, "spec": changes})
             return
         except PlatformError as error:
             if error.status != HTTPStatus.CONFLICT or not attempts_left:
@@ -244,7 +285,7 @@ async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source
 
 def _is_never_injected(chaos: Mapping[str, Any]) -> bool:
     """Return whether a stopped object is stuck waiting for an injection that never succeeded."""
-    phases = {str(r.get("phase")) for r in _list_records(chaos)}
+    phases = {str(record.get("phase")) for record in _list_records(chaos)}
     return is_stopped(chaos) and _HALF_INJECTED in phases and phases <= {_HALF_INJECTED, "Not Injected"}
 
 
@@ -273,21 +314,31 @@ async def _wait_for(
 
 def _is_recovered(chaos: Mapping[str, Any]) -> bool:
     status = read_mapping(chaos.get("status"))
-    conditions = {str(c.get("type")): c.get("status") for c in map(read_mapping, read_list(status.get("conditions")))}
-    injected_records = [r for r in _list_records(chaos) if str(r.get("phase", "")).startswith("Injected")]
-    return is_stopped(chaos) and conditions.get("AllRecovered") == "True" and not injected_records
+    conditions = map(read_mapping, read_list(status.get("conditions")))
+    status_by_condition = {str(condition.get("type")): condition.get("status") for condition in conditions}
+    is_still_injected = any(str(record.get("phase", "")).startswith("Injected") for record in _list_records(chaos))
+    return is_stopped(chaos) and status_by_condition.get("AllRecovered") == "True" and not is_still_injected
+
+
+def _read_experiment(chaos: Mapping[str, Any]) -> Mapping[str, Any]:
+    return read_mapping(read_mapping(chaos.get("status")).get("experiment"))
 
 
 def _list_records(chaos: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    experiment = read_mapping(read_mapping(chaos.get("status")).get("experiment"))
-    return [read_mapping(r) for r in read_list(experiment.get("containerRecords"))]
+    return [read_mapping(record) for record in read_list(_read_experiment(chaos).get("containerRecords"))]
 
 
 def find_message(chaos: Mapping[str, Any], operation: str) -> str:
     """Return the latest failure message for an operation (`Apply` or `Recover`), or an empty string."""
-    events = [read_mapping(e) for r in _list_records(chaos) for e in read_list(r.get("events"))]
-    failed = [e for e in events if e.get("operation") == operation and e.get("type") == "Failed"]
-    return str(max(failed, key=lambda e: str(e.get("timestamp")))["message"])[:400] if failed else ""
+    failures = []
+    for record in _list_records(chaos):
+        for event in map(read_mapping, read_list(record.get("events"))):
+            if event.get("operation") == operation and event.get("type") == "Failed":
+                failures.append(event)
+    if not failures:
+        return ""
+    latest = max(failures, key=lambda event: str(event.get("timestamp")))
+    return str(latest["message"])[:_MAX_MESSAGE_CHARS]
 
 
 def build_annotations(lab: Lab, seconds: float) -> dict[str, str]:
@@ -297,4 +348,5 @@ def build_annotations(lab: Lab, seconds: float) -> dict[str, str]:
 
 def is_of_another(lab: Lab, annotations: Mapping[str, str]) -> bool:
     """Return whether the object is owned by a console with a different data directory."""
-    return is_owned_elsewhere({str(k).replace("/", ".", 1): str(v) for k, v in annotations.items()}, lab.folder)
+    labels = {str(name).replace("/", ".", 1): str(value) for name, value in annotations.items()}
+    return is_owned_elsewhere(labels, lab.folder)

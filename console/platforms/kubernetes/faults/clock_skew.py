@@ -139,4 +139,5 @@ async def _explain_failure(party: str) -> AsyncIterator[None]:
 def _describe_skew(seconds: float) -> str:
     if abs(seconds) <= TOLERANCE_S:
         return "right"
-    return f"{abs(seconds):.0f}s {'ahead' if seconds > 0 else 'behind'}"
+    direction = "ahead" if seconds > 0 else "behind"
+    return f"{abs(seconds):.0f}s {direction}"
