@@ -52,7 +52,8 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
         _request_operator(lab, servers)
     operator = describe_operator()
     row = {"lab": lab.id, "cluster_id": lab.cluster_id, "servers": servers}
-    run_async(query_database(lambda db: audit.append(db, operator, "revoke" if revoke else "allow", row)))
+    action = "revoke" if revoke else "allow"
+    run_async(query_database(lambda db: audit.append(db, operator, action, row)))
     try:
         lab.set_allowed(not revoke, operator)
     except OSError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import re
 import stat
@@ -11,7 +12,6 @@ import time
 import tomllib
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -42,23 +42,26 @@ KEPT_VARIABLES = (
     *("GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "PD_SERVICE_MODE"),
 )
 _PLAYGROUND_PATTERN = re.compile(r"(?:tiup-)?playground(-ng)?")
-_PROGRAM_PATTERN = re.compile("|".join(name for role in SERVER_ROLES for name in role.traits.programs).encode())
+_SERVER_PROGRAMS = tuple(itertools.chain.from_iterable(role.traits.programs for role in SERVER_ROLES))
+_PROGRAM_PATTERN = re.compile("|".join(_SERVER_PROGRAMS).encode())
+_STDOUT = 1
+_STDERR = 2
 # Where to look for each value, in order of precedence: flag names without dashes, and config file keys.
-_CLIENT_PLACES = (
+_CLIENT_KEYS = (
     *("advertise-addr", "advertise-client-urls", "server.advertise-addr", "flash.service_addr", "proxy.addr"),
     *("addr", "A", "client-urls", "P", "server.addr", "port"),
 )
-_LISTENING_PLACES = ("addr", "A", "client-urls", "P", "server.addr", "port", "flash.service_addr", "proxy.addr")
-_STATUS_PLACES = (
+_LISTENING_KEYS = ("addr", "A", "client-urls", "P", "server.addr", "port", "flash.service_addr", "proxy.addr")
+_STATUS_KEYS = (
     *("status-addr", "status", "server.status-addr", "status.status-port", "flash.proxy.status-addr", "api.addr"),
     "client-urls",
 )
-_ALIAS_PLACES = ("advertise-client-urls", "client-urls", "advertise-status-addr", "server.advertise-status-addr")
-_PEER_PLACES = ("advertise-peer-urls", "peer-urls")
-_PD_PLACES = ("pd-endpoints", "pd", "pd.endpoints", "raft.pd_addr", "proxy.pd-addrs", "backend-endpoints")
-_LOG_PLACES = ("log-file", "f", "log.file.filename", "log.log-file.filename", "logger.log")
-_DATA_PLACES = ("data-dir", "s", "storage.data-dir")
-_HOST_PLACES = ("advertise-address", "host")
+_ALIAS_KEYS = ("advertise-client-urls", "client-urls", "advertise-status-addr", "server.advertise-status-addr")
+_PEER_KEYS = ("advertise-peer-urls", "peer-urls")
+_PD_KEYS = ("pd-endpoints", "pd", "pd.endpoints", "raft.pd_addr", "proxy.pd-addrs", "backend-endpoints")
+_LOG_KEYS = ("log-file", "f", "log.file.filename", "log.log-file.filename", "logger.log")
+_DATA_KEYS = ("data-dir", "s", "storage.data-dir")
+_HOST_KEYS = ("advertise-address", "host")
 # Matches a version suffix in a binary name, as in pd-server-v8.5.0.
 _VERSION_PATTERN = re.compile(r"[-_.](?:v?\d[\w.+-]*|nightly|master|debug|release|patched|new|old|bak)$")
 
@@ -202,22 +205,40 @@ def examine_server(server: LocalServer) -> LocalServer:
     """
     with contextlib.suppress(psutil.Error, OSError):
         process = server.process.find_process()
-        now = _read_if_server(process) if process else None
-        if process is None or now is None:
+        if process is None:
             return server
-        if _find_config(_read_options(now.command)) or now.instance.id != server.instance.id:
-            # Keep the original values, since the config file may have changed since it was first read.
-            now = replace(now, instance=replace(server.instance, errors=now.instance.errors), pd=server.pd)
-        now = replace(now, instance=replace(now.instance, name=server.instance.name), started_at=server.started_at)
-        now = replace(now, playground=server.playground, is_child=server.is_child)
-        if not now.folder or now.playground:
-            return now
-        groups = now.settings.control_groups if now.settings else ()
+        current = _read_if_server(process)
+        if current is None:
+            return server
+        refreshed = _merge_known_values(current, server)
+        if not refreshed.folder or refreshed.playground:  # another user's process, or one without a supervisor
+            return refreshed
+        groups = refreshed.settings.control_groups if refreshed.settings else ()
         try:
-            return replace(now, supervisor=find_supervisor(process, groups, name_program(now.command)))
+            return replace(refreshed, supervisor=find_supervisor(process, groups, name_program(refreshed.command)))
         except PlatformError as error:
-            return replace(now, obstacle=str(error))
+            return replace(refreshed, obstacle=str(error))
     return server
+
+
+def _merge_known_values(current: LocalServer, known: LocalServer) -> LocalServer:
+    """Return a freshly read server, with the values that must stay as they were when it was first seen."""
+    has_config_file = bool(_find_config(_read_options(current.command)))
+    if has_config_file or current.instance.id != known.instance.id:
+        # Keep the original values, since the config file may have changed since it was first read.
+        instance = replace(known.instance, errors=current.instance.errors)
+        pd = known.pd
+    else:
+        instance = replace(current.instance, name=known.instance.name)
+        pd = current.pd
+    return replace(
+        current,
+        instance=instance,
+        pd=pd,
+        started_at=known.started_at,
+        playground=known.playground,
+        is_child=known.is_child,
+    )
 
 
 def _read_if_server(process: psutil.Process) -> LocalServer | None:
@@ -225,7 +246,8 @@ def _read_if_server(process: psutil.Process) -> LocalServer | None:
     program = _VERSION_PATTERN.sub("", name_program(command))
     role = find_program_role("", [program, *command[1:3]]) if command else Role.OTHER
     service = _name_microservice(command) if program in Role.PD.traits.programs else ""
-    if not service and (role not in SERVER_ROLES or program not in role.traits.programs):
+    is_server = role in SERVER_ROLES and program in role.traits.programs
+    if not is_server and not service:
         return None
     if _is_in_container(process.pid) or is_setuid(process.pid):
         return None
@@ -240,7 +262,10 @@ def _name_microservice(command: Sequence[str]) -> str:
 
     Returns an empty string for a regular member, including `services api`.
     """
-    return next((name for word, name in pairwise(command[:5]) if word == "services" and name != "api"), "")
+    for word, next_word in itertools.pairwise(command[:5]):
+        if word == "services" and next_word != "api":
+            return next_word
+    return ""
 
 
 def describe_running() -> str:
@@ -255,12 +280,13 @@ def describe_running() -> str:
 def _is_in_container(pid: int) -> bool:
     """Return whether a process is in a different PID or network namespace than the console."""
 
-    def count_numbers(owner: object) -> int:
-        lines = Path(f"/proc/{owner}/status").read_text(errors="replace").splitlines()
+    def count_nspid_fields(process: int | str) -> int:
+        """Count the fields of the `NSpid` line, which lists one PID for each nested namespace."""
+        lines = Path(f"/proc/{process}/status").read_text(errors="replace").splitlines()
         return sum(len(line.split()) for line in lines if line.startswith("NSpid:"))
 
     with contextlib.suppress(OSError):  # another user's network namespace is not readable
-        if count_numbers(pid) != count_numbers("self"):
+        if count_nspid_fields(pid) != count_nspid_fields("self"):
             return True
         return not os.path.samefile(f"/proc/{pid}/ns/net", "/proc/thread-self/ns/net")
     return False
@@ -278,25 +304,27 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
         program = process.exe()
         folder = process.cwd()
         command = [os.path.join(folder, command[0]), *command[1:]]
-    output = outputs.get(2, "")
+    output = outputs.get(_STDERR, "")
     errors = "" if output.startswith("/dev/") else output
+
     flags = _read_options(command)
     config = _find_config(flags)
-    in_file = _read_config(user, os.path.join(folder, config)) if config else {}
-    given_options = in_file | flags  # flags override the config file, as in the server
-    log_place = _read_first(given_options, _LOG_PLACES)
-    data_place = _read_first(given_options, _DATA_PLACES)
-    log = os.path.join(folder, log_place) if log_place else errors
-    data = os.path.join(folder, data_place) if data_place else folder
-    name = given_options.get("name") or os.path.basename(data.removesuffix("/data"))
-    instance = replace(_read_addresses(role, given_options), name=name, log=log, data=data, errors=errors)
+    config_options = _read_config(user, os.path.join(folder, config)) if config else {}
+    options = config_options | flags  # flags override the config file, as in the server
+
+    log_option = _read_first(options, _LOG_KEYS)
+    data_option = _read_first(options, _DATA_KEYS)
+    log = os.path.join(folder, log_option) if log_option else errors
+    data = os.path.join(folder, data_option) if data_option else folder
+    name = options.get("name") or os.path.basename(data.removesuffix("/data"))
+    instance = replace(_read_addresses(role, options), name=name, log=log, data=data, errors=errors)
     playground = _find_playground(process, folder)
     return LocalServer(
         instance,
         identify_process(process),
         format_start(process),
         tuple(command),
-        pd=_list_pd_addresses(instance, given_options),
+        pd=_list_pd_addresses(instance, options),
         folder=folder,
         environment=environment,
         output=output,
@@ -305,7 +333,7 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
         is_child=playground is not None,
         groups=user.groups,
         program=program,
-        standard_output=outputs.get(1, ""),
+        standard_output=outputs.get(_STDOUT, ""),
         settings=read_settings(process),
     )
 
@@ -318,8 +346,11 @@ def _find_config(options: Mapping[str, str]) -> str:
     return _read_first(options, ("config", "C", "config-file"))
 
 
-def _read_first(options: Mapping[str, str], places: Sequence[str]) -> str:
-    return next((options[place] for place in places if options.get(place)), "")
+def _read_first(options: Mapping[str, str], keys: Sequence[str]) -> str:
+    for key in keys:
+        if value := options.get(key):
+            return value
+    return ""
 
 
 def _read_addresses(role: Role, options: Mapping[str, str]) -> ServerSpec:
@@ -328,27 +359,30 @@ def _read_addresses(role: Role, options: Mapping[str, str]) -> ServerSpec:
     Other servers connect to the advertised addresses, and the console connects to the listen addresses.
     """
     default_port = role.traits.client_port or role.traits.port
-    advertised_host = _read_first(options, _HOST_PLACES)
+    advertised_host = _read_first(options, _HOST_KEYS)
     own_host = options.get("host", "")
-    client = complete_address(_read_first(options, _CLIENT_PLACES), advertised_host, default_port)
-    listen_address = complete_address(_read_first(options, _LISTENING_PLACES), own_host, default_port)
+    client = complete_address(_read_first(options, _CLIENT_KEYS), advertised_host, default_port)
+    listen_address = complete_address(_read_first(options, _LISTENING_KEYS), own_host, default_port)
     status_host = _read_first(options, ("status-host", "status.status-host")) or own_host
-    status = complete_address(_read_first(options, _STATUS_PLACES), status_host, role.traits.port)
+    status = complete_address(_read_first(options, _STATUS_KEYS), status_host, role.traits.port)
     if role is Role.TICDC:
         status = listen_address
     dial_addresses = [client]
     if role is Role.PD:
-        dial_addresses.append(complete_address(_read_first(options, _PEER_PLACES), "", PD_PEER_PORT))
-    named = [text for place in _ALIAS_PLACES for text in options.get(place, "").split(",") if text]
-    aliases = dict.fromkeys((listen_address, *(complete_address(text, "", role.traits.port) for text in named)))
-    return ServerSpec("", role, tuple(dial_addresses), status, listening=listen_address, aliases=tuple(aliases))
+        dial_addresses.append(complete_address(_read_first(options, _PEER_KEYS), "", PD_PEER_PORT))
+
+    aliases = [listen_address]
+    for key in _ALIAS_KEYS:
+        aliases += [complete_address(text, "", role.traits.port) for text in options.get(key, "").split(",") if text]
+    unique_aliases = tuple(dict.fromkeys(aliases))
+    return ServerSpec("", role, tuple(dial_addresses), status, listening=listen_address, aliases=unique_aliases)
 
 
 def _list_pd_addresses(instance: ServerSpec, options: Mapping[str, str]) -> tuple[str, ...]:
     """Return a server's configured PD addresses. A TiDB server with embedded storage has none."""
     if instance.role is Role.PD:
         return tuple(dict.fromkeys((instance.dialled[0], *instance.aliases)))
-    pd_option = _read_first(options, _PD_PLACES)
+    pd_option = _read_first(options, _PD_KEYS)
     if instance.role is Role.TIDB:
         pd_option = options.get("path", "").partition("?")[0]
         if options.get("store", "").lower() != "tikv" or not pd_option:
@@ -361,12 +395,12 @@ def _read_outputs(process: psutil.Process) -> dict[int, str]:
     if sys.platform != "linux":
         return {file.fd: file.path for file in process.open_files()}
     outputs = {}
-    for number in (1, 2):
+    for descriptor in (_STDOUT, _STDERR):
         with contextlib.suppress(FileNotFoundError):
-            path = os.readlink(f"/proc/{process.pid}/fd/{number}")
-            is_pipe = stat.S_ISFIFO(os.stat(f"/proc/{process.pid}/fd/{number}").st_mode)
+            path = os.readlink(f"/proc/{process.pid}/fd/{descriptor}")
+            is_pipe = stat.S_ISFIFO(os.stat(f"/proc/{process.pid}/fd/{descriptor}").st_mode)
             if path.startswith("/") and not path.endswith(" (deleted)") and not is_pipe:
-                outputs[number] = path
+                outputs[descriptor] = path
     return outputs
 
 
@@ -378,12 +412,15 @@ def _read_config(user: User, path: str) -> dict[str, str]:
         for key, value in table.items():
             if isinstance(value, dict):
                 values |= flatten(value, f"{prefix}{key}.")
+            elif isinstance(value, list):
+                values[prefix + key] = ",".join(map(str, value))
             else:
-                values[prefix + key] = ",".join(map(str, value)) if isinstance(value, list) else str(value)
+                values[prefix + key] = str(value)
         return values
 
     try:
-        return flatten(tomllib.loads(decode_text(read_as(user, path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)), "")
+        text = decode_text(read_as(user, path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+        return flatten(tomllib.loads(text), "")
     except (OSError, ValueError, RecursionError):
         return {}
 
@@ -406,6 +443,10 @@ def complete_address(text: str, host: str, port: int) -> str:
 def _find_playground(process: psutil.Process, folder: str) -> Playground | None:
     """Return the parent playground, if any. Its tag comes from the working directory, `data/TAG/tikv-0`."""
     parent = process.parent()
-    if parent is None or not (match := _PLAYGROUND_PATTERN.fullmatch(name_program(parent.cmdline()))):
+    if parent is None:
         return None
-    return Playground(identify_process(parent), Path(folder).parent.name, needs_each_role=bool(match[1]))
+    match = _PLAYGROUND_PATTERN.fullmatch(name_program(parent.cmdline()))
+    if match is None:
+        return None
+    is_playground_ng = bool(match[1])
+    return Playground(identify_process(parent), Path(folder).parent.name, needs_each_role=is_playground_ng)

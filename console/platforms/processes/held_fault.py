@@ -166,7 +166,8 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         holding_hosts = await self._list_holding(lab, undo)
         if len(holding_hosts) < len(undo["hosts"]):
             raise NoEffectError("the fault is not present on the host")
-        return f"{self.spec.title.lower()} is active on {', '.join(shell.title for shell in holding_hosts)}"
+        host_names = ", ".join(shell.title for shell in holding_hosts)
+        return f"{self.spec.title.lower()} is active on {host_names}"
 
     async def find_end(self, lab: ProcessLab, undo: HostUndoT) -> str:
         return await find_restart(lab, undo)

@@ -150,7 +150,9 @@ class ProcessLab(Lab, ProcessControl):
     def read_allowed_users(self) -> frozenset[int] | None:
         """Return the UIDs that the consent covers, or None if there is no consent or it lists no users."""
         users = self._read_consent().get("users")
-        return frozenset(user for user in users if isinstance(user, int)) if isinstance(users, list) else None
+        if not isinstance(users, list):
+            return None
+        return frozenset(user for user in users if isinstance(user, int))
 
     def limit_consent(self, users: Iterable[int]) -> None:
         """Add the user list to a consent record that lacks one, such as a record from an earlier version."""

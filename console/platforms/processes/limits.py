@@ -54,21 +54,42 @@ _LIMIT_FILES = {
 # The systemd properties that set the same limits.
 _UNIT_PROPERTIES = {FaultWord.CPU: "CPUQuota", FaultWord.DISK_SLOW: "IOWriteBandwidthMax"}
 _LIMIT_PATTERN = re.compile(r"[\w:= -]*", re.ASCII)
-# I/O limits apply to a whole disk, not a partition. `giver` is the nearest ancestor cgroup that enables the controller
-# for its children, which a v2 cgroup with processes cannot do.
-_READ_GROUP = """say() {{ printf '%s=%s\\n' "$1" "$2"; }}
-find_group {pid:d} {old}; file={old_file}
-if [ "$root" = $unified ]; then file={new_file}; say version 2; giver=$group
-  until grep -qsw {new} "$giver/cgroup.subtree_control" || [ "$giver" = $root ]; do giver=${{giver%/*}}; done
-  ! grep -qsw {new} "$giver/cgroup.subtree_control" || say giver "$giver"
-  ! grep -qsw {new} $root/cgroup.controllers || say known yes
-  [ ! -d /run/systemd/system ] || say systemd yes
+# Prints these properties of a process's cgroup as NAME=VALUE lines. Those that do not apply are omitted.
+#   version    2 for cgroup v2
+#   giver      the nearest ancestor that enables the controller for its children, which a v2 cgroup with processes
+#              cannot do
+#   known      set if cgroup v2 has the controller
+#   systemd    set if systemd manages cgroup v2
+#   group      the cgroup's directory
+#   processes  the number of processes in it
+#   period     its CPU period in cgroup v1
+#   disk       the disk that holds the device, because I/O limits apply to a whole disk and not to a partition
+#   before     the current limit, if the limit file exists
+_READ_GROUP = """report() {{ printf '%s=%s\\n' "$1" "$2"; }}
+enables_controller() {{ grep -qsw {v2_controller} "$1/cgroup.subtree_control"; }}
+
+find_group {pid:d} {v1_controller}
+file={v1_file}
+if [ "$root" = $unified ]; then
+  file={v2_file}
+  report version 2
+  giver=$group
+  until enables_controller "$giver" || [ "$giver" = $root ]; do giver=${{giver%/*}}; done
+  if enables_controller "$giver"; then report giver "$giver"; fi
+  if grep -qsw {v2_controller} $root/cgroup.controllers; then report known yes; fi
+  if [ -d /run/systemd/system ]; then report systemd yes; fi
 fi
-say group "$group"; say processes "$(wc -l <"$group/cgroup.procs")"
-say period "$(cat "$group/cpu.cfs_period_us" 2>/dev/null)"
-disk={device}; block=/sys/dev/block/$disk
-[ ! -e $block/partition ] || disk=$(cat $block/../dev); [ ! -e "$block/dev" ] || say disk "$disk"
-[ ! -e "$group/$file" ] || say before "$(grep {chosen} "$group/$file")"; echo '#'"""
+report group "$group"
+report processes "$(wc -l <"$group/cgroup.procs")"
+report period "$(cat "$group/cpu.cfs_period_us" 2>/dev/null)"
+
+disk={device}
+block=/sys/dev/block/$disk
+if [ -e $block/partition ]; then disk=$(cat $block/../dev); fi
+if [ -e "$block/dev" ]; then report disk "$disk"; fi
+
+if [ -e "$group/$file" ]; then report before "$(grep {line_pattern} "$group/$file")"; fi
+echo '#'"""
 
 
 class LimitUndo(HostUndo, ReturnPlan):
@@ -97,38 +118,42 @@ class Limit(HostFault[LimitUndo]):
         word = FaultWord(self.spec.kind)
         files = _LIMIT_FILES[word]
         controller = files.v2.controller
-        group_output = await _read_group(lab, target, word)
-        if not parse_int(group_output.get("processes")):
+        properties = await _read_group(lab, target, word)
+        if not parse_int(properties.get("processes")):
             raise PlatformError(f"{target.service}'s host has no {controller} cgroup controller")
-        home = check_group(group_output["group"])
-        is_v2 = group_output.get("version") == "2"
-        is_alone = group_output["processes"] == "1" and "before" in group_output
+        home = check_group(properties["group"])
+        is_v2 = properties.get("version") == "2"
+        is_alone = properties["processes"] == "1" and "before" in properties
         if word is FaultWord.MEMORY and not is_alone:
             raise PlatformError(f"{target.service} shares its cgroup, and allocated memory cannot be moved to another")
-        if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(group_output.get("disk", "")):
+        if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(properties.get("disk", "")):
             raise PlatformError(f"{target.service}'s data is not on a block device")
-        if not _LIMIT_PATTERN.fullmatch(group_output.get("before", "")):
+        if not _LIMIT_PATTERN.fullmatch(properties.get("before", "")):
             raise PlatformError(f"failed to parse {target.service}'s current limit")
-        text = _format_limit(word, spec, group_output, is_v2=is_v2, is_alone=is_alone)
+
+        text = _format_limit(word, spec, properties, is_v2=is_v2, is_alone=is_alone)
         plan: LimitUndo = {
             **self.plan_timer(target, spec),
             "home": home,
             "group": home,
             "file": files.v2.name if is_v2 else files.v1.name,
             "limit": text.limit,
-            "before": group_output.get("before") or text.no_limit,
+            "before": properties.get("before") or text.no_limit,
         }
         if word is FaultWord.MEMORY:  # the limit may kill the process
             plan = {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
+
         if is_alone:
             return plan
+
+        # The limit cannot be set on the current cgroup, so choose another one.
         if not is_v2:
             return {**plan, "group": f"{home}/{NAME_PREFIX}{spec.id}"}
-        if by_unit := _plan_unit_limit(plan, word, spec, group_output):
-            return by_unit
-        if "giver" in group_output:
-            return {**plan, "group": f"{check_group(group_output['giver'])}/{NAME_PREFIX}{spec.id}"}
-        if "known" not in group_output:
+        if unit_plan := _plan_unit_limit(plan, word, spec, properties):
+            return unit_plan
+        if "giver" in properties:
+            return {**plan, "group": f"{check_group(properties['giver'])}/{NAME_PREFIX}{spec.id}"}
+        if "known" not in properties:
             raise PlatformError(f"{target.service}'s host has no {controller} cgroup controller")
         raise PlatformError(
             f"the controller {controller} is not enabled on the host of {target.service}; "
@@ -136,12 +161,14 @@ class Limit(HostFault[LimitUndo]):
         )
 
     async def apply_on(self, shell: Shell, undo: LimitUndo) -> None:
-        group = quote(undo["group"])
-        script = f"printf '%s\\n' {quote(undo['limit'])} >{_quote_file(undo)}"
+        write_limit = f"printf '%s\\n' {quote(undo['limit'])} >{_quote_file(undo)}"
         if "unit" in undo:
             script = _format_property(undo, undo["setting"])
-        elif undo["group"] != undo["home"]:
-            script = f"mkdir {group}\n{script}\necho {undo['pid']:d} >{group}/cgroup.procs"
+        elif undo["group"] == undo["home"]:
+            script = write_limit
+        else:
+            group = quote(undo["group"])
+            script = f"mkdir {group}\n{write_limit}\necho {undo['pid']:d} >{group}/cgroup.procs"
         await shell.run(script, as_root=True)
 
     def build_undoing(self, undo: LimitUndo) -> str:
@@ -154,8 +181,9 @@ class Limit(HostFault[LimitUndo]):
             return f"{_format_property(undo, '')}\n{remove_script}\nsystemctl daemon-reload"
         if undo["group"] == undo["home"]:
             return f"[ ! -e {_quote_file(undo)} ] || printf '%s\\n' {quote(undo['before'])} >{_quote_file(undo)}"
-        home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'  # it may be gone
-        return f'{DISSOLVE_GROUP}{home}\ndissolve {quote(undo["group"])} "$home"'
+        # The original cgroup may be gone, so fall back to its nearest existing ancestor.
+        find_home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'
+        return f'{DISSOLVE_GROUP}{find_home}\ndissolve {quote(undo["group"])} "$home"'
 
     def build_showing(self, undo: LimitUndo) -> str:
         _, _, value = undo["limit"].rpartition("=")  # `io.max` lists other rates between the device and this value
@@ -172,23 +200,28 @@ class Limit(HostFault[LimitUndo]):
             await self.start_ended(lab, undo)
 
     def describe_revert(self, undo: LimitUndo) -> str:
-        revert_text = (
-            f"{undo['file']} is restored" if undo["group"] == undo["home"] else "it is moved back to its cgroup"
-        )
+        if undo["group"] == undo["home"]:
+            revert_text = f"{undo['file']} is restored"
+        else:
+            revert_text = "it is moved back to its cgroup"
         return f"{revert_text}; a fallback timer on the host does this after {undo['seconds']}s"
 
 
 async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -> dict[str, str]:
     files = _LIMIT_FILES[word]
-    is_of_disk = word is FaultWord.DISK_SLOW
+    device = ""
+    line_pattern = "."
+    if word is FaultWord.DISK_SLOW:
+        device = await lab.find_data_device(lab.get_instance(target.id))
+        line_pattern = '"^$disk "'  # the limit file has one line per disk
     script = _READ_GROUP.format(
         pid=target.pid,
-        old=files.v1.controller,
-        new=files.v2.controller,
-        old_file=files.v1.name,
-        new_file=files.v2.name,
-        device=await lab.find_data_device(lab.get_instance(target.id)) if is_of_disk else "",
-        chosen='"^$disk "' if is_of_disk else ".",
+        v1_controller=files.v1.controller,
+        v2_controller=files.v2.controller,
+        v1_file=files.v1.name,
+        v2_file=files.v2.name,
+        device=device,
+        line_pattern=line_pattern,
     )
     blocks = parse_blocks(await lab.get_shell(target.host).run(script))
     return blocks[0] if blocks else {}
@@ -199,14 +232,13 @@ def _plan_unit_limit(
 ) -> LimitUndo | None:
     """Plan a limit through systemd if the process is alone in a system service. Otherwise, return None."""
     unit = find_unit(properties["group"])
-    if unit is None or unit.manager_uid is not None or "systemd" not in properties or "known" not in properties:
+    if unit is None or unit.manager_uid is not None:  # not a system service
         return None
-    if (
-        properties["processes"] != "1"
-        or not properties["group"].endswith(f"/{unit.name}")
-        or word not in _UNIT_PROPERTIES
-    ):
+    can_systemd_limit = "systemd" in properties and "known" in properties and word in _UNIT_PROPERTIES
+    is_alone_in_unit = properties["processes"] == "1" and properties["group"].endswith(f"/{unit.name}")
+    if not can_systemd_limit or not is_alone_in_unit:
         return None
+
     if word is FaultWord.CPU:
         percent = max(1, round(spec.params["percent"]))  # older systemd versions only accept integers
         setting = f"{percent}%"

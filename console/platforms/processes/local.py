@@ -46,29 +46,31 @@ URGENT_SEARCH_PERIOD_S = 0.5  # search interval while a server is down
 
 
 @dataclasses.dataclass
-class _ProcessLife:
+class _ProcessState:
     """The state of one server process: its resource limits while it runs, and how it exited afterward."""
 
     log: ShutdownLog
     exit_status: ExitStatus
     limits: dict[str, int] = dataclasses.field(default_factory=dict)
     oom_kills: OomCounter = dataclasses.field(default_factory=OomCounter)
-    is_oom_killed: bool | None = None  # None while the process is running
-    exit_code: int | None = None  # also None if the OS did not report it
+    has_exited: bool = False
+    is_oom_killed: bool = False
+    exit_code: int | None = None  # None while it is running, or if the OS did not report it
 
-    def note_end(self) -> None:
+    def record_exit(self) -> None:
         """Record the exit code, and whether the process was OOM-killed."""
         self.exit_code = self.exit_status.read_code()
         may_be_killed = self.exit_code in (None, SIGNAL_BASE + signal.SIGKILL) and not self.log.was_asked
         self.is_oom_killed = may_be_killed and self.oom_kills.has_risen()
+        self.has_exited = True
         self.close()
 
-    def add_end(self, facts: InstanceFacts) -> InstanceFacts:
+    def add_exit_facts(self, facts: InstanceFacts) -> InstanceFacts:
         """Return `facts` updated with how the process exited."""
-        was_asked = self.log.was_asked
-        facts = replace(facts, state="exited", running=False, stopping=was_asked, oom=bool(self.is_oom_killed))
+        is_graceful = self.log.was_asked
+        facts = replace(facts, state="exited", running=False, stopping=is_graceful, oom=self.is_oom_killed)
         if self.exit_code is None:
-            return replace(facts, reason=EndReason.SHUT_DOWN if was_asked else EndReason.SILENT)
+            return replace(facts, reason=EndReason.SHUT_DOWN if is_graceful else EndReason.SILENT)
         return replace(facts, exit_code=self.exit_code)
 
     def close(self) -> None:
@@ -88,7 +90,7 @@ class LocalLab(lab.ProcessLab):
         self._inventory = LocalInventory(cluster_id, self.pd)
         self._searched_at = -math.inf
         self._servers_before_fault: dict[str, LocalServer] = {}  # snapshots taken just before the active fault
-        self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
+        self._process_states: dict[discovery.ProcessId, _ProcessState] = {}
 
     def get_instance(self, container: str) -> ServerSpec:
         return self._inventory.ports.get_instance(self._inventory.get_server(container))
@@ -114,19 +116,22 @@ class LocalLab(lab.ProcessLab):
         """
         async with self._inventory.lock:
             listed_instances = await asyncio.to_thread(self._read_facts)
-            has_new_end = {c.id for c in published_instances if c.running} & {
-                c.id for c in listed_instances if not c.running
-            }
-            is_complete = listed_instances and all(c.running for c in listed_instances)
-            period_s = SEARCH_PERIOD_S if is_complete else urgent_search_period_s
-            if has_new_end or time.monotonic() - self._searched_at < period_s:
+            published_running_ids = {facts.id for facts in published_instances if facts.running}
+            stopped_ids = {facts.id for facts in listed_instances if not facts.running}
+            has_unpublished_exit = bool(published_running_ids & stopped_ids)
+            are_all_running = bool(listed_instances) and not stopped_ids
+            period_s = SEARCH_PERIOD_S if are_all_running else urgent_search_period_s
+            if has_unpublished_exit or time.monotonic() - self._searched_at < period_s:
                 return listed_instances
             self._searched_at = time.monotonic()
             await self._inventory.search(self._find_covered_users, may_change_user=self.sees_all_users)
             return await asyncio.to_thread(self._read_facts)
 
     def _find_covered_users(self, known_servers: Iterable[LocalServer]) -> frozenset[int] | None:
-        """Return the UIDs whose processes may join the cluster, or None for all users."""
+        """Return the UIDs whose processes may join the cluster, or None for all users.
+
+        If the consent record lists no users, the owners of the known servers are saved to it.
+        """
         if self.sees_all_users or not self.is_allowed:
             return None
         users = self.read_allowed_users()
@@ -155,32 +160,32 @@ class LocalLab(lab.ProcessLab):
 
     def _read_facts(self) -> list[InstanceFacts]:
         servers = sorted(self._inventory.servers.values(), key=lambda s: natural_sort_key(s.instance.name))
-        for process in self._lives.keys() - {server.process for server in servers}:
-            self._lives.pop(process).close()
+        for process in self._process_states.keys() - {server.process for server in servers}:
+            self._process_states.pop(process).close()
         return [self._read_server_facts(server) for server in servers]
 
     def _read_server_facts(self, server: LocalServer) -> InstanceFacts:
         instance = self._inventory.ports.get_instance(server)
         facts = self.build_facts(instance, started_at=server.started_at, command=server.command)
         status = read_status(server.process)
-        if server.process not in self._lives:
+        if server.process not in self._process_states:
             log = ShutdownLog(server, is_running=status is not None)
-            self._lives[server.process] = _ProcessLife(log, ExitStatus(server.process, server.owner.uid))
-        life = self._lives[server.process]
-        if life.is_oom_killed is None:
-            life.log.update()
+            self._process_states[server.process] = _ProcessState(log, ExitStatus(server.process, server.owner.uid))
+        state = self._process_states[server.process]
+        if not state.has_exited:
+            state.log.update()
         if status is None:
-            if life.is_oom_killed is None:
-                life.note_end()
-            return life.add_end(facts)
+            if not state.has_exited:
+                state.record_exit()
+            return state.add_exit_facts(facts)
         is_paused = status == psutil.STATUS_STOPPED
         return replace(
             facts,
             state="paused" if is_paused else "running",
             paused=is_paused,
-            stopping=life.log.was_asked,
+            stopping=state.log.was_asked,
             pid=server.process.pid,
-            limits=life.limits,
+            limits=state.limits,
         )
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
@@ -204,67 +209,80 @@ class LocalLab(lab.ProcessLab):
 
     def _forget_changed(self, publisher: ListPublisher, listed_instances: Sequence[InstanceFacts]) -> None:
         """Make the session forget servers that left the cluster or lost their status port to another server."""
-        now = {c.id: c for c in listed_instances}
+        current_by_id = {facts.id: facts for facts in listed_instances}
         for old_facts in publisher.last:
-            if old_facts.id not in now and self._inventory.has_departed(old_facts.id):
-                publisher.remove(old_facts.service)
-            elif old_facts.id in now and old_facts.published and not now[old_facts.id].published:
+            current = current_by_id.get(old_facts.id)
+            if current is None:
+                if self._inventory.has_departed(old_facts.id):
+                    publisher.remove(old_facts.service)
+            elif old_facts.published and not current.published:
                 publisher.forget(old_facts.service)
 
     async def _follow_processes(self, watch: ProcessWatch, publisher: ListPublisher, sink: SourceSink) -> None:
-        due = 0.0
+        """Publish the servers whenever they change, and their resource usage once per statistics period."""
+        next_sample_at = 0.0
         while True:
             listed_servers = await self._list_servers(URGENT_SEARCH_PERIOD_S, publisher.last)
-            running = [c for c in listed_servers if c.running]
-            processes = {s.process.pid: s.process for s in self._inventory.servers.values()}
-            watch.watch(processes[c.pid] for c in running if c.pid in processes)
-            is_due = sink.clock.now() >= due
+            running = [facts for facts in listed_servers if facts.running]
+            process_by_pid = {server.process.pid: server.process for server in self._inventory.servers.values()}
+            watch.watch(process_by_pid[facts.pid] for facts in running if facts.pid in process_by_pid)
+
+            is_sample_due = sink.clock.now() >= next_sample_at
             has_changed = listed_servers != publisher.last
-            if is_due or has_changed:
+            if is_sample_due or has_changed:
                 publisher.health.period_s = sink.pace.get_period(Poll.STATISTICS)
                 self._forget_changed(publisher, listed_servers)
                 publisher.publish(listed_servers)
                 publisher.publish_notes(self.list_notes())
             await self.log_files.mark_processes(running)
-            if is_due:
-                due = sink.clock.now() + publisher.health.period_s
+            if is_sample_due:
+                next_sample_at = sink.clock.now() + publisher.health.period_s
                 await self._read_usage(running, sink)
+
             # After a change, poll again soon to confirm the log offsets of new processes and publish their limits.
-            is_settled = listed_servers and len(running) == len(listed_servers) and not has_changed
-            period_s = SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S
-            wait_s = min(due - sink.clock.now(), period_s)
-            await self._wait_for_change(watch, {c.pid for c in running if c.paused}, wait_s)
+            are_all_running = bool(listed_servers) and len(running) == len(listed_servers)
+            period_s = SEARCH_PERIOD_S if are_all_running and not has_changed else URGENT_SEARCH_PERIOD_S
+            wait_s = min(next_sample_at - sink.clock.now(), period_s)
+            paused_pids = {facts.pid for facts in running if facts.paused}
+            await self._wait_for_change(watch, paused_pids, wait_s)
 
     async def _wait_for_change(self, watch: ProcessWatch, paused_pids: set[int], seconds: float) -> None:
-        until = time.monotonic() + seconds
+        """Wait until a process exits, pauses, resumes or begins to shut down, for about `seconds` at most."""
+        deadline = time.monotonic() + seconds
         while True:
             await watch.wait_for_end(calculate_beat_delay(BEAT_S))
-            if time.monotonic() >= until or watch.list_paused() != paused_pids:
+            if time.monotonic() >= deadline or watch.list_paused() != paused_pids:
                 return
-            if any(life.log.has_news() for life in list(self._lives.values())):
+            if any(state.log.has_news() for state in list(self._process_states.values())):
                 return
 
     async def _read_usage(self, running_instances: Sequence[InstanceFacts], sink: SourceSink) -> None:
-        script = f"for pid in {' '.join(str(c.pid) for c in running_instances)}; do {lab.SHOW_LIMITS}echo '#'; done"
+        """Emit each process's resource usage, and record its limits and OOM kill counts."""
+        pids = " ".join(str(facts.pid) for facts in running_instances)
+        script = f"for pid in {pids}; do {lab.SHOW_LIMITS}echo '#'; done"
         blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
-        lives = {process.pid: life for process, life in list(self._lives.items()) if life.is_oom_killed is None}
-        for number, container in enumerate(running_instances):
-            shown_block = blocks[number] if number < len(blocks) else {}
-            with contextlib.suppress(psutil.Error, KeyError):
-                process = psutil.Process(container.pid)
+        state_by_pid = {
+            process.pid: state for process, state in list(self._process_states.items()) if not state.has_exited
+        }
+        for index, facts in enumerate(running_instances):
+            properties = blocks[index] if index < len(blocks) else {}
+            with contextlib.suppress(psutil.Error, KeyError):  # the process may have exited
+                process = psutil.Process(facts.pid)
                 with contextlib.suppress(psutil.AccessDenied, AttributeError):  # not available on macOS
-                    shown_block["write_bytes"] = str(process.io_counters().write_bytes)
+                    properties["write_bytes"] = str(process.io_counters().write_bytes)
                 memory = process.memory_info().rss
-                if memory:  # an exiting process has no memory and reports the host's limits
-                    lives[container.pid].limits = lab.read_limits(shown_block)
-                    lives[container.pid].oom_kills.look(shown_block.get("memory_group", ""))
-                    times = process.cpu_times()
-                    lab.emit_usage(sink, container.name, times.user + times.system, memory, shown_block)
+                if not memory:  # an exiting process has no memory and reports the host's limits
+                    continue
+                state = state_by_pid[facts.pid]
+                state.limits = lab.read_limits(properties)
+                state.oom_kills.look(properties.get("memory_group", ""))
+                times = process.cpu_times()
+                lab.emit_usage(sink, facts.name, times.user + times.system, memory, properties)
 
     async def disconnect(self) -> None:
         await super().disconnect()
-        for life in list(self._lives.values()):
-            life.close()
+        for state in list(self._process_states.values()):
+            state.close()
 
     # -- actions ----------------------------------------------------------------------------------------------------
 
@@ -281,14 +299,16 @@ class LocalLab(lab.ProcessLab):
         server = await self.examine_target(target)
         if ends_process:
             try:
-                await self._check_return(server)
+                await self._check_restartable(server)
             except PlatformError as error:
                 raise PlatformError(
                     f"{target.service} could not be restarted identically: {error}; use pause"
                 ) from error
             self._check_playground(server, spec)
         plan: SignalPlan = {"server": msgspec.to_builtins(remove_secrets(server))}
-        return {**plan, UNTIL_REVERTED: list(server.command)} if ends_process else plan
+        if ends_process:  # a restart needs the command with its secrets
+            return {**plan, UNTIL_REVERTED: list(server.command)}
+        return plan
 
     def _check_playground(self, target: LocalServer, spec: InjectionSpec) -> None:
         """Raise PlatformError if stopping these targets would make the playground exit.
@@ -298,28 +318,27 @@ class LocalLab(lab.ProcessLab):
         if target.playground is None or not target.is_child:
             return
         role = target.instance.role
-        ended_ids = {target.instance.id, *(c.id for c in spec.targets)}
-        kept_servers = [
-            s
-            for key, s in self._inventory.servers.items()
-            if key not in ended_ids and s.is_child and s.process.find_process()
-        ]
+        target_ids = {target.instance.id, *(facts.id for facts in spec.targets)}
+        survivors = []
+        for server_id, server in self._inventory.servers.items():
+            if server_id not in target_ids and server.is_child and server.process.find_process():
+                survivors.append(server)
         if target.playground.needs_each_role and role.traits.family in ("pd", "tikv", "tidb"):
-            kept_servers = [server for server in kept_servers if server.instance.role is role]
-        if not kept_servers:
+            survivors = [server for server in survivors if server.instance.role is role]
+        if not survivors:
             raise PlatformError(
                 f"the playground exits with {target.instance.name}, its last managed {role.traits.title}, and deletes "
                 "its data unless it has a tag; use pause"
             )
 
-    async def _check_return(self, server: LocalServer) -> None:
+    async def _check_restartable(self, server: LocalServer) -> None:
         if server.obstacle:
             raise PlatformError(server.obstacle)
         if server.supervisor is None:
             await asyncio.to_thread(launch.check_start, server)
             return
         try:
-            await self._run_for(server.supervisor, ":")
+            await self._run_supervisor_script(server.supervisor, ":")  # a no-op, to test the permissions
         except PlatformError as error:
             raise PlatformError(
                 f"controlling it through {server.supervisor.program} requires root ({error})"
@@ -348,7 +367,8 @@ class LocalLab(lab.ProcessLab):
     async def stop(self, container: str, grace_s: int) -> None:
         if await self._end_by_supervisor(container, grace_s):
             return
-        if not await self._send_signal(container, signal.SIGTERM, lambda status: status is None, grace_s):
+        has_exited = await self._send_signal(container, signal.SIGTERM, lambda status: status is None, grace_s)
+        if not has_exited:
             await self.kill(container)
 
     async def _end_by_supervisor(self, container: str, grace_s: int | None) -> bool:
@@ -359,10 +379,10 @@ class LocalLab(lab.ProcessLab):
             return False
         if server.process.find_process():
             script = supervisor.scripts.kill if grace_s is None else supervisor.scripts.stop
-            await self._run_for(supervisor, script, pid=server.process.pid, grace=grace_s or 0)
+            await self._run_supervisor_script(supervisor, script, pid=server.process.pid, grace=grace_s or 0)
         return True
 
-    async def _run_for(self, supervisor: Supervisor, script: str, pid: int = 0, grace: int = 0) -> None:
+    async def _run_supervisor_script(self, supervisor: Supervisor, script: str, pid: int = 0, grace: int = 0) -> None:
         script = supervisor.format_script(script, pid=pid, grace=grace)
         if supervisor.program == SYSTEMD and supervisor.user.uid == 0:
             await self.shells[""].run(script, as_root=True, deadline_s=DEADLINE_S + grace)
@@ -376,14 +396,14 @@ class LocalLab(lab.ProcessLab):
         await self._send_signal(container, signal.SIGCONT, lambda status: status != psutil.STATUS_STOPPED)
 
     async def _send_signal(
-        self, container: str, number: int, has_effect: Callable[[str | None], bool], wait_s: float = DEADLINE_S
+        self, container: str, signal_number: int, has_effect: Callable[[str | None], bool], wait_s: float = DEADLINE_S
     ) -> bool:
         """Signal the server's process if it is still running. Returns whether the signal took effect in time."""
         server = self._inventory.get_server(container)
         deadline = time.monotonic() + wait_s
         try:
             if process := server.process.find_process():
-                process.send_signal(number)
+                process.send_signal(signal_number)
             while not has_effect(read_status(server.process)):
                 if time.monotonic() > deadline:
                     return False
@@ -404,20 +424,20 @@ class LocalLab(lab.ProcessLab):
             if planned_server.obstacle:
                 raise PlatformError(planned_server.obstacle)
             if planned_server.supervisor is None:
-                await self._start_itself(planned_server)
+                await self._start_directly(planned_server)
             else:
-                await self._run_for(planned_server.supervisor, planned_server.supervisor.scripts.start)
-                await self._wait_for_successor(ended_server)
+                await self._run_supervisor_script(planned_server.supervisor, planned_server.supervisor.scripts.start)
+                await self._wait_for_new_process(ended_server)
         except PlatformError as error:
             raise PlatformError(f"{ended_server.instance.name} failed to start: {error}") from error
 
-    async def _start_itself(self, server: LocalServer) -> None:
+    async def _start_directly(self, server: LocalServer) -> None:
         async with self._inventory.lock:
             if not self._inventory.get_server(server.instance.id).process.find_process():
                 self._inventory.servers[server.instance.id] = await asyncio.to_thread(launch.start_again, server)
                 await self._inventory.store()
 
-    async def _wait_for_successor(self, ended_server: LocalServer) -> None:
+    async def _wait_for_new_process(self, ended_server: LocalServer) -> None:
         deadline = time.monotonic() + DEADLINE_S
         while self._inventory.get_server(ended_server.instance.id).process == ended_server.process:
             if time.monotonic() > deadline:

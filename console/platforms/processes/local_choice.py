@@ -14,7 +14,7 @@ from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import TlsAccess
 from console.util.safe_output import clean_line
 
-from .discovery import LocalServer, find_servers
+from .discovery import LocalServer, ProcessId, find_servers
 from .lab import get_cluster_folder
 from .local import LocalLab
 from .membership import ClusterIdResponse, request_cluster_id, wait_for_cluster_ids
@@ -40,6 +40,7 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
         placed, failures = await _place_servers(client, servers, tag)
     finally:
         await client.close()
+
     tags = _map_tags(placed)
     chosen_clusters = _choose_clusters(tags, tag)
     if len(chosen_clusters) == 1:
@@ -48,10 +49,13 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
             return ScratchLab(cluster_id)
         name_without_tag = cluster_id if len(tags) > 1 else "local"
         return LocalLab(cluster_id, tags[cluster_id] or name_without_tag, tls)
+
     if tags:
-        names = ", ".join(its_tag or cluster_id for cluster_id, its_tag in tags.items())
-        start = "multiple clusters found" if chosen_clusters else f"cluster {tag!r} not found"
-        raise OpenError("; ".join([start, *failures[:1], f"--local takes one of: {names}"]), ExitCode.USAGE)
+        names = ", ".join(cluster_tag or cluster_id for cluster_id, cluster_tag in tags.items())
+        problem = "multiple clusters found" if chosen_clusters else f"cluster {tag!r} not found"
+        if failures:
+            problem += f"; {failures[0]}"
+        raise OpenError(f"{problem}; --local takes one of: {names}", ExitCode.USAGE)
     if failures:
         raise OpenError(f"the cluster ID is unknown: {failures[0]}")
     raise OpenError(_describe_absence(servers))
@@ -64,27 +68,35 @@ async def _place_servers(
 
     Returns the assigned servers, and the errors of members that did not report a cluster ID.
     """
-    stored = {
-        server.process: _PlacedServer(path.stem, server)
-        for path in get_cluster_folder().glob("*.json")
-        for server in read_roster(path.stem)
-    }
-    stored |= {
-        server.process: _PlacedServer(name, server) for server in found_servers if (name := find_scratch_name(server))
-    }
-    placed_instances = [stored[server.process] for server in found_servers if server.process in stored]
-    new = [server for server in found_servers if server.instance.role is Role.PD and server.process not in stored]
-    located_instances = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
-    responses = await asyncio.gather(*(request_cluster_id(client, located_instances[server.process]) for server in new))
-    placed_instances += _pair_responses(new, responses)
-    silent = [server for server, response in zip(new, responses, strict=True) if not response.cluster_id]
-    if not silent or _choose_clusters(_map_tags(placed_instances), tag):
-        return placed_instances, []
+    known = _map_known_processes(found_servers)
+    placed = [known[server.process] for server in found_servers if server.process in known]
+
+    new_members = [s for s in found_servers if s.instance.role is Role.PD and s.process not in known]
+    located = {member.process: await asyncio.to_thread(locate_instance, member) for member in new_members}
+    responses = await asyncio.gather(*(request_cluster_id(client, located[member.process]) for member in new_members))
+    placed += _pair_responses(new_members, responses)
+    unresponsive = [member for member, response in zip(new_members, responses, strict=True) if not response.cluster_id]
+    if not unresponsive or _choose_clusters(_map_tags(placed), tag):
+        return placed, []
+
     # The requested cluster can only be among the unresponsive members, so wait for them.
-    responses = await wait_for_cluster_ids(client, [located_instances[server.process] for server in silent])
-    return placed_instances + _pair_responses(silent, responses), [
-        response.failure for response in responses if response.failure
-    ]
+    responses = await wait_for_cluster_ids(client, [located[member.process] for member in unresponsive])
+    placed += _pair_responses(unresponsive, responses)
+    failures = [response.failure for response in responses if response.failure]
+    return placed, failures
+
+
+def _map_known_processes(found_servers: Sequence[LocalServer]) -> dict[ProcessId, _PlacedServer]:
+    """Return the processes whose cluster is known without asking PD, from a roster or a scratch lab."""
+    known = {}
+    for path in get_cluster_folder().glob("*.json"):
+        cluster_id = path.stem
+        for server in read_roster(cluster_id):
+            known[server.process] = _PlacedServer(cluster_id, server)
+    for server in found_servers:
+        if name := find_scratch_name(server):
+            known[server.process] = _PlacedServer(name, server)
+    return known
 
 
 def _pair_responses(members: Sequence[LocalServer], responses: Sequence[ClusterIdResponse]) -> list[_PlacedServer]:
@@ -94,8 +106,12 @@ def _pair_responses(members: Sequence[LocalServer], responses: Sequence[ClusterI
 
 def _map_tags(placed_servers: Sequence[_PlacedServer]) -> dict[str, str]:
     """Map cluster IDs to playground tags. The tag is empty for a cluster that is not a playground."""
-    tags = {cluster_id: "" for cluster_id, _ in placed_servers}
-    return tags | {cluster_id: server.playground.tag for cluster_id, server in placed_servers if server.playground}
+    tags: dict[str, str] = {}
+    for cluster_id, server in placed_servers:
+        tags.setdefault(cluster_id, "")
+        if server.playground:
+            tags[cluster_id] = server.playground.tag
+    return tags
 
 
 def _choose_clusters(tags: dict[str, str], selector: str) -> list[str]:
@@ -103,8 +119,10 @@ def _choose_clusters(tags: dict[str, str], selector: str) -> list[str]:
 
 
 def _describe_absence(found_servers: Sequence[LocalServer]) -> str:
-    start = "no pd-server process is running on this host outside containers"
-    if address := next((address for server in found_servers for address in server.pd), ""):
+    problem = "no pd-server process is running on this host outside containers"
+    pd_addresses = [server.pd[0] for server in found_servers if server.pd]
+    if pd_addresses:
+        address = pd_addresses[0]
         remedy = f"use `--pd {address}` to observe their cluster, or `--tiup NAME` for a multi-host cluster"
-        return clean_line(f"{start}, and the other servers use PD at {address}; {remedy}", 600)
-    return f"{start}; `tiup playground --kv 3 --pd 3 --tag lab` starts a cluster"
+        return clean_line(f"{problem}, and the other servers use PD at {address}; {remedy}", 600)
+    return f"{problem}; `tiup playground --kv 3 --pd 3 --tag lab` starts a cluster"

@@ -42,16 +42,17 @@ class LocalInventory:
 
     def has_departed(self, server_id: str) -> bool:
         """Return whether a server was removed from PD and has not been replaced."""
-        return server_id not in self.servers and any(
-            server_id == departed_server.id for departed_server in self._departed_servers.values()
-        )
+        if server_id in self.servers:
+            return False
+        return any(departed.id == server_id for departed in self._departed_servers.values())
 
     def list_notes(self) -> list[str]:
         """Return notices about local servers that the console cannot fully monitor."""
         notes = []
         if self._microservices:
             notes.append(f"PD microservices are not monitored: {', '.join(self._microservices)}")
-        if portless := [s.instance.name for s in self.servers.values() if self.ports.lacks_status_port(s)]:
+        portless = [server.instance.name for server in self.servers.values() if self.ports.lacks_status_port(server)]
+        if portless:
             notes.append(f"no dedicated status port, so monitored by process and PD state only: {', '.join(portless)}")
         return notes
 
@@ -77,22 +78,24 @@ class LocalInventory:
         members = await self._list_members(running, new_servers, servers.keys())
         if members and not running:
             servers = {}  # the whole cluster was restarted, possibly with different servers
-        services = [server for server in new_servers if server.instance.role is Role.OTHER]
-        candidates = [server for server in new_servers if server.pd and server not in services]
+        microservices = [server for server in new_servers if server.instance.role is Role.OTHER]
+        candidates = [server for server in new_servers if server.pd and server not in microservices]
         pd = await self._describe_pd(members, candidates, servers)
         candidates = [await pd.correct_address(server) for server in candidates]
 
         reserved_names = pd.list_reserved_names(candidates)
         for server in candidates:
-            before = servers.get(server.instance.id)
-            if before is not None and before.owner.uid != server.owner.uid and not may_change_user:
+            previous = servers.get(server.instance.id)
+            if previous is not None and previous.owner.uid != server.owner.uid and not may_change_user:
                 strangers.append(server)
             elif await pd.is_own(server):
                 _add_server(servers, await asyncio.to_thread(discovery.examine_server, server), reserved_names)
 
-        self._microservices = sorted({service.instance.name for service in services if pd.is_named_by(service)})
+        self._microservices = sorted({service.instance.name for service in microservices if pd.is_named_by(service)})
         self.strangers = [stranger for stranger in strangers if pd.is_named_by(stranger)]
-        self.servers = {key: s for key, s in servers.items() if s.pd and not _has_ended_with_playground(s)}
+        self.servers = {
+            key: server for key, server in servers.items() if server.pd and not _has_ended_with_playground(server)
+        }
         await asyncio.to_thread(self.ports.update, list(self.servers.values()))
         await self.store()
 
@@ -102,10 +105,8 @@ class LocalInventory:
         for stored_server in read_roster(self._cluster_id):
             if stored_server.process in self._departed_servers:
                 continue
-            own_server = servers.get(stored_server.instance.id)
-            if own_server is None or (
-                own_server.process != stored_server.process and not own_server.process.find_process()
-            ):
+            known_server = servers.get(stored_server.instance.id)
+            if known_server is None or _is_replaced_by(known_server, stored_server):
                 servers[stored_server.instance.id] = discovery.examine_server(stored_server)
         return servers
 
@@ -121,8 +122,8 @@ class LocalInventory:
         for server in found_servers:
             if server.instance.role is not Role.PD:
                 continue
-            is_back = bool(members) and server.instance.id in known_ids
-            if is_back or await self._request_cluster_id(server) == self._cluster_id:
+            has_restarted = bool(members) and server.instance.id in known_ids
+            if has_restarted or await self._request_cluster_id(server) == self._cluster_id:
                 members.append(server)
         return members
 
@@ -132,9 +133,9 @@ class LocalInventory:
 
     async def _describe_pd(
         self, members: Sequence[LocalServer], candidates: Sequence[LocalServer], servers: dict[str, LocalServer]
-    ) -> _OwnPd:
+    ) -> _ClusterPd:
         """Collect information about this cluster's PD, querying it only if there are new processes."""
-        pd = _OwnPd(self._pd, members, servers.values(), candidates)
+        pd = _ClusterPd(self._pd, members, servers.values(), candidates)
         if candidates:
             await pd.locate_members()
         if any(server.instance.id not in servers for server in candidates):
@@ -151,6 +152,7 @@ class LocalInventory:
         servers = [server for server in self.servers.values() if server.instance.id not in spared_ids]
         running = [server for server in servers if server.process.find_process()]
         members = [self.ports.get_instance(server) for server in running if server.instance.role is Role.PD]
+
         # A store added by the console may not be registered in PD yet, so it is checked only after it exits.
         trusted_servers = [server for server in running if server.instance.is_added or not doubts_all]
         unverified_instances = {server.process: server.instance for server in servers if server not in trusted_servers}
@@ -159,22 +161,25 @@ class LocalInventory:
             process: instance for process, instance in self._departed_servers.items() if process.find_process()
         }
         leaving_ids = {instance.id for instance in lingering_instances.values()}
-        listed_by_pd = await membership.read_membership(
-            self._pd, members, [*unverified_instances.values(), *lingering_instances.values()], leaving_ids
-        )
+        instances_to_check = [*unverified_instances.values(), *lingering_instances.values()]
+        pd_membership = await membership.read_membership(self._pd, members, instances_to_check, leaving_ids)
+
         async with self.lock:
             for process, instance in lingering_instances.items():
-                if instance.id in listed_by_pd.listed:
+                if instance.id in pd_membership.listed:
                     self._departed_servers.pop(process, None)
-            if departed_instances := {
-                process: i for process, i in unverified_instances.items() if i.id in listed_by_pd.departed
-            }:
-                self._departed_servers |= departed_instances
-                self.servers = {key: s for key, s in self.servers.items() if s.process not in departed_instances}
+            departed = {
+                process: instance
+                for process, instance in unverified_instances.items()
+                if instance.id in pd_membership.departed
+            }
+            if departed:
+                self._departed_servers |= departed
+                self.servers = {key: server for key, server in self.servers.items() if server.process not in departed}
                 await self.store()
 
 
-class _OwnPd:
+class _ClusterPd:
     """Uses the cluster's PD to decide whether newly found processes belong to the cluster. Lasts for one search."""
 
     def __init__(
@@ -190,7 +195,8 @@ class _OwnPd:
         self._names: list[str] = []  # the names of all members, according to PD
         self._addresses = _list_member_addresses((*members, *known_servers))
         # Addresses of local PD members that belong to other clusters.
-        self._foreign_addresses = _list_member_addresses(s for s in candidates if s not in members) - self._addresses
+        non_members = [server for server in candidates if server not in members]
+        self._foreign_addresses = _list_member_addresses(non_members) - self._addresses
 
     async def locate_members(self) -> None:
         """Find the addresses that the members actually listen on."""
@@ -226,7 +232,8 @@ class _OwnPd:
     def list_reserved_names(self, candidates: Iterable[LocalServer]) -> set[str]:
         """Return the names already implied by PD member names or data directories, which must not be reassigned."""
         own_servers = [server for server in candidates if server in self._members or self.is_named_by(server)]
-        return {*map(membership.convert_member_name, self._names), *(_read_own_name(s.instance) for s in own_servers)}
+        member_names = {membership.convert_member_name(name) for name in self._names}
+        return member_names | {_read_own_name(server.instance) for server in own_servers}
 
     async def is_own(self, server: LocalServer) -> bool:
         """Return whether a new process belongs to this cluster."""
@@ -246,7 +253,16 @@ class _OwnPd:
 
 
 def _list_member_addresses(servers: Iterable[LocalServer]) -> set[str]:
-    return {address for server in servers if server.instance.role is Role.PD for address in server.pd}
+    addresses: set[str] = set()
+    for server in servers:
+        if server.instance.role is Role.PD:
+            addresses.update(server.pd)
+    return addresses
+
+
+def _is_replaced_by(known: LocalServer, stored: LocalServer) -> bool:
+    """Return whether the known process has exited, and the roster has a different one for the same server."""
+    return known.process != stored.process and not known.process.find_process()
 
 
 def _read_own_name(instance: ServerSpec) -> str:
@@ -260,20 +276,22 @@ def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved_n
 
     A new server uses its own name if that is free, and otherwise a name outside `reserved_names`.
     """
-    before = servers.get(server.instance.id)
-    if before is not None and before.process.find_process():
+    previous = servers.get(server.instance.id)
+    if previous is not None and previous.process.find_process():
         return  # its address is in use, so the new process will exit
     name = _read_own_name(server.instance)
     taken_names = {s.instance.name for s in servers.values()}
-    if before is not None:
-        name = before.instance.name
+    if previous is not None:
+        name = previous.instance.name
     elif not name or name in taken_names:
         name = membership.find_free_name(server.instance.role, taken_names | reserved_names)
-    playground = server.playground or (before.playground if before else None)
+    playground = server.playground
+    if playground is None and previous is not None:
+        playground = previous.playground
     servers[server.instance.id] = replace(server, instance=replace(server.instance, name=name), playground=playground)
 
 
 def _has_ended_with_playground(server: LocalServer) -> bool:
-    return server.playground is not None and not (
-        server.playground.process.find_process() or server.process.find_process()
-    )
+    if server.playground is None:
+        return False
+    return not server.playground.process.find_process() and not server.process.find_process()

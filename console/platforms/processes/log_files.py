@@ -44,13 +44,17 @@ class FileEnd(NamedTuple):
     text: str
 
 
-# Prints a file's size, modification time and tail.
+# Prints a file's size, its modification time, and at most `max_bytes` of its tail, but nothing before `offset`.
 _PRINT_END = """[ -e {file} ] || exit 0
 [ -f {file} -a -r {file} ] || {{ printf '%s cannot be read\\n' {file} >&2; exit 1; }}
-size=$(($(wc -c <{file}))); offset={offset:d}; [ $size -ge $offset ] || offset=0
-[ $((size - offset)) -le {most:d} ] || offset=$((size - {most:d}))
-echo $size; date -r {file} +%s.%N; [ {most:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {most:d}"""
-_PRINT_PAGE = "tail -c +{first:d} {file} | head -c {most:d}"
+size=$(($(wc -c <{file})))
+offset={offset:d}
+[ $size -ge $offset ] || offset=0
+[ $((size - offset)) -le {max_bytes:d} ] || offset=$((size - {max_bytes:d}))
+echo $size
+date -r {file} +%s.%N
+[ {max_bytes:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {max_bytes:d}"""
+_PRINT_PAGE = "tail -c +{first:d} {file} | head -c {max_bytes:d}"
 PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # script output is limited, so larger tails are read in pages
 
 FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
@@ -61,19 +65,21 @@ async def read_remote_end(shell: Shell, path: str, offset: int, max_bytes: int) 
 
     Returns None if the file does not exist. A file shorter than `offset` is treated as rotated. Raises PlatformError.
     """
-    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, most=min(max_bytes, PAGE_BYTES)))
+    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, max_bytes=min(max_bytes, PAGE_BYTES)))
     if not output:
         return None
     size, _, rest = output.partition("\n")
     written, _, text = rest.partition("\n")
     end = FileEnd(parse_int(size) or 0, _parse_seconds(written), text)
+
+    # `text` is only the last page, so read the pages before it.
     is_rotated = end.size < offset
     start = max(0 if is_rotated else offset, end.size - max_bytes)
-    last_page = end.size - PAGE_BYTES
+    last_page_start = end.size - PAGE_BYTES
     pages = []
-    for page_start in range(start, last_page, PAGE_BYTES):
+    for page_start in range(start, last_page_start, PAGE_BYTES):
         script = _PRINT_PAGE.format(
-            file=quote(path), first=page_start + 1, most=min(PAGE_BYTES, last_page - page_start)
+            file=quote(path), first=page_start + 1, max_bytes=min(PAGE_BYTES, last_page_start - page_start)
         )
         pages.append(await shell.run(script))
     return end._replace(text="".join([*pages, text]))
@@ -112,27 +118,36 @@ class LogFiles:
 
     async def mark_processes(self, listed_instances: Iterable[InstanceFacts]) -> None:
         """Record the file offsets at which each new process's output begins."""
-        new = []
+        unmarked = []
         for facts in listed_instances:
             if not facts.pid:
                 continue
             if mark := self._find_mark(facts):
                 mark.is_confirmed = True
             else:
-                new.append(facts)
-        if new:
-            await asyncio.gather(*map(self._mark_process, new))
+                unmarked.append(facts)
+        if unmarked:
+            await asyncio.gather(*map(self._mark_process, unmarked))
 
     async def _mark_process(self, facts: InstanceFacts) -> None:
         instance = self._get_instance(facts.id)
         sizes = []
         with contextlib.suppress(PlatformError):  # without offsets, only the last lines are considered
-            ends = [await self._read_end(instance, file, 0, 0) for file in instance.files]
-            sizes = [end.size if end else 0 for end in ends]
-        self._marks[facts.id] = [_Mark(facts.started_at, sizes), *self._marks.get(facts.id, ())[:1]]
+            sizes = [await self._read_size(instance, file) for file in instance.files]
+        marks = [_Mark(facts.started_at, sizes)]
+        if earlier_marks := self._marks.get(facts.id):
+            marks.append(earlier_marks[0])  # the previous process's crash log may still be unread
+        self._marks[facts.id] = marks
+
+    async def _read_size(self, instance: ServerSpec, file: str) -> int:
+        end = await self._read_end(instance, file, 0, 0)  # reads no text
+        return end.size if end else 0
 
     def _find_mark(self, facts: InstanceFacts) -> _Mark | None:
-        return next((mark for mark in self._marks.get(facts.id, ()) if mark.started_at == facts.started_at), None)
+        for mark in self._marks.get(facts.id, ()):
+            if mark.started_at == facts.started_at:
+                return mark
+        return None
 
     async def read_crash_log(self, ended: InstanceFacts, started_s: float) -> LoggedEnd | None:
         """Return the crash or shutdown logged by a process that started at `started_s` on its host's clock.
@@ -151,13 +166,13 @@ class LogFiles:
             if shutdown is not None and shutdown.logged_s is not None:  # ignore output from well before the shutdown
                 since_s = max(since_s, shutdown.logged_s - MAX_DYING_S)
             try:
-                lines = await self._read_file(instance, file, offset, since_s)
+                logged_end = await self._read_file(instance, file, offset, since_s)
             except PlatformError as error:
                 failure = error
                 continue
-            if isinstance(lines, CrashLog):
-                return lines
-            shutdown = shutdown or lines
+            if isinstance(logged_end, CrashLog):
+                return logged_end
+            shutdown = shutdown or logged_end
         if failure is not None and shutdown is None:
             raise failure
         return shutdown
@@ -167,12 +182,14 @@ class LogFiles:
 
         async def read_lines(cap: caps.Cap) -> list[str]:
             end = await self._read_end(instance, file, offset or 0, cap.most_bytes)
-            return [] if end is None or end.written_s < since_s else end.text.split("\n")
+            if end is None or end.written_s < since_s:
+                return []
+            return end.text.split("\n")
 
-        return await read_logged_end(read_lines, _find_at_end if offset is None else _find_behind_mark)
+        return await read_logged_end(read_lines, _find_at_end if offset is None else _find_after_mark)
 
 
-def _find_behind_mark(lines: Sequence[str]) -> LoggedEnd | None:
+def _find_after_mark(lines: Sequence[str]) -> LoggedEnd | None:
     return find_crash_log(lines, has_served=True) or find_shutdown(lines)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import re
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -80,8 +79,9 @@ async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> l
     deadline = time.monotonic() + ID_TIMEOUT_S
     while True:
         responses = await asyncio.gather(*(request_cluster_id(pd, member) for member in members))
-        is_settled = any(a.cluster_id for a in responses) or not any(a.may_pass for a in responses)
-        if is_settled or time.monotonic() > deadline:
+        has_cluster_id = any(response.cluster_id for response in responses)
+        may_succeed_later = any(response.may_pass for response in responses)
+        if has_cluster_id or not may_succeed_later or time.monotonic() > deadline:
             return responses
         await asyncio.sleep(ID_RETRY_S)
 
@@ -107,11 +107,12 @@ async def list_store_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> s
 async def map_status_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> dict[str, str]:
     """Map each store's address to its status address, excluding tombstones."""
     stores = _read_stores(await _request_first(pd, members, f"{PD_API}/stores"))
-    return {
-        _read_store_address(store): complete_address(str(store.get("status_address") or ""), "", Role.STORE.traits.port)
-        for store in stores
-        if store.get("state_name") != TOMBSTONE_STATE
-    }
+    status_by_address = {}
+    for store in stores:
+        if store.get("state_name") != TOMBSTONE_STATE:
+            status_address = complete_address(str(store.get("status_address") or ""), "", Role.STORE.traits.port)
+            status_by_address[_read_store_address(store)] = status_address
+    return status_by_address
 
 
 async def _list_tombstone_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
@@ -120,7 +121,8 @@ async def _list_tombstone_addresses(pd: PdClient, members: Iterable[ServerSpec])
 
 
 def _read_stores(body: Any) -> list[Mapping[str, Any]]:
-    return [read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(body).get("stores"))]
+    rows = read_list(read_mapping(body).get("stores"))
+    return [read_mapping(read_mapping(row).get("store")) for row in rows]
 
 
 def _read_store_address(store: Mapping[str, Any]) -> str:
@@ -131,11 +133,11 @@ async def map_member_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> d
     """Map advertised client addresses to PD member names. The result is empty if no member responds."""
     body = await _request_first(pd, members, f"{PD_API}/members")
     rows = map(read_mapping, read_list(read_mapping(body).get("members")))
-    return {
-        complete_address(str(url), "", Role.PD.traits.port): str(row.get("name"))
-        for row in rows
-        for url in read_list(row.get("client_urls"))
-    }
+    name_by_address = {}
+    for row in rows:
+        for url in read_list(row.get("client_urls")):
+            name_by_address[complete_address(str(url), "", Role.PD.traits.port)] = str(row.get("name"))
+    return name_by_address
 
 
 async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
@@ -160,13 +162,13 @@ async def read_membership(
         doubted_servers: The servers to check, such as those that have exited.
         leaving_ids: IDs of stores that are known to be leaving. These are checked even if PD has no tombstone for them.
     """
-    of_stores, of_members = await asyncio.gather(
-        _read_store_membership(
-            pd, members, [s for s in doubted_servers if s.role in (Role.STORE, Role.TIFLASH)], leaving_ids
-        ),
-        _read_member_membership(pd, members, [s for s in doubted_servers if s.role is Role.PD]),
+    doubted_stores = [server for server in doubted_servers if server.role in (Role.STORE, Role.TIFLASH)]
+    doubted_members = [server for server in doubted_servers if server.role is Role.PD]
+    store_result, member_result = await asyncio.gather(
+        _read_store_membership(pd, members, doubted_stores, leaving_ids),
+        _read_member_membership(pd, members, doubted_members),
     )
-    return Membership(of_stores.listed | of_members.listed, of_stores.departed | of_members.departed)
+    return Membership(store_result.listed | member_result.listed, store_result.departed | member_result.departed)
 
 
 async def _read_store_membership(
@@ -175,11 +177,14 @@ async def _read_store_membership(
     if not stores:
         return Membership()
     tombstone_addresses = await _list_tombstone_addresses(pd, members)
-    suspects = [
-        store for store in stores if store.id in leaving_ids or store.is_added or _is_among(store, tombstone_addresses)
-    ]
-    present = await list_store_addresses(pd, members) if suspects else set()
+    suspects = []
+    for store in stores:
+        if store.id in leaving_ids or store.is_added or _is_among(store, tombstone_addresses):
+            suspects.append(store)
+    if not suspects:
+        return Membership()
     # A new store may reuse a tombstone's address, so only the list of current stores is conclusive.
+    present = await list_store_addresses(pd, members)
     return _divide_by_list(suspects, present) if present else Membership()
 
 
@@ -211,5 +216,7 @@ def convert_member_name(name: str) -> str:
 
 def find_free_name(role: Role, taken_names: Collection[str]) -> str:
     """Return the lowest-numbered unused name for a role."""
-    names = (f"{role.traits.family}{number}" for number in itertools.count())
-    return next(name for name in names if name not in taken_names)
+    number = 0
+    while f"{role.traits.family}{number}" in taken_names:
+        number += 1
+    return f"{role.traits.family}{number}"

@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import ipaddress
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from importlib import resources
 from shlex import quote
-from typing import NamedTuple, NotRequired, TypedDict
-
-from msgspec import Struct
+from typing import NotRequired, TypedDict
 
 from console.faults.kind import InjectionSpec, list_cut_off
 from console.model.fault_catalogue import FAULTS
@@ -26,14 +24,25 @@ from console.tikv.address import split_address
 from .control_groups import MOUNT, NAME_PREFIX, check_group
 from .held_fault import DISSOLVE_GROUP, HostFault, HostUndo
 from .lab import ProcessLab
+from .nft_rules import (
+    DESTINATION,
+    SOURCE,
+    TABLE_PREFIX,
+    Connection,
+    Endpoint,
+    Exemptions,
+    Phase,
+    Sockets,
+    format_table,
+    match_all,
+    match_connections,
+    match_endpoint,
+)
 from .shell import Shell
 
-TABLE_PREFIX = "chaos_console_"
 MARK_BASE = 0x43480000  # marks packets to delay; the low 16 bits hold the queue number
 _GROUP_PREFIX = f"{NAME_PREFIX}net-"
 _CUT_FAULTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY, FaultWord.CUT_BETWEEN)
-_SOURCE = "s"  # as in `saddr` and `sport`
-_DESTINATION = "d"
 _SS_COLUMNS = 6  # state, two queues, local address, peer address and process
 _DELAYER_PATH = "docker/nettools/chx-delay"  # shared with the Docker helper image
 # Use a child cgroup, so the process keeps its limits and its unit. Faults share it, and the last one removes it.
@@ -67,42 +76,6 @@ class Direction(IntEnum):
     INBOUND = 0
     OUTBOUND = 1
     BOTH = 2
-
-
-class Endpoint(NamedTuple):
-    """One end of a TCP connection."""
-
-    ip: str  # empty matches any address
-    port: int
-
-
-class Connection(NamedTuple):
-    """An outgoing TCP connection of a process."""
-
-    own: Endpoint
-    peer: Endpoint
-
-
-class Phase(NamedTuple):
-    """A period during which a fault is either active or inactive."""
-
-    ends_s: int  # measured from the start of the fault
-    is_in_force: bool
-
-
-class Sockets(Struct, frozen=True):
-    """The sockets of a process, in a form that nftables can match."""
-
-    match: str  # the expression that matches its future sockets
-    listening: frozenset[Endpoint]
-    outgoing: frozenset[Connection]
-
-
-class Exemptions(Struct, frozen=True):
-    """The nftables rules that keep a partitioned host or zone connected internally."""
-
-    marking: tuple[str, ...] = ()  # these run before the chains of every fault
-    accepting: tuple[str, ...] = ()  # these run before this fault's matches
 
 
 class Sender(TypedDict):
@@ -140,31 +113,7 @@ class NetworkFault(HostFault[NetworkUndo]):
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> NetworkUndo:
         word = self.spec.kind
-        is_cut = word in _CUT_FAULTS
-        others = list_cut_off(word, target, spec) if is_cut else spec.others
-        if not others:
-            raise PlatformError(f"no server to partition {target.service} from")
-        # Only the host that opens a connection knows which process it belongs to, so the rules go on that host.
-        is_one_way = word == FaultWord.ONE_WAY
-        is_inbound = is_one_way and spec.params.get("direction") == Direction.INBOUND
-        pairs: list[tuple[InstanceFacts, Sequence[InstanceFacts]]] = []  # a sender, and the servers that it dials
-        if not is_inbound:
-            pairs.append((target, others))
-        if is_inbound or (is_cut and not is_one_way):
-            pairs += [
-                (other_instance, [target])
-                for other_instance in others
-                if other_instance.role is target.role and other_instance.running
-            ]
-        senders: list[Sender] = [
-            {
-                "host": sender.host,
-                "pid": sender.pid,
-                "dials": [address for peer in peers for address in lab.get_instance(peer.id).dialled],
-                "has_groups": await _check_groups(lab, sender, spec.others),
-            }
-            for sender, peers in pairs
-        ]
+        senders = await _plan_senders(lab, word, target, spec)
         hosts = sorted({str(sender["host"]) for sender in senders})
         plan: NetworkUndo = {
             **self.plan_timer(target, spec),
@@ -172,8 +121,10 @@ class NetworkFault(HostFault[NetworkUndo]):
             "senders": senders,
             "params": dict(spec.params),
         }
-        if word == FaultWord.PARTITION and len(spec.split_by_domain()[0]) > 1:
-            plan["internal"] = _plan_internal_traffic(lab, target, spec)
+        if word == FaultWord.PARTITION:
+            inside, _ = spec.split_by_domain()
+            if len(inside) > 1:
+                plan["internal"] = _plan_internal_traffic(lab, target, spec)
         if word == FaultWord.LATENCY:
             plan["new_tables"] = (await lab.get_shell(target.host).run(_LIST_NEW_TABLES, as_root=True)).split()
         return plan
@@ -192,13 +143,14 @@ class NetworkFault(HostFault[NetworkUndo]):
             if "internal" in undo:
                 exemptions = await _build_exemptions(shell, sockets, undo["internal"])
             if self.spec.kind in _CUT_FAULTS:
-                sent_rules += _match_connections(sockets, dial_addresses)
+                sent_rules += match_connections(sockets, dial_addresses)
                 continue
             if direction != Direction.INBOUND:
-                sent_rules += _match_all(sockets, dial_addresses, own_side=_SOURCE, peer_side=_DESTINATION)
+                sent_rules += match_all(sockets, dial_addresses, own_side=SOURCE, peer_side=DESTINATION)
             if direction != Direction.OUTBOUND:
-                received_rules += _match_all(sockets, dial_addresses, own_side=_DESTINATION, peer_side=_SOURCE)
-        table = _format_table(
+                received_rules += match_all(sockets, dial_addresses, own_side=DESTINATION, peer_side=SOURCE)
+
+        table = format_table(
             undo["id"], self._choose_action(undo), self._list_phases(undo), sent_rules, received_rules, exemptions
         )
         queue_script = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
@@ -207,7 +159,9 @@ class NetworkFault(HostFault[NetworkUndo]):
     def _choose_action(self, undo: NetworkUndo) -> str:
         if self.spec.kind == FaultWord.LOSS:
             return f"numgen random mod 1000 < {round(10 * undo['params']['percent'])} drop"
-        return f"meta mark set {MARK_BASE + _choose_queue(undo)}" if self.spec.kind == FaultWord.LATENCY else "drop"
+        if self.spec.kind == FaultWord.LATENCY:
+            return f"meta mark set {MARK_BASE + _choose_queue(undo)}"
+        return "drop"
 
     def _list_phases(self, undo: NetworkUndo) -> list[Phase]:
         total_s = undo["seconds"]
@@ -242,7 +196,9 @@ class NetworkFault(HostFault[NetworkUndo]):
         table = f"table inet {quote(TABLE_PREFIX + undo['id'])}"
         rules = zip(self._list_queue_rules(undo, "-C"), self._list_queue_rules(undo, "-D"), strict=True)
         unqueue_script = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
-        clear_script = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(f)) for f in undo.get("new_tables", ()))
+        new_tables = undo.get("new_tables", ())
+        clear_script = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(family)) for family in new_tables)
+        # Adding the table first lets the delete succeed if the table does not exist.
         return f"nft add {table} ';' delete {table}\n{unqueue_script}{clear_script}{_LEAVE_GROUPS}"
 
     def build_showing(self, undo: NetworkUndo) -> str:
@@ -254,6 +210,51 @@ class NetworkFault(HostFault[NetworkUndo]):
 
 def _choose_queue(undo: NetworkUndo) -> int:
     return int(undo["id"], 16) % (1 << 16)
+
+
+async def _plan_senders(lab: ProcessLab, word: str, target: InstanceFacts, spec: InjectionSpec) -> list[Sender]:
+    """Return the processes whose connections must be matched. Raises PlatformError.
+
+    Only the host that opens a connection knows which process it belongs to, so the rules go on that host.
+    """
+    is_cut = word in _CUT_FAULTS
+    others = list_cut_off(word, target, spec) if is_cut else spec.others
+    if not others:
+        raise PlatformError(f"no server to partition {target.service} from")
+
+    if word == FaultWord.ONE_WAY:
+        matches_inbound = spec.params.get("direction") == Direction.INBOUND
+        matches_outbound = not matches_inbound
+    else:
+        matches_inbound = is_cut
+        matches_outbound = True
+
+    senders = []
+    if matches_outbound:
+        senders.append(await _plan_sender(lab, target, others, spec))
+    if matches_inbound:
+        for other in others:
+            if other.role is target.role and other.running:
+                senders.append(await _plan_sender(lab, other, [target], spec))
+    return senders
+
+
+async def _plan_sender(
+    lab: ProcessLab, sender: InstanceFacts, peers: Sequence[InstanceFacts], spec: InjectionSpec
+) -> Sender:
+    return {
+        "host": sender.host,
+        "pid": sender.pid,
+        "dials": _list_dialled_addresses(lab, peers),
+        "has_groups": await _check_groups(lab, sender, spec.others),
+    }
+
+
+def _list_dialled_addresses(lab: ProcessLab, servers: Iterable[InstanceFacts]) -> list[str]:
+    addresses: list[str] = []
+    for server in servers:
+        addresses += lab.get_instance(server.id).dialled
+    return addresses
 
 
 async def find_match_obstacle(shell: Shell) -> str | None:
@@ -269,22 +270,26 @@ async def _check_groups(lab: ProcessLab, sender: InstanceFacts, other_instances:
     shell = lab.get_shell(sender.host)
     obstacle = await find_match_obstacle(shell)
     if obstacle is None:
-        check_group((await shell.run(f"find_group {sender.pid:d} ''; printf %s \"$group\"")) or MOUNT)
+        group = await shell.run(f"find_group {sender.pid:d} ''; printf %s \"$group\"")
+        check_group(group or MOUNT)
         return True
-    if not sender.host or sum(other_instance.host == sender.host for other_instance in other_instances) > 1:
+    servers_on_host = sum(other.host == sender.host for other in other_instances)
+    is_local = not sender.host
+    if is_local or servers_on_host > 1:
         raise PlatformError(f"{sender.service} is on a shared host, and its connections cannot be isolated: {obstacle}")
     return False
 
 
 def _plan_internal_traffic(lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> InternalTraffic:
     inside, outside = spec.split_by_domain()
-    shared_hosts = {target.host, *(each.host for each in outside)}
-    peers = [each for each in inside if each.id != target.id]
-    remote_peers = [each for each in peers if each.host not in shared_hosts]
+    shared_hosts = {target.host, *(server.host for server in outside)}
+    peers = [server for server in inside if server.id != target.id]
+    remote_peers = [peer for peer in peers if peer.host not in shared_hosts]
+    inside_ids = ",".join(sorted(server.id for server in inside))
     return {
-        "mark": zlib.crc32(",".join(sorted(each.id for each in inside)).encode()) or 1,
-        "dials": [address for peer in peers for address in lab.get_instance(peer.id).dialled],
-        "hosts": [address for peer in remote_peers for address in lab.get_instance(peer.id).dialled],
+        "mark": zlib.crc32(inside_ids.encode()) or 1,  # 0 means unmarked
+        "dials": _list_dialled_addresses(lab, peers),
+        "hosts": _list_dialled_addresses(lab, remote_peers),
     }
 
 
@@ -295,10 +300,10 @@ async def _build_exemptions(shell: Shell, sockets: Sockets, internal: InternalTr
     """
     mark = f"{internal['mark']:#x}"
     peers = await _resolve(shell, internal["dials"])
-    matches = list(_match_connections(sockets, peers))
+    matches = list(match_connections(sockets, peers))
     for own, peer in sorted(sockets.outgoing):
         if peer in peers:  # The peer may send the next packet of an open connection.
-            matches.append(f"{_match_endpoint(_SOURCE, peer)} {_match_endpoint(_DESTINATION, own)}")
+            matches.append(f"{match_endpoint(SOURCE, peer)} {match_endpoint(DESTINATION, own)}")
 
     accepting = [f"ct mark {mark} accept"]
     remote_endpoints = await _resolve(shell, internal["hosts"]) if internal["hosts"] else set()
@@ -312,17 +317,22 @@ async def _build_exemptions(shell: Shell, sockets: Sockets, internal: InternalTr
 
 async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
     """Resolve addresses to endpoints, using the given host's resolver."""
-    ports: dict[str, list[int]] = {}
+    ports_by_host: dict[str, list[int]] = {}
     for host, port in map(split_address, addresses):
-        ports.setdefault(host, []).append(port or 0)
-    output = await shell.run("".join(f"echo $(getent -- ahosts {quote(host)} | cut -d' ' -f1)\n" for host in ports))
-    resolved_hosts = dict(zip(ports, output.splitlines(), strict=False))
+        ports_by_host.setdefault(host, []).append(port or 0)
+    # The script prints one line of IP addresses for each host.
+    script = "".join(f"echo $(getent -- ahosts {quote(host)} | cut -d' ' -f1)\n" for host in ports_by_host)
+    output = await shell.run(script)
+    line_by_host = dict(zip(ports_by_host, output.splitlines(), strict=False))
+
     endpoints: set[Endpoint] = set()
-    for host in ports:
-        ips = {ip for word in (host, *resolved_hosts.get(host, "").split()) if (ip := _parse_ip(word))}
+    for host, ports in ports_by_host.items():
+        candidates = [host, *line_by_host.get(host, "").split()]  # the host may itself be an IP address
+        ips = {_parse_ip(candidate) for candidate in candidates} - {""}
         if not ips:
             raise PlatformError(f"{shell.title} cannot resolve {host}")
-        endpoints |= {Endpoint(ip, port) for ip in ips for port in ports[host]}
+        for ip in ips:
+            endpoints.update(Endpoint(ip, port) for port in ports)
     return endpoints
 
 
@@ -369,71 +379,14 @@ def _parse_ip(text: str) -> str:
         address = ipaddress.ip_address(text.partition("%")[0].strip("[]"))
     except ValueError:
         return ""
-    return "" if address.is_unspecified else str(getattr(address, "ipv4_mapped", None) or address)
+    if address.is_unspecified:
+        return ""
+    return str(getattr(address, "ipv4_mapped", None) or address)
 
 
 def _parse_endpoint(text: str) -> Endpoint:
     host, _, port = text.rpartition(":")
     return Endpoint(_parse_ip(host), int(port) if port.isdecimal() else 0)
-
-
-def _match_endpoint(side: str, endpoint: Endpoint) -> str:
-    by_port = f"tcp {side}port {endpoint.port}"
-    if not endpoint.ip:
-        return by_port
-    family = "ip6" if ":" in endpoint.ip else "ip"
-    return f"{family} {side}addr {endpoint.ip} {by_port}"
-
-
-def _match_connections(sockets: Sockets, dialled_endpoints: set[Endpoint]) -> Iterator[str]:
-    """Yield match expressions for the packets that a process sends on its connections to the given endpoints."""
-    yield from (f"{_match_endpoint(_DESTINATION, peer)} {sockets.match}" for peer in sorted(dialled_endpoints))
-    for own_endpoint, peer in sorted(sockets.outgoing):
-        if peer in dialled_endpoints:
-            yield f"{_match_endpoint(_SOURCE, own_endpoint)} {_match_endpoint(_DESTINATION, peer)}"
-
-
-def _match_all(sockets: Sockets, dialled_endpoints: set[Endpoint], own_side: str, peer_side: str) -> Iterator[str]:
-    """Yield match expressions for all of a process's packets in one direction.
-
-    Incoming packets cannot be matched by user.
-    """
-    yield from (_match_endpoint(own_side, own_endpoint) for own_endpoint in sorted(sockets.listening))
-    if own_side == _SOURCE or not sockets.match.startswith("meta"):
-        yield from (f"{_match_endpoint(peer_side, peer)} {sockets.match}" for peer in sorted(dialled_endpoints))
-    for own_endpoint, peer in sorted(sockets.outgoing):
-        yield f"{_match_endpoint(own_side, own_endpoint)} {_match_endpoint(peer_side, peer)}"
-
-
-def _format_table(
-    injection: str,
-    action: str,
-    phases: Sequence[Phase],
-    outgoing_rules: Sequence[str],
-    incoming_rules: Sequence[str],
-    exemptions: Exemptions,
-) -> str:
-    """Return the nftables table for a fault.
-
-    Each phase is a set with one element that expires when the phase ends. The first nonempty set determines the
-    verdict, and nothing matches after the last one. The kernel therefore ends the fault even if the console and the
-    timer are gone.
-    """
-    lines = [f"table inet {TABLE_PREFIX}{injection} {{", f"chain hit {{ {action}; }}"]
-    for number, phase in enumerate(phases):
-        elements = f"elements = {{ tcp timeout {phase.ends_s}s }}"
-        lines.append(f"set phase{number} {{ type inet_proto; flags timeout; {elements}; }}")
-    if exemptions.marking:
-        lines += ["chain mark_internal {", "type filter hook output priority -6; policy accept;"]
-        lines += [*exemptions.marking, "}"]
-    for hook, matches in (("output", outgoing_rules), ("input", incoming_rules)):
-        lines += [f"chain choose_{hook} {{", *exemptions.accepting, *(f"{match} goto hit" for match in matches), "}"]
-        lines += [f"chain on_{hook} {{", f"type filter hook {hook} priority -5; policy accept;"]
-        for number, phase in enumerate(phases):
-            verdict = f"goto choose_{hook}" if phase.is_in_force else "accept"
-            lines.append(f"meta l4proto @phase{number} {verdict}")
-        lines.append("}")
-    return "\n".join([*lines, "}", ""])
 
 
 _DROP_MECHANISM = "nftables drops {}, matched by cgroup and ports"

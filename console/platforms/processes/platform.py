@@ -153,10 +153,11 @@ class ProcessPlatform(Platform[ProcessLab]):
         return address.startswith((LOCAL_SCHEME, TIUP_SCHEME))
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> ProcessLab:
-        if address.startswith(LOCAL_SCHEME) and NAME_PATTERN.fullmatch(name := address.removeprefix(LOCAL_SCHEME)):
-            return ScratchLab(name)
         if address.startswith(LOCAL_SCHEME):
-            return LocalLab(address.removeprefix(LOCAL_SCHEME), project, build_tls(settings))
+            name = address.removeprefix(LOCAL_SCHEME)  # a scratch lab name or a cluster ID
+            if NAME_PATTERN.fullmatch(name):
+                return ScratchLab(name)
+            return LocalLab(name, project, build_tls(settings))
         return TiupLab(find_cluster_folder(address.removeprefix(TIUP_SCHEME)), settings)
 
     async def find_lab(self, selector: LabSelector) -> ProcessLab:
@@ -179,8 +180,13 @@ class ProcessPlatform(Platform[ProcessLab]):
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
         lab = await self._choose_lab(address, settings)
         try:
-            hosts = await asyncio.gather(*(_check_host(lab.shells[host], lab.needs_root) for host in lab.hosts))
-            return [*await _check_cluster(lab), *(check for checks in hosts for check in checks)]
+            checks_by_host = await asyncio.gather(
+                *(_check_host(lab.shells[host], lab.needs_root) for host in lab.hosts)
+            )
+            checks = await _check_cluster(lab)
+            for host_checks in checks_by_host:
+                checks += host_checks
+            return checks
         finally:
             await lab.disconnect()
 
@@ -190,7 +196,7 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
         instances = await lab.list_reachable()
     except PlatformError as error:
         return [DoctorCheck("cluster", ok=False, message=str(error))]
-    names = ", ".join(c.service if c.running else f"{c.service} ({c.state_text})" for c in instances)
+    names = ", ".join(_describe_instance(facts) for facts in instances)
     await lab.wait_for_cluster_id()
     if not lab.cluster_id:
         return [DoctorCheck("cluster", ok=False, message=f"the cluster of {names} has no known ID: {lab.id_failure}")]
@@ -202,11 +208,15 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     ]
 
 
+def _describe_instance(facts: InstanceFacts) -> str:
+    return facts.service if facts.running else f"{facts.service} ({facts.state_text})"
+
+
 async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
     """Check each host requirement. A missing one is only a note, unless all faults depend on it."""
     checks = []
     try:
-        await shell.run(":")
+        await shell.run(":")  # a no-op, to test the connection
         for need in HOST_NEEDS:
             result = add_host_name(await check_need(shell, need), shell.host)
             checks.append(_describe_need(shell, need, result, needs_root))

@@ -127,7 +127,10 @@ def _find_bound(address: str, sockets: Iterable[tuple[str, int]]) -> str:
 async def find_open(addresses: Sequence[str]) -> str:
     """Return the first address that accepts a connection from this machine, or an empty string."""
     responses = await asyncio.gather(*map(_is_open, addresses))
-    return next((address for address, is_open in zip(addresses, responses, strict=True) if is_open), "")
+    for address, is_open in zip(addresses, responses, strict=True):
+        if is_open:
+            return address
+    return ""
 
 
 async def _is_open(address: str) -> bool:

@@ -8,6 +8,7 @@ import re
 import resource
 import stat
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 
 import psutil
@@ -43,7 +44,11 @@ class ProcessSettings(Struct, frozen=True):
 def read_proc_status(pid: int) -> dict[str, str]:
     """Return the fields of /proc/PID/status. The kernel escapes the process name in it. Raises OSError."""
     lines = Path(f"/proc/{pid}/status").read_bytes().decode(errors="replace").split("\n")
-    return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
+    fields = {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        fields[name] = value.strip()
+    return fields
 
 
 def is_setuid(pid: int) -> bool:
@@ -59,11 +64,19 @@ def read_user(process: psutil.Process) -> User:
     If its real, effective and saved IDs differ, a non-root one is returned, because that user chose the command line.
     Raises OSError or psutil.Error.
     """
-    uid = next((number for number in process.uids() if number), 0)
-    gid = next((number for number in process.gids() if number), 0)
+    uid = _prefer_non_root(process.uids())
+    gid = _prefer_non_root(process.gids())
     if sys.platform != "linux":
         return User(uid, gid, tuple(os.getgroups()) if uid == os.geteuid() else ())
-    return User(uid, gid, tuple(map(int, read_proc_status(process.pid)["Groups"].split())))
+    groups = read_proc_status(process.pid)["Groups"].split()
+    return User(uid, gid, tuple(int(group) for group in groups))
+
+
+def _prefer_non_root(ids: Iterable[int]) -> int:
+    for number in ids:
+        if number != 0:
+            return number
+    return 0
 
 
 def read_settings(process: psutil.Process) -> ProcessSettings | None:
@@ -72,7 +85,8 @@ def read_settings(process: psutil.Process) -> ProcessSettings | None:
         return None
     status = read_proc_status(process.pid)
     rows = _LIMIT_ROW.findall(Path(f"/proc/{process.pid}/limits").read_text())
-    disk = process.ionice()
+    io_priority = process.ionice()
+    io_level = 0 if io_priority.ioclass == psutil.IOPRIO_CLASS_IDLE else io_priority.value
     return ProcessSettings(
         limits=tuple(ResourceLimit(name, _parse_limit(soft), _parse_limit(hard)) for name, soft, hard in rows),
         umask=int(status.get("Umask", "022"), 8),
@@ -80,7 +94,7 @@ def read_settings(process: psutil.Process) -> ProcessSettings | None:
         cores=tuple(process.cpu_affinity()),
         has_no_new_privileges=status.get("NoNewPrivs") == "1",
         oom_score_adj=int(Path(f"/proc/{process.pid}/oom_score_adj").read_text()),
-        disk_priority=(int(disk.ioclass), 0 if disk.ioclass == psutil.IOPRIO_CLASS_IDLE else disk.value),
+        disk_priority=(int(io_priority.ioclass), io_level),
         control_groups=tuple(list_groups(process.pid)),
     )
 

@@ -27,6 +27,8 @@ from .discovery import LocalServer, ProcessId
 from .users import open_as
 
 _STAT_BYTES = 128  # enough for the first fields: PID, name and state
+_EXITED_STATES = (b"Z", b"X")  # zombie and dead
+_STOPPED_STATE = b"T"
 _EXIT_STATUS_FIELD = 49  # index in /proc/PID/stat, counted from the state field (proc(5))
 # From <linux/pidfd.h>: the ioctl, its exit status flag, and the first and last fields of `struct pidfd_info`.
 _PIDFD_GET_INFO = 0xC040FF0B
@@ -42,12 +44,18 @@ def read_status(process: ProcessId) -> str | None:
     return None
 
 
+def _read_stat_after_name(stat_fd: int, max_bytes: int) -> bytes:
+    """Read a /proc stat file from its state field on, skipping `PID (NAME) `. Raises OSError."""
+    _, _, after_name = os.pread(stat_fd, max_bytes, 0).rpartition(b") ")
+    return after_name
+
+
 class ProcessWatch:
     """Watches a cluster's running processes for exits and pauses."""
 
     def __init__(self) -> None:
         self._watched_processes: dict[ProcessId, _WatchedProcess] = {}
-        self._has_ended = asyncio.Event()
+        self._exit_event = asyncio.Event()
 
     def watch(self, processes: Iterable[ProcessId]) -> None:
         """Replace the set of watched processes."""
@@ -55,20 +63,18 @@ class ProcessWatch:
         for process in self._watched_processes.keys() - wanted_processes:
             self._watched_processes.pop(process).close()
         for process in wanted_processes - self._watched_processes.keys():
-            self._watched_processes[process] = _WatchedProcess(process, self._has_ended)
+            self._watched_processes[process] = _WatchedProcess(process, self._exit_event)
 
     async def wait_for_end(self, seconds: float) -> None:
         """Wait until a watched process exits, for at most `seconds`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._has_ended.wait()
-        self._has_ended.clear()
+                await self._exit_event.wait()
+        self._exit_event.clear()
 
     def list_paused(self) -> set[int] | None:
         """Return the PIDs of the paused processes, or None if any watched process has exited."""
-        statuses = {
-            process.pid: watched_process.read_status() for process, watched_process in self._watched_processes.items()
-        }
+        statuses = {process.pid: watched.read_status() for process, watched in self._watched_processes.items()}
         if None in statuses.values():
             return None
         return {pid for pid, status in statuses.items() if status == psutil.STATUS_STOPPED}
@@ -81,44 +87,44 @@ class ProcessWatch:
 class _WatchedProcess:
     """The pidfd and stat file of one process. Falls back to psutil where these are unavailable."""
 
-    def __init__(self, process: ProcessId, has_ended: asyncio.Event) -> None:
+    def __init__(self, process: ProcessId, exit_event: asyncio.Event) -> None:
         self._process = process
-        self._has_ended = has_ended
+        self._exit_event = exit_event
         self._pidfd: int | None = None
-        self._stat: int | None = None
+        self._stat_fd: int | None = None
         with contextlib.suppress(OSError):  # the process-level file would aggregate hundreds of threads
-            self._stat = os.open(f"/proc/{process.pid}/task/{process.pid}/stat", os.O_RDONLY)
+            self._stat_fd = os.open(f"/proc/{process.pid}/task/{process.pid}/stat", os.O_RDONLY)
         with contextlib.suppress(OSError, AttributeError):  # requires Linux 5.3
             self._pidfd = os.pidfd_open(process.pid)
         if process.find_process() is None:  # the PID may have been reused
             self.close()
-            has_ended.set()
+            exit_event.set()
         elif self._pidfd is not None:
-            asyncio.get_running_loop().add_reader(self._pidfd, self._note_end)
+            asyncio.get_running_loop().add_reader(self._pidfd, self._on_exit)
 
-    def _note_end(self) -> None:
+    def _on_exit(self) -> None:
         self.close()
-        self._has_ended.set()
+        self._exit_event.set()
 
     def read_status(self) -> str | None:
-        if self._stat is None:
+        if self._stat_fd is None:
             return read_status(self._process)
         try:
-            state = os.pread(self._stat, _STAT_BYTES, 0).rpartition(b") ")[2][:1]
+            state = _read_stat_after_name(self._stat_fd, _STAT_BYTES)[:1]
         except OSError:
             return None
-        if state in (b"Z", b"X"):
+        if state in _EXITED_STATES:
             return None
-        return psutil.STATUS_STOPPED if state == b"T" else psutil.STATUS_RUNNING
+        return psutil.STATUS_STOPPED if state == _STOPPED_STATE else psutil.STATUS_RUNNING
 
     def close(self) -> None:
         if self._pidfd is not None:
             asyncio.get_running_loop().remove_reader(self._pidfd)
             os.close(self._pidfd)
-        if self._stat is not None:
-            os.close(self._stat)
+        if self._stat_fd is not None:
+            os.close(self._stat_fd)
         self._pidfd = None
-        self._stat = None
+        self._stat_fd = None
 
 
 class ExitStatus:
@@ -128,11 +134,11 @@ class ExitStatus:
     """
 
     def __init__(self, process: ProcessId, uid: int) -> None:
-        self._is_own = uid == os.geteuid()
+        self._is_same_user = uid == os.geteuid()
         self._pidfd: int | None = None
-        self._stat: int | None = None
+        self._stat_fd: int | None = None
         with contextlib.suppress(OSError):
-            self._stat = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
+            self._stat_fd = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
         with contextlib.suppress(OSError, AttributeError):
             self._pidfd = os.pidfd_open(process.pid)
         if process.find_process() is None:  # the PID may have been reused
@@ -140,25 +146,28 @@ class ExitStatus:
 
     def read_code(self) -> int | None:
         """Return the exit code in shell convention (128 + N for signal N), or None if it is unavailable."""
-        status = self._read_zombie()
+        status = self._read_zombie_status()
         if status is None:
-            status = self._read_pidfd()
+            status = self._read_pidfd_status()
         if status is None:
             return None
-        return SIGNAL_BASE + os.WTERMSIG(status) if os.WIFSIGNALED(status) else os.WEXITSTATUS(status)
+        if os.WIFSIGNALED(status):
+            return SIGNAL_BASE + os.WTERMSIG(status)
+        return os.WEXITSTATUS(status)
 
-    def _read_zombie(self) -> int | None:
-        if self._stat is None:
+    def _read_zombie_status(self) -> int | None:
+        if self._stat_fd is None:
             return None
         try:
-            fields = os.pread(self._stat, caps.MAX_TEXT_LENGTH, 0).rpartition(b") ")[2].split()
+            fields = _read_stat_after_name(self._stat_fd, caps.MAX_TEXT_LENGTH).split()
             status = int(fields[_EXIT_STATUS_FIELD])
         except (OSError, IndexError, ValueError):
             return None
-        is_shown = status != 0 or self._is_own  # the field reads 0 without ptrace permission
-        return status if fields[0] in (b"Z", b"X") and is_shown else None
+        is_readable = status != 0 or self._is_same_user  # the field reads 0 without ptrace permission
+        has_exited = fields[0] in _EXITED_STATES
+        return status if has_exited and is_readable else None
 
-    def _read_pidfd(self) -> int | None:
+    def _read_pidfd_status(self) -> int | None:
         if self._pidfd is None:
             return None
         try:
@@ -170,9 +179,9 @@ class ExitStatus:
 
     def close(self) -> None:
         """Close the file descriptors."""
-        descriptors = (self._pidfd, self._stat)
+        descriptors = (self._pidfd, self._stat_fd)
         self._pidfd = None
-        self._stat = None
+        self._stat_fd = None
         for descriptor in descriptors:
             if descriptor is not None:
                 os.close(descriptor)
@@ -182,14 +191,14 @@ class ShutdownLog:
     """Follows a process's log to detect a shutdown request. This class is thread-safe."""
 
     def __init__(self, server: LocalServer, *, is_running: bool) -> None:
-        self.was_asked = False
+        self.was_asked = False  # whether the process has logged a shutdown signal
         self._server = server
         self._lock = threading.Lock()
-        self._file = self._open()
-        self._changed_ns = 0  # the file's ctime when it was last opened
+        self._log_fd = self._open()
+        self._opened_ctime_ns = 0  # the file's ctime when it was last opened
         self._offset = 0
-        if is_running and self._file is not None:
-            self._offset = os.fstat(self._file).st_size
+        if is_running and self._log_fd is not None:
+            self._offset = os.fstat(self._log_fd).st_size
 
     def _open(self) -> int | None:
         if self._server.instance.log:
@@ -198,58 +207,69 @@ class ShutdownLog:
         return None
 
     def has_news(self) -> bool:
-        """Read new log lines without blocking.
+        """Read new log lines without blocking, and return whether the caller should call `update`.
 
-        Returns True if the process began shutting down or the log may be rotated.
+        That is the case if the process just began shutting down, or if the log may have been rotated.
         """
         if not self._lock.acquire(blocking=False):
             return False
         try:
-            was_asked = self.was_asked
-            return self._read_new_lines() or self.was_asked != was_asked
+            was_shutting_down = self.was_asked
+            may_be_rotated = self._read_new_lines()
+            began_shutdown = self.was_asked and not was_shutting_down
+            return may_be_rotated or began_shutdown
         finally:
             self._lock.release()
 
     def update(self) -> None:
         """Read new lines, reopening the log if it was rotated. This call may block."""
         with self._lock:
-            if self._file is not None and not self._read_new_lines():
-                return
-            rotated_file = self._file
-            self._file = self._open()
-            if rotated_file is None or self._file is None or not os.path.sameopenfile(rotated_file, self._file):
-                self._offset = 0
-            if rotated_file is not None:
-                os.close(rotated_file)
-            if self._file is not None:
-                self._changed_ns = os.fstat(self._file).st_ctime_ns
-                self._read_new_lines()
+            if self._log_fd is not None:
+                may_be_rotated = self._read_new_lines()
+                if not may_be_rotated:
+                    return
+            self._reopen()
+
+    def _reopen(self) -> None:
+        """Open the log's path again and read it, starting from the beginning if it is now a different file."""
+        old_fd = self._log_fd
+        self._log_fd = self._open()
+        if old_fd is None or self._log_fd is None or not os.path.sameopenfile(old_fd, self._log_fd):
+            self._offset = 0
+        if old_fd is not None:
+            os.close(old_fd)
+        if self._log_fd is not None:
+            self._opened_ctime_ns = os.fstat(self._log_fd).st_ctime_ns
+            self._read_new_lines()
 
     def _read_new_lines(self) -> bool:
         """Read new lines, and return whether the file changed other than by a write, such as by a rename."""
-        if self._file is None:
+        if self._log_fd is None:
             return False
         try:
-            status = os.fstat(self._file)
+            status = os.fstat(self._log_fd)
             if status.st_size != self._offset:
-                offset = self._offset if self._offset < status.st_size else 0
+                was_truncated = status.st_size < self._offset
+                offset = 0 if was_truncated else self._offset
                 offset = max(offset, status.st_size - caps.LAST_OUTPUT.most_bytes)
-                text = os.pread(self._file, status.st_size - offset, offset)
+                text = os.pread(self._log_fd, status.st_size - offset, offset)
                 self._offset = status.st_size
-                self._take_text(text)
+                self._check_for_shutdown(text)
         except OSError:
             return False
-        return status.st_ctime_ns not in (status.st_mtime_ns, self._changed_ns)
+        # A write sets both ctime and mtime, while a rename sets only ctime.
+        return status.st_ctime_ns not in (status.st_mtime_ns, self._opened_ctime_ns)
 
-    def _take_text(self, text: bytes) -> None:
-        if SHUTDOWN_PATTERN.search(text.decode(errors="replace").rpartition(START_MARK)[2]):
+    def _check_for_shutdown(self, text: bytes) -> None:
+        _, _, since_last_start = text.decode(errors="replace").rpartition(START_MARK)
+        if SHUTDOWN_PATTERN.search(since_last_start):
             self.was_asked = True
 
     def close(self) -> None:
         with self._lock:
-            if self._file is not None:
-                os.close(self._file)
-            self._file = None
+            if self._log_fd is not None:
+                os.close(self._log_fd)
+            self._log_fd = None
 
 
 class OomCounter:
@@ -259,8 +279,8 @@ class OomCounter:
     """
 
     def __init__(self) -> None:
-        self._files: list[Path] = []
-        self._counts: list[int | None] = []
+        self._counter_files: list[Path] = []
+        self._baseline_counts: list[int | None] = []
 
     def look(self, group: str) -> None:
         """Record the current OOM kill counts. Call this while the process is running.
@@ -268,16 +288,18 @@ class OomCounter:
         Args:
             group: The directory of the process's memory cgroup.
         """
-        group_files = [Path(group, name) for name in ("memory.events", "memory.oom_control")] if group else []
-        self._files = [*group_files, Path("/proc/vmstat")]
-        self._counts = [_read_oom_kills(file) for file in self._files]
+        files = []  # most specific first
+        if group:
+            files += [Path(group, "memory.events"), Path(group, "memory.oom_control")]  # cgroup v2 and v1
+        self._counter_files = [*files, Path("/proc/vmstat")]
+        self._baseline_counts = [_read_oom_kills(file) for file in self._counter_files]
 
     def has_risen(self) -> bool:
         """Return whether the most specific counter that is still readable has increased."""
-        for file, old_count in zip(self._files, self._counts, strict=True):
-            now = _read_oom_kills(file)
-            if old_count is not None and now is not None:
-                return now > old_count
+        for file, baseline in zip(self._counter_files, self._baseline_counts, strict=True):
+            current = _read_oom_kills(file)
+            if baseline is not None and current is not None:
+                return current > baseline
         return False
 
 

@@ -123,10 +123,14 @@ def _read_owner(undo: ProcessJoinUndo) -> User:
 def _find_processes(undo: ProcessJoinUndo) -> list[psutil.Process]:
     """Find the new store's processes by user and data directory. This call blocks."""
     uid = _read_owner(undo).uid
-    own_servers = [
-        s for s in discovery.find_servers() if s.owner.uid == uid and s.instance.data == f"{undo['folder']}/data"
-    ]
-    return [process for server in own_servers if (process := server.process.find_process())]
+    data_folder = f"{undo['folder']}/data"
+    processes = []
+    for server in discovery.find_servers():
+        if server.owner.uid != uid or server.instance.data != data_folder:
+            continue
+        if process := server.process.find_process():
+            processes.append(process)
+    return processes
 
 
 def _end_processes(undo: ProcessJoinUndo) -> None:

@@ -54,16 +54,38 @@ ROOT_WARNING = (
 )
 _DATA_OPTION = re.compile(rf"--(?:data|temp)-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>[^/]+)(?:/data)?", re.DOTALL)
 _PROXY_DATA = re.compile(rf"(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>{PROXY_NAME})", re.DOTALL)
-_HOLDER_NAME = "full-folder"
+_HOLDER_NAME = "full-folder"  # $0 of the holder process, which is described below
+
+# Checks a config file, then removes the temporary data directory.
+# Arguments: $1 is the server binary, $2 the config file, and $3 the data directory.
 _CHECK_CONFIG = '"$1" --config-check "--config=$2" "--data-dir=$3" 2>&1; rm -rf "$3"'
-# A mount in a private namespace needs no root, and disappears with the process that holds it. The store accesses it
-# through `/proc/PID/root`. The holder passes the directory as `--data-dir`, so that it is killed with the lab.
+
+# A full directory is a 4 KiB tmpfs in a private mount namespace. Such a mount needs no root, and disappears with the
+# "holder" process that owns the namespace. The store accesses it through `/proc/PID/root`.
+# `unshare -Urm` creates a user namespace in which the caller is root, and a mount namespace.
 _TRY_MOUNT = "unshare -Urm mount -t tmpfs -o size=4k tmpfs /tmp"
-_HOLD_MOUNT = """set -e; folder=${1#*=}; mount -t tmpfs -o size=4k tmpfs "$folder"
-head -c 4096 /dev/zero >"$folder/filler"; echo $$; exec >/dev/null 2>&1
-while [ -e "$folder/filler" ]; do sleep 1; done"""
-_START_HOLDER = f'''mkdir -p "$1"
-pid=$(unshare -Urm sh -c "$2" {_HOLDER_NAME} "--data-dir=$1" &); [ "$pid" ] && echo "$pid"'''
+
+# The holder. It mounts and fills the directory, prints its own PID, closes its output, and stays alive for as long as
+# the filler file exists. Its argument has the form `--data-dir=DIRECTORY`, so that it is killed with the lab.
+_HOLD_MOUNT = """set -e
+folder=${1#*=}
+mount -t tmpfs -o size=4k tmpfs "$folder"
+head -c 4096 /dev/zero >"$folder/filler"
+echo $$
+exec >/dev/null 2>&1
+while [ -e "$folder/filler" ]; do
+  sleep 1
+done
+"""
+
+# Starts the holder in the background and prints its PID, or fails if the holder printed none. The command substitution
+# returns as soon as the holder closes its output.
+_START_HOLDER = f"""folder=$1
+holder_script=$2
+mkdir -p "$folder"
+holder_pid=$(unshare -Urm sh -c "$holder_script" {_HOLDER_NAME} "--data-dir=$folder" &)
+[ -n "$holder_pid" ] && echo "$holder_pid"
+"""
 
 
 class ProcessScratchHost(ScratchHost):
@@ -106,8 +128,9 @@ class ProcessScratchHost(ScratchHost):
         await asyncio.to_thread(lambda: startup_monitor.detach(_map_processes(record)))
 
     async def run_config_check(self, record: ScratchRecord, server: str) -> str:
-        files = (get_config_file(record, server), get_data_folder(record, "config-check"))
-        arguments = [record.programs[get_kind(server)], *map(str, files)]
+        config_file = get_config_file(record, server)
+        data_folder = get_data_folder(record, "config-check")
+        arguments = [record.programs[get_kind(server)], str(config_file), str(data_folder)]
         return await asyncio.to_thread(
             run_as, _find_owner(record), _CHECK_CONFIG, arguments, environment=_read_kept_variables()
         )
@@ -117,18 +140,23 @@ class ProcessScratchHost(ScratchHost):
         for suffix in ("log", "out"):
             path = str(record.folder / f"{server}.{suffix}")
             end = await asyncio.to_thread(read_local_end, _find_owner(record), path, 0, MAX_LOG_BYTES)
-            outputs.append("".join(end.text.splitlines(keepends=True)[-lines:]) if end else "")
+            text = end.text if end else ""
+            last_lines = text.splitlines(keepends=True)[-lines:]
+            outputs.append("".join(last_lines))
         return outputs
 
     def format_option(self, record: ScratchRecord) -> str:
         folders = {os.path.dirname(record.programs[kind]) for kind in record.spec.kinds}
-        return f"--programs {shlex.quote(folders.pop())}" if len(folders) == 1 else "--programs"
+        if len(folders) != 1:
+            return "--programs"
+        (folder,) = folders
+        return f"--programs {shlex.quote(folder)}"
 
     def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
-        named_server = _parse_command(target.command)
-        if named_server is None or target.service not in record.spec.server_names:
+        match = _parse_command(target.command)
+        if match is None or target.service not in record.spec.server_names:
             return False
-        return named_server["server"] == target.service and is_same_folder(named_server["lab"], record.folder)
+        return match["server"] == target.service and is_same_folder(match["lab"], record.folder)
 
     async def check_data(self, record: ScratchRecord, server: str) -> None:
         await asyncio.to_thread(_refuse_outward_links, record, server)
@@ -149,8 +177,8 @@ class ProcessScratchHost(ScratchHost):
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
         folder = get_data_folder(record, f"{server}.full")
         await self.check_data(record, server)
-        holder = await asyncio.to_thread(run_as, _find_owner(record), _START_HOLDER, [str(folder), _HOLD_MOUNT])
-        return f"/proc/{int(holder)}/root{folder}"
+        holder_pid = await asyncio.to_thread(run_as, _find_owner(record), _START_HOLDER, [str(folder), _HOLD_MOUNT])
+        return f"/proc/{int(holder_pid)}/root{folder}"
 
 
 def is_same_folder(path: str | Path, folder: Path) -> bool:
@@ -175,9 +203,9 @@ def _find_owner(record: ScratchRecord) -> User:
 def _refuse_outward_links(record: ScratchRecord, server: str) -> None:
     """Raise PlatformError if a server's files or their parent directories have a symlink that leaves the lab."""
     data = record.folder / DATA_FOLDER
-    places = [folder for folder in (record.folder, data) if folder.is_symlink()] or data.glob(f"{server}*")
-    for place in places:
-        for link in list_outward_links(place, record.folder):
+    linked_parents = [folder for folder in (record.folder, data) if folder.is_symlink()]
+    for path in linked_parents or data.glob(f"{server}*"):
+        for link in list_outward_links(path, record.folder):
             reason = f"{link} is a symlink to {resolve_link(link)}, and faults must not destroy data outside the lab"
             raise PlatformError(f"{clean_line(reason, 600)}; replace the symlink with the files")
 
@@ -216,14 +244,21 @@ def _parse_command(command: Sequence[str]) -> re.Match[str] | None:
 
     The lab's config file is also required, so that a tool that only names the data directory does not match.
     """
-    proxy_data = next(filter(None, map(_PROXY_DATA.fullmatch, command)), None)
+    proxy_data = _find_matching_word(_PROXY_DATA, command)
     if proxy_data is not None and list(command[-2:]) == ["-f", f"{proxy_data['lab']}/{PROXY_NAME}.cfg"]:
         return proxy_data
-    data_option = next(filter(None, map(_DATA_OPTION.fullmatch, command)), None)
+    data_option = _find_matching_word(_DATA_OPTION, command)
     if data_option is None:
         return None
     has_config = any(word.startswith(f"--config={data_option['lab']}/") for word in command)
     return data_option if has_config or _HOLDER_NAME in command else None
+
+
+def _find_matching_word(pattern: re.Pattern[str], command: Sequence[str]) -> re.Match[str] | None:
+    for word in command:
+        if match := pattern.fullmatch(word):
+            return match
+    return None
 
 
 def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
@@ -233,26 +268,29 @@ def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
     for pid in psutil.pids():
         with contextlib.suppress(psutil.Error):
             process = psutil.Process(pid)
-            named_server = _parse_command(process.cmdline())
-            if named_server is None or os.path.basename(named_server["lab"]) != record.name:
+            match = _parse_command(process.cmdline())
+            if match is None or os.path.basename(match["lab"]) != record.name:
                 continue
             # Any user can imitate a command line, so check the UID. The working directory also works for a moved lab.
-            is_named = is_same_folder(named_server["lab"], record.folder) and process.uids().real in (owner.uid, 0)
-            if is_named or any(is_same_folder(above, record.folder) for above in Path(process.cwd()).parents):
-                processes[process] = named_server["server"]
+            is_lab_command = is_same_folder(match["lab"], record.folder) and process.uids().real in (owner.uid, 0)
+            if is_lab_command or any(is_same_folder(parent, record.folder) for parent in Path(process.cwd()).parents):
+                processes[process] = match["server"]
     return processes
 
 
 def _kill_processes(record: ScratchRecord) -> None:
     """Kill the lab's processes, and wait until their threads have exited and their ports are free."""
     deadline = time.monotonic() + DEADLINE_S
-    killed_processes: set[psutil.Process] = set()
-    while killed_processes := {
-        process for process in (*killed_processes, *_map_processes(record)) if _holds_files(process)
-    }:
+    survivors: set[psutil.Process] = set()
+    while True:
+        # A dying process loses its command line, so the previous survivors are checked as well.
+        candidates = (*survivors, *_map_processes(record))
+        survivors = {process for process in candidates if _holds_files(process)}
+        if not survivors:
+            return
         if time.monotonic() > deadline:
-            raise PlatformError(f"process {killed_processes.pop().pid} of {record.name} survived SIGKILL")
-        for process in killed_processes:
+            raise PlatformError(f"process {survivors.pop().pid} of {record.name} survived SIGKILL")
+        for process in survivors:
             try:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.kill()
@@ -264,7 +302,10 @@ def _kill_processes(record: ScratchRecord) -> None:
 
 
 def _holds_files(process: psutil.Process) -> bool:
+    """Return whether a process may still have open files and ports. A zombie does until its last thread exits."""
     try:
-        return process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1)
+        if not process.is_running():
+            return False
+        return process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1
     except psutil.Error:
         return False

@@ -39,7 +39,9 @@ class ScratchLab(LocalLab):
         super().__init__(name, name, NO_TLS)
         self._inventory = _ScratchInventory(name, self.pd)
         record = read_record(name)
-        self._zones = {server: record.spec.find_zone(server) for server in record.spec.server_names} if record else {}
+        self._zones: dict[str, str] = {}
+        if record:
+            self._zones = {server: record.spec.find_zone(server) for server in record.spec.server_names}
 
     def build_facts(self, instance: ServerSpec, **state: Any) -> InstanceFacts:
         return super().build_facts(instance, zone=self._zones.get(instance.name, ""), **state)

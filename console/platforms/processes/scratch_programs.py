@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from console.faults.scratch.record import ScratchRecord
@@ -58,27 +58,54 @@ def _find_in_folder(folder: Path, kinds: Sequence[str]) -> dict[str, str]:
 
 def _find_in_tiup(tag: str, kinds: Sequence[str]) -> dict[str, str]:
     """Return TiUP's binaries for a version. If `tag` is empty, prefer releases, then prereleases, then nightlies."""
-    installed_versions = {kind: _list_installed(kind) for kind in kinds}
-    common = [
-        version
-        for version in installed_versions["tikv"]
-        if all(version in each for each in installed_versions.values())
-    ]
-    common.sort(key=lambda version: "-" in version)
-    candidates = [tag] if tag else [version for version in common if NIGHTLY not in version]
-    if tag != NIGHTLY and candidates and candidates[0] in common:
-        return {kind: installed_versions[kind][candidates[0]] for kind in kinds}
-    # The nightly builds of the servers may be from different days.
-    nightlies = {kind: [path for name, path in installed_versions[kind].items() if NIGHTLY in name] for kind in kinds}
-    if tag in ("", NIGHTLY) and all(nightlies.values()):
-        return {kind: paths[0] for kind, paths in nightlies.items()}
+    installed = {kind: _list_installed(kind) for kind in kinds}
+    if tag != NIGHTLY and (version := _choose_version(tag, installed)):
+        return {kind: installed[kind][version] for kind in kinds}
+    if tag in ("", NIGHTLY):
+        # The nightly builds of the servers may be from different days.
+        nightlies = {kind: _find_newest_nightly(installed[kind]) for kind in kinds}
+        if all(nightlies.values()):
+            return nightlies
+    raise PlatformError(_describe_missing(tag, installed))
+
+
+def _choose_version(tag: str, installed: Mapping[str, Mapping[str, str]]) -> str:
+    """Return the requested or best version that is installed for every server type, or an empty string."""
+    common_versions = []  # newest first
+    for version in installed["tikv"]:
+        if all(version in versions for versions in installed.values()):
+            common_versions.append(version)
+    if tag:
+        return tag if tag in common_versions else ""
+
+    common_versions.sort(key=lambda version: "-" in version)  # releases before prereleases
+    for version in common_versions:
+        if NIGHTLY not in version:
+            return version
+    return ""
+
+
+def _find_newest_nightly(binary_by_version: Mapping[str, str]) -> str:
+    for version, binary in binary_by_version.items():
+        if NIGHTLY in version:
+            return binary
+    return ""
+
+
+def _describe_missing(tag: str, installed: Mapping[str, Mapping[str, str]]) -> str:
+    """Return the error message for a version that TiUP has not installed."""
     tag_suffix = f":{tag}" if tag else ""
-    remedy = f"run `tiup install {' '.join(kind + tag_suffix for kind in kinds)}`, or use --programs DIR"
-    present = [f"{kind}:{version}" for kind in kinds for version in list(installed_versions[kind])[:MAX_NAMED_VERSIONS]]
+    components = " ".join(kind + tag_suffix for kind in installed)
+    remedy = f"run `tiup install {components}`, or use --programs DIR"
+
+    present = []
+    for kind, versions in installed.items():
+        present += [f"{kind}:{version}" for version in list(versions)[:MAX_NAMED_VERSIONS]]
     if present:
         remedy = f"installed: {clean_line(', '.join(present), 400)}; {remedy}"
-    products = join_words([_PRODUCT_BY_KIND[kind] for kind in kinds])
-    raise PlatformError(f"TiUP has not installed {products} {tag or 'with matching versions'} ({remedy})")
+
+    products = join_words([_PRODUCT_BY_KIND[kind] for kind in installed])
+    return f"TiUP has not installed {products} {tag or 'with matching versions'} ({remedy})"
 
 
 def _list_installed(kind: str) -> dict[str, str]:

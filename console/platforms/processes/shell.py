@@ -111,7 +111,8 @@ class Shell:
     def _build_error(self, code: int, errors: str) -> PlatformError:
         lines = [line for line in errors.splitlines() if line.strip(" ^~\t")] or [""]
         # nft prints the offending rule after its `Error:` line. Other programs print the cause last.
-        cause = next((line for line in lines if "rror" in line), lines[-1])
+        error_lines = [line for line in lines if "rror" in line]  # matches "Error" and "error"
+        cause = error_lines[0] if error_lines else lines[-1]
         return ScriptError(self.title, code, cause)
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:

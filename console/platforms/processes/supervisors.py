@@ -18,7 +18,7 @@ from console.boundary import caps
 from console.model.platform import PlatformError
 from console.tikv.command_line import read_flags
 
-from .control_groups import find_unit
+from .control_groups import Unit, find_unit
 from .process_settings import is_setuid, read_user
 from .users import User, get_own_user, read_as, run_as
 
@@ -29,10 +29,11 @@ _AWAIT_END = """await_end() {
   until has_ended; do read -r now _ </proc/uptime; [ "${now%.*}" -le $until ] || return 1; sleep 0.2; done
 }
 """
-_OF_UNIT = f"""{_AWAIT_END}pid=$($systemctl show -p MainPID "$unit")
+# These two define `await_end` for a unit's main process, and for the process $pid.
+_DEFINE_UNIT_WAIT = f"""{_AWAIT_END}pid=$($systemctl show -p MainPID "$unit")
 has_ended() {{ [ "$pid" = MainPID=0 ] || [ "$($systemctl show -p MainPID "$unit")" != "$pid" ]; }}
 """
-_OF_PROCESS = f"""{_AWAIT_END}has_ended() {{ ! grep -qs '^State:.[^Z]' /proc/$pid/status; }}
+_DEFINE_PROCESS_WAIT = f"""{_AWAIT_END}has_ended() {{ ! grep -qs '^State:.[^Z]' /proc/$pid/status; }}
 """
 _STOP_PROCESS = "await_end $grace || kill -KILL $pid; await_end 2"
 
@@ -48,8 +49,8 @@ class SupervisorScripts(Struct, frozen=True):
 # A unit restarts automatically unless it is stopped. Signals are sent through systemd, and a delayed stop does not
 # affect a newer process.
 UNIT_SCRIPTS = SupervisorScripts(
-    kill=f'{_OF_UNIT}$systemctl kill -s KILL "$unit"; await_end 2 || :; $systemctl stop "$unit"',
-    stop=f"""{_OF_UNIT}$systemctl stop --no-block "$unit"
+    kill=f'{_DEFINE_UNIT_WAIT}$systemctl kill -s KILL "$unit"; await_end 2 || :; $systemctl stop "$unit"',
+    stop=f"""{_DEFINE_UNIT_WAIT}$systemctl stop --no-block "$unit"
 await_end $grace || {{ $systemctl kill -s KILL "$unit"; await_end 2; }}""",
     start='$systemctl reset-failed "$unit" 2>/dev/null || :; $systemctl start "$unit"',
 )
@@ -58,20 +59,20 @@ await_end $grace || {{ $systemctl kill -s KILL "$unit"; await_end 2; }}""",
 _CONTROL_PIPE = 'cd "$folder"; [ -p supervise/control ]; printf {} >supervise/control\n'
 _SIGNAL_WRAPPED = '[ -z "$is_wrapped" ] || kill -{} $pid\n'
 _PIPE_SCRIPTS = SupervisorScripts(
-    kill=_OF_PROCESS + _CONTROL_PIPE.format("ok") + _SIGNAL_WRAPPED.format("KILL") + "await_end 2",
-    stop=_OF_PROCESS + _CONTROL_PIPE.format("ot") + _SIGNAL_WRAPPED.format("TERM") + _STOP_PROCESS,
+    kill=_DEFINE_PROCESS_WAIT + _CONTROL_PIPE.format("ok") + _SIGNAL_WRAPPED.format("KILL") + "await_end 2",
+    stop=_DEFINE_PROCESS_WAIT + _CONTROL_PIPE.format("ot") + _SIGNAL_WRAPPED.format("TERM") + _STOP_PROCESS,
     start=_CONTROL_PIPE.format("u"),
 )
 # supervisord restarts a process unless it was stopping it. The kill script pauses the process first, so that it cannot
 # shut down gracefully in response to the stop request.
-_CONTROL = 'cd "$folder"; control() { "$program" ${config:+-c} ${config:+"$config"} "$@"; }\n'
+_DEFINE_CONTROL = 'cd "$folder"; control() { "$program" ${config:+-c} ${config:+"$config"} "$@"; }\n'
 _ASK_TO_STOP = 'control stop "$unit" >/dev/null 2>&1 &\n'
 _SUPERVISORD_SCRIPTS = SupervisorScripts(
-    kill=f"""{_OF_PROCESS}{_CONTROL}kill -STOP $pid; {_ASK_TO_STOP}
+    kill=f"""{_DEFINE_PROCESS_WAIT}{_DEFINE_CONTROL}kill -STOP $pid; {_ASK_TO_STOP}
 for _ in 1 2 3 4 5 6 7 8; do if control status "$unit" | grep -q STOPPING; then break; fi; done
 kill -KILL $pid; wait""",
-    stop=f"{_OF_PROCESS}{_CONTROL}{_ASK_TO_STOP}{_STOP_PROCESS}; wait",
-    start=f'{_CONTROL}control start "$unit" >&2',
+    stop=f"{_DEFINE_PROCESS_WAIT}{_DEFINE_CONTROL}{_ASK_TO_STOP}{_STOP_PROCESS}; wait",
+    start=f'{_DEFINE_CONTROL}control start "$unit" >&2',
 )
 _SCRIPTS_BY_PROGRAM: Mapping[str, SupervisorScripts] = {
     SYSTEMD: UNIT_SCRIPTS,
@@ -102,7 +103,8 @@ class Supervisor(Struct, frozen=True):
     def format_script(self, script: str, **more: int) -> str:
         """Prefix a script with the variable assignments that it needs."""
         values = {**self.values, **more}
-        return "".join(f"{name}={quote(str(value))}\n" for name, value in values.items()) + f"set -e\n{script}"
+        assignments = "".join(f"{name}={quote(str(value))}\n" for name, value in values.items())
+        return f"{assignments}set -e\n{script}"
 
 
 def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str) -> Supervisor | None:
@@ -110,36 +112,40 @@ def find_supervisor(process: psutil.Process, groups: Sequence[str], program: str
 
     Raises PlatformError if the console cannot control the supervisor. May also raise OSError or psutil.Error.
     """
-    family = [process]  # the process, and the wrappers that exit with it
+    process_chain = [process]  # the process, and the wrappers that exit with it
     parent = process.parent()
     while parent is not None and name_program(parent.cmdline()) in _WRAPPERS:
         if _is_looping(parent, program):
             raise PlatformError(f"the shell {parent.pid} restarts it in a loop")
         if len(parent.children()) > 1:
             break
-        family.append(parent)
+        process_chain.append(parent)
         parent = parent.parent()
-    name = name_program(parent.cmdline()) if parent is not None else ""
+    if parent is None:
+        return _find_service(process_chain, groups)
+
+    name = name_program(parent.cmdline())
     # PID 1 adopts all orphans, so it is not necessarily the supervisor. Only systemd can confirm that.
-    is_adopted = parent is not None and parent.pid == 1 and name != "supervisord"
-    if parent is None or is_adopted or name == SYSTEMD:
-        return _find_service(family, groups)
+    is_adopted = parent.pid == 1 and name != "supervisord"
+    if is_adopted or name == SYSTEMD:
+        return _find_service(process_chain, groups)
     if name == "supervisord":
-        return _find_program_of_supervisord(parent, family[-1].pid)
+        return _find_supervisord_program(parent, process_chain[-1].pid)
     if name in _SCRIPTS_BY_PROGRAM:
-        values = {"folder": parent.cwd(), "is_wrapped": "yes" if len(family) > 1 else ""}
+        values = {"folder": parent.cwd(), "is_wrapped": "yes" if len(process_chain) > 1 else ""}
         return Supervisor(name, _read_controller(parent, name), values)
     if _OTHER_SUPERVISOR.fullmatch(name):
         raise PlatformError(f"{name} would restart the process, and the console cannot control that supervisor")
-    return _find_service(family, groups)
+    return _find_service(process_chain, groups)
 
 
 def name_program(command: Sequence[str]) -> str:
     """Return the program's name, or the script's name for a Python command."""
-    names = [os.path.basename(word) for word in command[:4] if not word.startswith("-")][:2]
+    names = [os.path.basename(word) for word in command[:4] if not word.startswith("-")]
     if not names:
         return ""
-    return names[-1] if names[0].startswith("python") else names[0]
+    is_python_script = names[0].startswith("python") and len(names) > 1
+    return names[1] if is_python_script else names[0]
 
 
 def _read_controller(supervisor: psutil.Process, name: str) -> User:
@@ -156,62 +162,79 @@ def _is_looping(shell: psutil.Process, program: str) -> bool:
     words = shell.cmdline()
     if name_program(words) not in _SHELLS:
         return False
-    texts = words[1:]
-    script = next((word for word in words[1:] if not word.startswith("-")), None)
-    if script is not None and "-c" not in words:
+    for text in _read_shell_sources(shell, words):
+        for body in _ENDLESS_LOOP.findall(text[: caps.MAX_TEXT_LENGTH]):
+            if program in body or re.search(r"\$[@*]", body):
+                return True
+    return False
+
+
+def _read_shell_sources(shell: psutil.Process, command: Sequence[str]) -> Sequence[str]:
+    """Return the text of a shell's script file, or its arguments if it has no readable one."""
+    arguments = command[1:]
+    operands = [word for word in arguments if not word.startswith("-")]
+    if operands and "-c" not in command:
         with contextlib.suppress(OSError, ValueError, psutil.AccessDenied):
-            path = os.path.join(shell.cwd(), script)
-            texts = [read_as(read_user(shell), path, caps.SECRET_FILE).decode(errors="replace")]
-    bodies = (body for text in texts for body in _ENDLESS_LOOP.findall(text[: caps.MAX_TEXT_LENGTH]))
-    return any(program in body or re.search(r"\$[@*]", body) for body in bodies)
+            path = os.path.join(shell.cwd(), operands[0])
+            return [read_as(read_user(shell), path, caps.SECRET_FILE).decode(errors="replace")]
+    return arguments
 
 
-def _find_service(family: Sequence[psutil.Process], groups: Sequence[str]) -> Supervisor | None:
+def _find_first_unit(groups: Sequence[str]) -> Unit | None:
+    for group in groups:
+        if unit := find_unit(group):
+            return unit
+    return None
+
+
+def _find_service(process_chain: Sequence[psutil.Process], groups: Sequence[str]) -> Supervisor | None:
     """Return the systemd service whose main process is the server or its wrapper.
 
     The cgroup alone is not enough, because a terminal also runs as a service.
     """
-    unit = next(filter(None, map(find_unit, groups)), None)
+    unit = _find_first_unit(groups)
     if unit is None:
         return None
     values = {"unit": unit.name, "systemctl": "systemctl"}
     user = User(0, 0)
-    asker = get_own_user()
+    querying_user = get_own_user()
     if unit.manager_uid is not None:
-        user = read_user(family[0])
+        user = read_user(process_chain[0])
         if user.uid != unit.manager_uid or not user.is_reachable:
             return None
-        asker = user
+        querying_user = user
         values["systemctl"] = f"env XDG_RUNTIME_DIR=/run/user/{user.uid} systemctl --user"
     supervisor = Supervisor(SYSTEMD, user, values)
     try:
-        output = run_as(asker, supervisor.format_script('$systemctl show -p MainPID,Transient "$unit"')).split()
+        output = run_as(querying_user, supervisor.format_script('$systemctl show -p MainPID,Transient "$unit"')).split()
     except PlatformError as error:
         raise PlatformError(
             f"the process belongs to {unit.name}, but systemctl failed ({error}); try --tiup"
         ) from error
-    if not any(f"MainPID={member.pid}" in output for member in family):
+    if not any(f"MainPID={member.pid}" in output for member in process_chain):
         return None
     if "Transient=yes" in output:
         raise PlatformError(f"systemd removes the transient unit {unit.name} when it stops")
     return supervisor
 
 
-def _find_program_of_supervisord(parent: psutil.Process, pid: int) -> Supervisor | None:
+def _find_supervisord_program(parent: psutil.Process, pid: int) -> Supervisor | None:
     user = _read_controller(parent, "supervisord")
     words = parent.cmdline()
     flags = read_flags(words)
-    beside = next(word for word in words if os.path.basename(word) == "supervisord").removesuffix("supervisord")
+    supervisord_paths = (word for word in words if os.path.basename(word) == "supervisord")
+    directory_prefix = next(supervisord_paths).removesuffix("supervisord")
     values = {
         "folder": parent.cwd(),
-        "program": f"{beside}supervisorctl",
+        "program": f"{directory_prefix}supervisorctl",
         "config": flags.get("-c") or flags.get("--configuration", ""),
     }
-    listing = Supervisor("supervisord", user, values).format_script(f"{_CONTROL}control status || :")
-    programs = run_as(user, listing)
-    match = re.search(rf"^(\w\S*) +RUNNING +pid {pid},", programs, re.MULTILINE)
-    if match is None and parent.pid == 1 and " RUNNING " in programs and " STARTING " not in programs:
+    status_script = Supervisor("supervisord", user, values).format_script(f"{_DEFINE_CONTROL}control status || :")
+    status = run_as(user, status_script)
+    if match := re.search(rf"^(\w\S*) +RUNNING +pid {pid},", status, re.MULTILINE):
+        return Supervisor("supervisord", user, {**values, "unit": match[1]})
+
+    is_status_conclusive = " RUNNING " in status and " STARTING " not in status
+    if parent.pid == 1 and is_status_conclusive:
         return None  # it only adopted an orphaned process
-    if match is None:
-        raise PlatformError("supervisord manages the process, but `supervisorctl status` does not list it as running")
-    return Supervisor("supervisord", user, {**values, "unit": match[1]})
+    raise PlatformError("supervisord manages the process, but `supervisorctl status` does not list it as running")

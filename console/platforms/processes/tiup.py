@@ -104,8 +104,10 @@ class TiupLab(lab.ProcessLab):
                 listed_instances += (unit.facts for unit in response)
         if listed_instances:
             await self.inventory.follow_departures(self.pd)
-        errors = [error for host, error in failures.items() if host in self.hosts]
-        if errors and (needs_all or not listed_instances):
+
+        errors = [error for host, error in failures.items() if host in self.hosts]  # a host may have just departed
+        is_usable_without_failed_hosts = bool(listed_instances) and not needs_all
+        if errors and not is_usable_without_failed_hosts:
             raise errors[0]
         return await self.complete_list(listed_instances)
 
@@ -122,19 +124,18 @@ class TiupLab(lab.ProcessLab):
     async def inspect_instance(self, container: str) -> InstanceFacts | None:
         if container not in self.inventory.deployment.servers:
             return None
-        responses = await self.list_host_units(self.get_instance(container).host, PATIENT_DEADLINE_S)
-        for unit in responses:
+        for unit in await self.list_host_units(self.get_instance(container).host, PATIENT_DEADLINE_S):
             if unit.facts.id == container:
                 return unit.facts
         return None
 
     async def _confirm_cluster_id(self, listed_instances: Iterable[InstanceFacts]) -> None:
         """Recheck the cluster ID if all PD processes are new, since the cluster may have been redeployed."""
-        running = [c for c in listed_instances if c.role is Role.PD and c.state == "running"]
-        processes = {(c.id, c.started_at) for c in running}
+        running = [facts for facts in listed_instances if facts.role is Role.PD and facts.state == "running"]
+        processes = {(facts.id, facts.started_at) for facts in running}
         if processes and processes.isdisjoint(self._confirmed_processes):
-            requests = [membership.request_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
-            self._take_cluster_id(await asyncio.gather(*requests))
+            requests = [membership.request_cluster_id(self.pd, self.get_instance(facts.id)) for facts in running]
+            self._record_cluster_id(await asyncio.gather(*requests))
         if self.cluster_id:
             self._confirmed_processes |= processes
 
@@ -142,11 +143,11 @@ class TiupLab(lab.ProcessLab):
         if self.cluster_id:
             return
         reachable = await self.list_reachable()
-        members = [self.get_instance(c.id) for c in reachable if c.role is Role.PD and c.running]
+        members = [self.get_instance(facts.id) for facts in reachable if facts.role is Role.PD and facts.running]
         if members and not self.cluster_id:
-            self._take_cluster_id(await membership.wait_for_cluster_ids(self.pd, members))
+            self._record_cluster_id(await membership.wait_for_cluster_ids(self.pd, members))
 
-    def _take_cluster_id(self, responses: Sequence[membership.ClusterIdResponse]) -> None:
+    def _record_cluster_id(self, responses: Sequence[membership.ClusterIdResponse]) -> None:
         """Store the first cluster ID in the responses, or the first failure if none has an ID."""
         successful = [response for response in responses if response.cluster_id]
         best = successful[0] if successful else responses[0]
@@ -157,24 +158,27 @@ class TiupLab(lab.ProcessLab):
         """Return all servers that `meta.yaml` lists on a host. Raises PlatformError."""
         rows = self.inventory.deployment.servers
         unit_by_id = {server_id: row.unit for server_id, row in rows.items() if row.instance.host == host}
-        script = f"systemctl='{self._systemctl}' units='{' '.join(unit_by_id.values())}'\n{units.SHOW_UNITS}"
+        unit_names = " ".join(unit_by_id.values())
+        script = f"systemctl='{self._systemctl}' units='{unit_names}'\n{units.SHOW_UNITS}"
         blocks = lab.parse_blocks(await self.shells[host].run(script, deadline_s=deadline_s))
-        if len(blocks) != len(unit_by_id) + 1:
+        if len(blocks) != len(unit_by_id) + 1:  # one block for the host, then one for each unit
             raise PlatformError(f"failed to parse the unit status from {host}")
+
         host_properties, *unit_properties = blocks
         with contextlib.suppress(ValueError):
             self._clock_leads[host] = float(host_properties.get("clock", "")) - time.time()
-        shown_by_id = dict(zip(unit_by_id, unit_properties, strict=True))
-        has_process_by_id = {key: units.read_pid(properties) != 0 for key, properties in shown_by_id.items()}
+        properties_by_id = dict(zip(unit_by_id, unit_properties, strict=True))
+        has_process_by_id = {key: units.read_pid(properties) != 0 for key, properties in properties_by_id.items()}
         await self.inventory.note_units(has_process_by_id)
-        responses = []
-        for server_id, properties in shown_by_id.items():
+
+        shown_units = []
+        for server_id, properties in properties_by_id.items():
             if server_id not in self.inventory.deployment.servers:
                 continue  # the file changed during the query
             facts = self.build_facts(self.get_instance(server_id))
             facts = units.add_unit_state(facts, unit_by_id[server_id], properties)
-            responses.append(ShownUnit(facts, host_properties | properties))
-        return responses
+            shown_units.append(ShownUnit(facts, host_properties | properties))
+        return shown_units
 
     async def read_clock_lead(self, host: str) -> float:
         return self._clock_leads.get(host, 0.0)
@@ -192,15 +196,18 @@ class TiupLab(lab.ProcessLab):
         return {"id": spec.id, "seconds": int(spec.duration_s) + TIMER_MARGIN_S, "ends_process": ends_process}
 
     async def begin_signal(self, undo: SignalUndo) -> None:
-        script = self._format(undo["container"], UNIT_SCRIPTS.start if undo["ends_process"] else _RESUME_UNIT)
+        revert_script = UNIT_SCRIPTS.start if undo["ends_process"] else _RESUME_UNIT
+        script = self._format_unit_script(undo["container"], revert_script)
         await self.get_shell(undo["host"]).arm_timer(undo["id"], undo["seconds"], script, as_root=self.needs_root)
 
     async def end_signal(self, undo: SignalUndo) -> None:
         """Cancel the revert timer, but only once the unit is running again."""
         if undo["ends_process"]:
             facts = await self.inspect_instance(undo["container"])
-            if facts is not None and (not facts.running or facts.stopping):
-                return
+            if facts is not None:
+                is_up = facts.running and not facts.stopping
+                if not is_up:
+                    return
         await self.get_shell(undo["host"]).cancel_timer(undo["id"], as_root=self.needs_root)
 
     async def kill(self, container: str) -> None:
@@ -218,13 +225,13 @@ class TiupLab(lab.ProcessLab):
     async def unpause(self, container: str) -> None:
         await self._run(container, _RESUME_UNIT)
 
-    def _format(self, container: str, script: str) -> str:
+    def _format_unit_script(self, container: str, script: str) -> str:
         return f"systemctl='{self._systemctl}' unit={self.inventory.get_server(container).unit}\n{script}"
 
     async def _run(self, container: str, script: str, grace_s: float = 0.0) -> None:
         shell = self.shells[self.get_instance(container).host]
         deadline_s = 2 * ANSWER_DEADLINE_S + 1.5 * grace_s
-        await shell.run(self._format(container, script), as_root=self.needs_root, deadline_s=deadline_s)
+        await shell.run(self._format_unit_script(container, script), as_root=self.needs_root, deadline_s=deadline_s)
 
 
 class _HostWatch:
@@ -264,13 +271,13 @@ class _HostWatch:
     async def _poll_host(self, host: str, health: HealthReporter) -> None:
         while True:
             try:
-                responses = await self._lab.list_host_units(host, ANSWER_DEADLINE_S)
+                shown_units = await self._lab.list_host_units(host, ANSWER_DEADLINE_S)
             except PlatformError:
                 await self._publish(host, self._list_unobservable(host))
                 raise
             health.report_ok()
-            await self._publish(host, [unit.facts for unit in responses])
-            present = [unit for unit in responses if self._lab.inventory.is_present(unit.facts.id)]
+            await self._publish(host, [unit.facts for unit in shown_units])
+            present = [unit for unit in shown_units if self._lab.inventory.is_present(unit.facts.id)]
             await self._lab.log_files.mark_processes(unit.facts for unit in present)
             for facts, properties in present:
                 if units.is_alive(properties):

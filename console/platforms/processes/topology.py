@@ -32,6 +32,7 @@ from .membership import convert_member_name, find_free_name
 
 _NAME_PATTERN = re.compile(r"\w[\w.-]{0,252}", re.ASCII)  # cluster or user name; cannot start with a dash
 _HOST_PATTERN = re.compile(r"[\w:][\w.:-]{0,252}", re.ASCII)
+_MAX_PORT = 65535
 _UNIT_BY_FAMILY = {"ticdc": "cdc"}
 
 
@@ -39,7 +40,7 @@ class _PortField(NamedTuple):
     """A port field of a server entry."""
 
     name: str
-    baseline: int  # the default value
+    default: int
 
 
 class _UnitPorts(NamedTuple):
@@ -122,52 +123,62 @@ def read_topology(folder: Path) -> Deployment:
 
 def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
     topology = read_mapping(meta.get("topology"))
-    common = read_mapping(topology.get("global"))
-    user = _read_word(meta.get("user") or common.get("user") or "tidb", "user", _NAME_PATTERN)
+    global_options = read_mapping(topology.get("global"))
+    user = _read_word(meta.get("user") or global_options.get("user") or "tidb", "user", _NAME_PATTERN)
     servers: dict[str, DeployedServer] = {}
     for role in SERVER_ROLES:
         unit = _UNIT_BY_FAMILY.get(role.traits.family, role.traits.family)
         rows = read_list(topology.get(f"{unit}_servers")) if unit in _PORTS_BY_UNIT else []
         for number, row in enumerate(rows):
-            place = f"{unit}_servers[{number}]"
-            server = _parse_server(role, unit, read_mapping(row), common, place)
+            field_path = f"{unit}_servers[{number}]"
+            server = _parse_server(role, unit, read_mapping(row), global_options, field_path)
             if server.instance.id in servers:
-                raise ValueError(f"{place}: {server.instance.dialled[0]} is listed twice")
+                raise ValueError(f"{field_path}: {server.instance.dialled[0]} is listed twice")
             servers[server.instance.id] = server
     if not any(server.instance.role is Role.PD for server in servers.values()):
         raise ValueError("topology.pd_servers lists no server")
+
     names = _choose_names(folder, [server.instance for server in servers.values()])
+    named_servers = {}
+    for server_id, server in servers.items():
+        named_servers[server_id] = replace(server, instance=replace(server.instance, name=names[server_id]))
     return Deployment(
-        {key: replace(s, instance=replace(s.instance, name=names[key])) for key, s in servers.items()},
-        tuple(_list_unwatched(topology)),
-        user,
-        has_user_units=common.get("systemd_mode") == "user",
-        has_tls=common.get("enable_tls") is True,
-        has_ssh=common.get("ssh_type") != "none",
+        servers=named_servers,
+        unwatched=tuple(_list_unwatched(topology)),
+        user=user,
+        has_user_units=global_options.get("systemd_mode") == "user",
+        has_tls=global_options.get("enable_tls") is True,
+        has_ssh=global_options.get("ssh_type") != "none",
     )
 
 
 def _parse_server(
-    role: Role, unit: str, row: Mapping[str, Any], common: Mapping[str, Any], place: str
+    role: Role, unit: str, row: Mapping[str, Any], global_options: Mapping[str, Any], field_path: str
 ) -> DeployedServer:
     """Parse a server entry. `_parse_topology` later replaces the name from the file with a stable one."""
-    host = _read_word(row.get("host"), f"{place}.host", _HOST_PATTERN)
-    manage_host = _read_word(row.get("manage_host") or host, f"{place}.manage_host", _HOST_PATTERN)
-    ports = [
-        _read_port(row.get(f.name) or f.baseline, f"{place}.{f.name}") for f in _PORTS_BY_UNIT[unit] if f is not None
-    ]
-    port, status_port, *more_ports = ports
+    host = _read_word(row.get("host"), f"{field_path}.host", _HOST_PATTERN)
+    manage_host = _read_word(row.get("manage_host") or host, f"{field_path}.manage_host", _HOST_PATTERN)
+
+    def read_port_field(field: _PortField) -> int:
+        return _read_port(row.get(field.name) or field.default, f"{field_path}.{field.name}")
+
+    port_fields = _PORTS_BY_UNIT[unit]
+    port = read_port_field(port_fields.main)
+    status_port = read_port_field(port_fields.status)
+    more_ports = [] if port_fields.other is None else [read_port_field(port_fields.other)]
+
     # Relative paths are resolved from the user's home directory, which is also where scripts start.
-    default_folder = posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
+    default_folder = posixpath.join(str(global_options.get("deploy_dir") or "deploy"), f"{unit}-{port}")
     deploy_folder = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
     log = posixpath.join(deploy_folder, str(row.get("log_dir") or "log"))
-    advertised_addresses = _read_addresses(row, _ADVERTISED_FIELDS, port, place)
-    advertised_peers = _read_addresses(row, ("advertise_peer_addr",), PD_PEER_PORT, place)
-    advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, place)
+
+    advertised_addresses = _read_addresses(row, _ADVERTISED_FIELDS, port, field_path)
+    advertised_peers = _read_addresses(row, ("advertise_peer_addr",), PD_PEER_PORT, field_path)
+    advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, field_path)
     own_addresses = [join_address(host, number) for number in (port, *more_ports)]
     status = join_address(host, status_port)
     # PD may list `localhost` as an IP address.
-    as_numbers = [complete_address(address, "", 0) for address in own_addresses]
+    normalized_addresses = [complete_address(address, "", 0) for address in own_addresses]
     instance = ServerSpec(
         name=str(row.get("name") or ""),
         role=role,
@@ -177,31 +188,37 @@ def _parse_server(
         data=posixpath.join(deploy_folder, str(row.get("data_dir") or "data")),
         host=manage_host,
         errors=f"{log}/{unit}_stderr.log",
-        aliases=(status, *advertised_status, *as_numbers),
+        aliases=(status, *advertised_status, *normalized_addresses),
         zone=_read_zone(read_mapping(row.get("config"))),
     )
-    listen_host = _read_word(row.get("listen_host") or common.get("listen_host") or host, place, _HOST_PATTERN)
-    choices = [join_address(name, status_port) for name in _list_hosts_to_try(host, manage_host, listen_host)]
-    choices += advertised_addresses if port == status_port else advertised_status
+
+    listen_host = _read_word(
+        row.get("listen_host") or global_options.get("listen_host") or host, field_path, _HOST_PATTERN
+    )
+    status_choices = [join_address(name, status_port) for name in _list_hosts_to_try(host, manage_host, listen_host)]
+    status_choices += advertised_addresses if port == status_port else advertised_status
     return DeployedServer(
-        instance,
-        f"{unit}-{port}.service",
-        _read_port(row.get("ssh_port") or common.get("ssh_port") or 22, f"{place}.ssh_port"),
-        tuple(dict.fromkeys(choices)),
+        instance=instance,
+        unit=f"{unit}-{port}.service",
+        ssh_port=_read_port(row.get("ssh_port") or global_options.get("ssh_port") or 22, f"{field_path}.ssh_port"),
+        status_choices=tuple(dict.fromkeys(status_choices)),
         is_offline=row.get("offline") is True,
     )
 
 
 def _read_zone(config: Mapping[str, Any]) -> str:
     """Return the zone label in a server's `config`. TiUP accepts nested tables, dotted keys, and any mix of both."""
-    labels = dict[str, object]()
+    labels: dict[str, object] = {}
     for key, value in {**config, **read_mapping(config.get("server"))}.items():
         name = str(key).removeprefix("server.")
         if name == "labels":
             labels |= read_mapping(value)
         elif name.startswith("labels."):
             labels[name.removeprefix("labels.")] = value
-    return next((clean_line(labels[key], 100) for key in ZONE_LABELS if labels.get(key)), "")
+    for key in ZONE_LABELS:
+        if labels.get(key):
+            return clean_line(labels[key], 100)
+    return ""
 
 
 def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[str]:
@@ -212,13 +229,15 @@ def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[st
     return [name for name in hosts if name not in ANY_HOSTS]
 
 
-def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], default_port: int, place: str) -> list[str]:
+def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], default_port: int, field_path: str) -> list[str]:
     """Normalize the hosts, addresses or URLs in the given fields to `host:port`."""
     addresses = []
     for field in fields:
         for text in filter(None, str(row.get(field) or "").split(",")):
             host, port = split_address(text.strip())
-            addresses.append(join_address(_read_word(host, f"{place}.{field}", _HOST_PATTERN), port or default_port))
+            addresses.append(
+                join_address(_read_word(host, f"{field_path}.{field}", _HOST_PATTERN), port or default_port)
+            )
     return addresses
 
 
@@ -243,14 +262,14 @@ def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, st
         stored = {}
     members = [instance for instance in instances if instance.role is Role.PD]
     # Earlier entries take precedence, so a saved name cannot displace a PD member's own name.
-    wishes = [
-        *((member, member.name) for member in members),
-        *((member, convert_member_name(member.name)) for member in members),
-        *((instance, stored.get(instance.id, "")) for instance in instances),
-    ]
+    preferred_names = [(member, member.name) for member in members]
+    preferred_names += [(member, convert_member_name(member.name)) for member in members]
+    preferred_names += [(instance, stored.get(instance.id, "")) for instance in instances]
+
     names: dict[str, str] = {}
-    for instance, name in wishes:
-        if re.fullmatch(rf"{instance.role.traits.family}[0-9]{{1,9}}", name) and name not in names.values():
+    for instance, name in preferred_names:
+        is_numbered_name = re.fullmatch(rf"{instance.role.traits.family}[0-9]{{1,9}}", name)
+        if is_numbered_name and name not in names.values():
             names.setdefault(instance.id, name)
     for instance in instances:
         if instance.id not in names:
@@ -261,13 +280,14 @@ def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, st
     return names
 
 
-def _read_word(value: object, place: str, pattern: re.Pattern[str]) -> str:
+def _read_word(value: object, field_path: str, pattern: re.Pattern[str]) -> str:
     if not isinstance(value, str) or not pattern.fullmatch(value):
-        raise ValueError(f"{place}: {str(value)[:60]!r} is not a valid name")
+        raise ValueError(f"{field_path}: {str(value)[:60]!r} is not a valid name")
     return value
 
 
-def _read_port(value: object, place: str) -> int:
-    if (port := parse_int(value)) is None or not 0 < port < 1 << 16:
-        raise ValueError(f"{place}: {str(value)[:60]!r} is not a valid port")
+def _read_port(value: object, field_path: str) -> int:
+    port = parse_int(value)
+    if port is None or not 0 < port <= _MAX_PORT:
+        raise ValueError(f"{field_path}: {str(value)[:60]!r} is not a valid port")
     return port

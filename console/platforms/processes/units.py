@@ -40,12 +40,13 @@ def add_unit_state(server: InstanceFacts, unit: str, properties: Mapping[str, st
     facts = replace(server, started_at=_read_start(properties), pid=read_pid(properties))
     if facts.pid:
         is_paused = properties.get("stat", "").startswith("T")
+        limits = read_limits(properties) if is_alive(properties) else {}
         return replace(
             facts,
             state="paused" if is_paused else "running",
             paused=is_paused,
             stopping=properties.get("SubState", "").startswith(("stop", "final")),
-            limits=read_limits(properties) if is_alive(properties) else {},
+            limits=limits,
         )
     return replace(
         facts,

@@ -77,7 +77,8 @@ def open_as(user: User, path: str) -> int:
     file = _open_in_child(user, path) if is_changing else os.open(path, _READ_FLAGS)
     status = os.fstat(file)
     is_plain = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
-    if is_plain and (user.is_reachable or user.uid in (0, status.st_uid)):
+    may_read = user.is_reachable or user.uid in (0, status.st_uid)
+    if is_plain and may_read:
         return file
     os.close(file)
     raise OSError(errno.EACCES, f"not a file owned by {user.name}")
