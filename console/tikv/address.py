@@ -20,7 +20,7 @@ STORE_PORT = Role.STORE.traits.client_port
 PD_API = "/pd/api/v1"
 PD_PING = Role.PD.traits.path
 
-
+_MAX_PORT_DIGITS = 5
 _LOCAL_HOSTS = ("127.0.0.1", "localhost", "0.0.0.0", "::1", "::")  # noqa: S104 - names, not binds
 
 
@@ -40,7 +40,9 @@ class Reachable(Protocol):
 
 def split_address(address: str) -> tuple[str, int | None]:
     """Split `host:port`, a URL, `[ipv6]:port` or a bare host into host and port. A missing port is None."""
-    host_and_port = address.split("://", 1)[-1].split("/", 1)[0].rpartition("@")[2]
+    without_scheme = address.split("://", 1)[-1]
+    authority, _, _ = without_scheme.partition("/")
+    _, _, host_and_port = authority.rpartition("@")
     if host_and_port.startswith("["):
         host, _, port = host_and_port[1:].partition("]")
         port = port.removeprefix(":")
@@ -49,7 +51,9 @@ def split_address(address: str) -> tuple[str, int | None]:
     else:
         host = host_and_port
         port = ""
-    return host, int(port) if port.isdecimal() and len(port) <= 5 else None
+    if port.isdecimal() and len(port) <= _MAX_PORT_DIGITS:
+        return host, int(port)
+    return host, None
 
 
 def get_host(address: str) -> str:
@@ -88,10 +92,11 @@ class AddressBook:
     """
 
     def __init__(self, reachable: Iterable[Reachable]) -> None:
-        self._at: dict[str, dict[str, None]] = {}  # address -> ordered set of components
+        self._components_by_address: dict[str, dict[str, None]] = {}  # each value is an ordered set
         for candidate in reachable:
             for address in candidate.addresses:
-                self._at.setdefault(address, {})[candidate.service] = None
+                components = self._components_by_address.setdefault(address, {})
+                components[candidate.service] = None
 
     def find_component(self, address: str) -> str | None:
         """Return the component at an address, or None if there is no unambiguous match.
@@ -100,11 +105,16 @@ class AddressBook:
         names.
         """
         host, port = split_address(address)
-        exact = self._at.get(join_address(host, port), ()) if port is not None else ()
-        hosted_components = self._at.get(host, ()) or (
-            (not is_ip_address(host) and self._at.get(host.partition(".")[0])) or ()
-        )
-        return next(iter(exact), None) or (next(iter(hosted_components)) if len(hosted_components) == 1 else None)
+        if port is not None:
+            exact_matches = self._components_by_address.get(join_address(host, port), {})
+            if first_match := next(iter(exact_matches), None):
+                return first_match
+
+        host_matches = self._components_by_address.get(host, {})
+        if not host_matches and not is_ip_address(host):
+            first_label, _, _ = host.partition(".")
+            host_matches = self._components_by_address.get(first_label, {})
+        return next(iter(host_matches)) if len(host_matches) == 1 else None
 
     def resolve_component(self, address: str) -> str:
         """Return the component at an address, falling back to a name derived from the address."""

@@ -13,7 +13,16 @@ from console.model.component import ROLE_BY_FAMILY, Role
 
 from .address import STORE_PORT, join_address, split_address
 
-_ROLE_BY_PROGRAM = {program: role for role in Role for program in role.traits.programs}
+
+def _map_programs_to_roles() -> dict[str, Role]:
+    role_by_program = {}
+    for role in Role:
+        for program in role.traits.programs:
+            role_by_program[program] = role
+    return role_by_program
+
+
+_ROLE_BY_PROGRAM = _map_programs_to_roles()
 _ROLE_BY_IMAGE = {**ROLE_BY_FAMILY, **dict.fromkeys(Role.LOAD.traits.programs, Role.LOAD)}
 _IMAGE_PATTERN = re.compile(rf"(?:^|/)({'|'.join(_ROLE_BY_IMAGE)})(?:[:@]|$)")
 _ADVERTISING_FLAGS = ("--advertise-addr", "--advertise-client-urls", "--advertise-status-addr")

@@ -27,20 +27,26 @@ MAX_MESSAGE_LENGTH = 200
 MAX_EXCERPT_WIDTH = 500
 LINES_BEFORE = 3
 MAX_TRACE_LINES = 16
+_MAX_SEARCHED_TRACE_LINES = 4 * MAX_TRACE_LINES  # the failing frame may be below the quoted lines
 MAX_REASON_LINES = 4  # maximum distance between two runtime messages from the same crash
 MAX_DYING_S = 3.0  # other threads keep logging briefly; logging for longer means that the process survived
 
-_STAMP = re.compile(r'(?:\[|\{.*?"time":")(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d)')
+_TIMESTAMP = re.compile(r'(?:\[|\{.*?"time":")(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d)')
 _FATAL_TEXT = re.compile(r"(?:\[[^]]{0,40}\])? ?\[(?:FATAL|PANIC|Fatal)\] \[(?P<caller>[^]]*)\] (?P<rest>.*)")
 _FATAL_JSON = re.compile(r'\{.{0,80}?"level":"(?:FATAL|PANIC)"')
 _QUOTED = r'"(?>[^"\\]|\\.)*+"?'
 _TEXT_FIELD = re.compile(rf"\[(?:(?P<name>[\w-]+)=)?(?P<value>{_QUOTED}|[^]]*+)\]?")
 _JSON_FIELD = re.compile(rf'"(?P<name>[\w-]+)":(?P<value>{_QUOTED})')
 _RUNTIME_END = re.compile(
+    # A Go panic, or a fatal error of the Go or Rust runtime
     r"(?:panic|fatal error|fatal runtime error): (?P<message>.+)"
+    # A Rust panic with its message on the next line
     r"|thread '[^']*'(?: \(\d+\))? panicked at (?P<place>\S+:\d+):\d+:$"
+    # A Rust panic in the older, single-line format
     r"|thread '[^']*' panicked at '(?P<old_message>.*)', (?P<old_place>\S+:\d+):\d+$"
+    # A failed Rust allocation, or a C++ abort
     r"|memory allocation of \d+ bytes failed|terminate called .+|pure virtual method called"
+    # A fatal signal reported by Go, or a failed C assertion
     r"|SIG(?:SEGV|ABRT|BUS|ILL|FPE|QUIT): .+|.{0,500}: Assertion .+ failed\.$"
 )
 # Logged by a second TiKV started with the same data directory or address, often into the same log file.
@@ -49,7 +55,8 @@ _GOROUTINE = re.compile(r"goroutine \d+ .*\[(?P<state>.+)\]:$")
 _FIRST_RUST_PANIC = "note: run with `RUST_BACKTRACE"  # printed only for the first panic in a process
 _GO_FRAME = re.compile(r"\s+(\S+\.go:\d+)")
 # Runtime and logger frames, which appear above the failing frame in every trace.
-_GO_MACHINERY = re.compile(r"(?:^|/)runtime/|/zap@|/pingcap/log@|/logutil/")
+_GO_INTERNAL_FRAME = re.compile(r"(?:^|/)runtime/|/zap@|/pingcap/log@|/logutil/")
+# Any line that can be part of a stack trace, a register dump or the exit message that follows them.
 _TRACE_LINE = re.compile(
     r"\s|$|goroutine \d|runtime[ :]|created by |\[(?:signal|originating) |\S+\(.*\)$|\.\.\.|exit status |PC=0x"
     r"|\w{2,6} +0x[\da-f]+$|note: |stack backtrace:|Aborted|Segmentation fault|-----$|non-Go function"
@@ -65,32 +72,43 @@ def find_crash_log(lines: Sequence[str], *, has_served: bool = False) -> CrashLo
         has_served: Whether the process is known to have started successfully. If so, errors from a failed second
             instance in the same file are ignored.
     """
-    for number, line in enumerate(lines):
-        if _is_fatal(line) and not (has_served and _SECOND_START.search(line)) and not _is_survived(lines, number):
-            return _read_crash(lines, number)
+    for index, line in enumerate(lines):
+        if not _is_fatal(line):
+            continue
+        is_from_second_instance = has_served and _SECOND_START.search(line)
+        if not is_from_second_instance and not _has_survived(lines, index):
+            return _read_crash(lines, index)
     return _find_dump_without_reason(lines)
 
 
 def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
     """Return the crash that ends a log, or None. Use this if the file may also hold output of earlier processes."""
     lines = select_last_run(lines)
-    fatal = [number for number, line in enumerate(lines) if _is_fatal(line) and not _is_survived(lines, number)]
-    if not fatal:
+    fatal_indexes = [index for index, line in enumerate(lines) if _is_fatal(line) and not _has_survived(lines, index)]
+    if not fatal_indexes:
         return _find_dump_without_reason(lines)
-    if logged_indexes := [number for number in fatal if not _RUNTIME_END.match(lines[number])]:
-        return _read_crash(lines, logged_indexes[0])
+    for index in fatal_indexes:
+        if not is_runtime_end(lines[index]):  # a FATAL log line
+            return _read_crash(lines, index)
+
     # Runtime messages have no timestamp, so they only count at the end. The next line may be the panic message.
-    fatal_index = fatal.pop()
-    if not all(_TRACE_LINE.match(line) for line in lines[fatal_index + 2 :]):
+    *earlier_indexes, crash_index = fatal_indexes
+    if not all(_TRACE_LINE.match(line) for line in lines[crash_index + 2 :]):
         return None
-    while fatal and _is_same_end(lines, fatal[-1], fatal_index):
-        fatal_index = fatal.pop()
-    return _read_crash(lines, fatal_index)
+    # One crash can print several runtime messages, so go back to its first one.
+    for index in reversed(earlier_indexes):
+        if not _is_same_crash(lines, index, crash_index):
+            break
+        crash_index = index
+    return _read_crash(lines, crash_index)
 
 
 def find_shutdown(lines: Sequence[str]) -> Shutdown | None:
     """Return the first shutdown signal logged in one process's output, or None."""
-    return next((Shutdown(_read_time(line)) for line in lines if SHUTDOWN_PATTERN.search(line)), None)
+    for line in lines:
+        if SHUTDOWN_PATTERN.search(line):
+            return Shutdown(_read_time(line))
+    return None
 
 
 def find_logged_end(lines: Sequence[str]) -> LoggedEnd | None:
@@ -120,7 +138,7 @@ async def read_logged_end(
 
 def select_last_run(lines: Sequence[str]) -> Sequence[str]:
     """Return the lines since the server's last start, or all lines if no start is logged."""
-    starts = (number for number, line in enumerate(lines) if START_MARK in line)
+    starts = (index for index, line in enumerate(lines) if START_MARK in line)
     return lines[max(starts, default=0) :]
 
 
@@ -152,51 +170,51 @@ def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
     """
     if not all(_TRACE_LINE.match(line) for line in lines[1:-1]):
         return None
-    for number, line in enumerate(lines):
+    for index, line in enumerate(lines):
         header = _GOROUTINE.match(line)
         if header and not header["state"].startswith("running"):
-            return _read_crash(lines, number)
+            return _read_crash(lines, index)
     return None
 
 
-def _is_same_end(lines: Sequence[str], earlier: int, later: int) -> bool:
+def _is_same_crash(lines: Sequence[str], earlier: int, later: int) -> bool:
     """Return whether two runtime messages belong to the same crash. If so, the earlier one gives the cause."""
     if later - earlier > MAX_REASON_LINES or any(map(_GOROUTINE.match, lines[earlier:later])):
         return False
     return not any(line.startswith(_FIRST_RUST_PANIC) for line in lines[later : later + MAX_REASON_LINES])
 
 
-def _is_survived(lines: Sequence[str], number: int) -> bool:
-    """Return whether the process kept running after the fatal line at index `number`.
+def _has_survived(lines: Sequence[str], index: int) -> bool:
+    """Return whether the process kept running after the fatal line at `index`.
 
     It did if, before any restart, it logged a shutdown signal or kept logging for more than `MAX_DYING_S`.
     """
-    later_lines = lines[number + 1 :]
-    if _SECOND_START.search(lines[number]) and any(map(_SECOND_START.search, later_lines)):
+    later_lines = lines[index + 1 :]
+    if _SECOND_START.search(lines[index]) and any(map(_SECOND_START.search, later_lines)):
         return True  # a supervisor is retrying the start, so only the last attempt counts
-    written_at = _read_time(lines[number])
+    fatal_at = _read_time(lines[index])
     for line in later_lines:
         if START_MARK in line:
             return False
         if SHUTDOWN_PATTERN.search(line) and not _is_fatal(line):
             return True
         logged_at = _read_time(line)
-        written_at = written_at or logged_at
-        if logged_at and written_at and logged_at - written_at > MAX_DYING_S:
+        fatal_at = fatal_at or logged_at  # a runtime message has no timestamp, so use the next one
+        if logged_at and fatal_at and logged_at - fatal_at > MAX_DYING_S:
             return True
     return False
 
 
 def _read_time(line: str) -> float | None:
-    if stamp := _STAMP.match(line):
+    if stamp := _TIMESTAMP.match(line):
         with contextlib.suppress(ValueError):
             return datetime.strptime(stamp[1], "%Y/%m/%d %H:%M:%S.%f %z").timestamp()
     return None
 
 
-def _read_crash(lines: Sequence[str], number: int) -> CrashLog:
-    line = lines[number]
-    before = list(lines[max(0, number - LINES_BEFORE) : number])
+def _read_crash(lines: Sequence[str], index: int) -> CrashLog:
+    line = lines[index]
+    before = list(lines[max(0, index - LINES_BEFORE) : index])
     if fields := _read_fields(line):
         trace = (fields.get("backtrace") or fields.get("stack", "")).splitlines()
         trace = [frame for frame in trace if not frame.endswith("<unknown>")]
@@ -205,9 +223,11 @@ def _read_crash(lines: Sequence[str], number: int) -> CrashLog:
         if fields.get("recover"):  # `caller` is then just the panic handler
             place = _find_go_frame(trace) or place
     else:
-        trace = list(lines[number + 1 : number + 1 + 4 * MAX_TRACE_LINES])
+        trace = list(lines[index + 1 : index + 1 + _MAX_SEARCHED_TRACE_LINES])
         message, place = _read_runtime_end(line, trace)
-    excerpt = [text[: caps.MAX_LINE_LENGTH].expandtabs(4) for text in (*before, line, *trace[:MAX_TRACE_LINES])]
+
+    excerpt_lines = [*before, line, *trace[:MAX_TRACE_LINES]]
+    excerpt = [text[: caps.MAX_LINE_LENGTH].expandtabs(4) for text in excerpt_lines]
     return CrashLog(
         message=clean_line(message.strip(), MAX_MESSAGE_LENGTH),
         place=clean_line(place.rpartition("/")[2], MAX_MESSAGE_LENGTH),
@@ -263,5 +283,8 @@ def _read_runtime_end(line: str, trace: Sequence[str]) -> tuple[str, str]:
 
 def _find_go_frame(trace: Sequence[str]) -> str:
     """Return the source location of the innermost frame outside the runtime and the logger."""
-    places = (frame[1] for frame in map(_GO_FRAME.match, trace) if frame)
-    return next((place for place in places if not _GO_MACHINERY.search(place)), "")
+    for line in trace:
+        frame = _GO_FRAME.match(line)
+        if frame and not _GO_INTERNAL_FRAME.search(frame[1]):
+            return frame[1]
+    return ""

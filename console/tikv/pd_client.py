@@ -11,7 +11,7 @@ import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -19,7 +19,7 @@ from msgspec import Struct
 from console.boundary import caps, http_body, json_text
 from console.boundary.error_page import is_html, quote_body
 from console.boundary.http_client import HttpError
-from console.boundary.shapes import read_mapping
+from console.boundary.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 from console.util.secrets import register_credentials
 
@@ -35,6 +35,7 @@ BAD_ANSWER = "BadAnswer"  # the response is malformed
 OTHER_CLUSTER = "OtherCluster"  # the request was not sent; the message holds the member's cluster ID
 NO_CLUSTER_ID = "NoClusterId"  # the request was not sent, because the member reported no cluster ID
 MAX_ID_LENGTH = 40
+_MAX_TEXT_BYTES = 300  # the part of a body that is kept as text
 # With this header, a member responds locally instead of forwarding to the leader (docs/facts/tikv.md 1.1).
 LOCAL_HEADERS = {"PD-Allow-follower-handle": "true"}
 Members = Callable[[], Awaitable[Mapping[str, str]]]
@@ -94,7 +95,7 @@ class PdClient:
     members: Members
     deadline_s: float = DEADLINE_S
     tls: TlsAccess = NO_TLS
-    _last: str = ""
+    _last_member: str = ""  # the last member that gave a final response
     _connections: HttpConnections = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -119,9 +120,10 @@ class PdClient:
         """
         response = NO_MEMBER
         members = await self.members()
-        for name in sorted(members, key=lambda n: (n != self._last, n)):
-            if cluster_id and (objection := await self._check_member(name, members[name], cluster_id, deadline_s)):
-                response = objection
+        last_member_first = sorted(members, key=lambda name: (name != self._last_member, name))
+        for name in last_member_first:
+            if cluster_id and (check_failure := await self._check_member(name, members[name], cluster_id, deadline_s)):
+                response = check_failure
                 if response.error == OTHER_CLUSTER:
                     return response
                 continue
@@ -129,7 +131,7 @@ class PdClient:
                 name, members[name], method, api + path, body, deadline_s=deadline_s, count_only=count_only
             )
             if response.decided:
-                self._last = name
+                self._last_member = name
                 return response
         return response
 
@@ -138,11 +140,11 @@ class PdClient:
     ) -> PdResponse | None:
         """Return None if a member reports this cluster ID, or else an error response to use for the request."""
         response = await self.request_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
-        found = read_cluster_id(response.body)
-        if not found:
+        reported_id = read_cluster_id(response.body)
+        if not reported_id:
             return PdResponse(member, error=NO_CLUSTER_ID, message=response.cause)
-        if found != cluster_id:
-            return PdResponse(member, error=OTHER_CLUSTER, message=clean_line(found, MAX_ID_LENGTH))
+        if reported_id != cluster_id:
+            return PdResponse(member, error=OTHER_CLUSTER, message=clean_line(reported_id, MAX_ID_LENGTH))
         return None
 
     async def request_member(
@@ -167,7 +169,7 @@ class PdClient:
             count_only: Read only the leading `count` field of a long list, which may have millions of regions.
             as_text: Return a successful response as text instead of decoding it as JSON.
         """
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         deadline = deadline_s or self.deadline_s
         try:
             # The deadline applies to each phase, so that a lost SYN and a hung server give different errors. The whole
@@ -191,7 +193,7 @@ class PdClient:
             response = PdResponse(member, error=error.name, message=str(error)[:200])
         except (OSError, ValueError) as error:
             response = PdResponse(member, error=type(error).__name__, message=str(error)[:200])
-        elapsed_ms = round((time.perf_counter() - began) * 1000, 1)
+        elapsed_ms = round((time.perf_counter() - started_at) * 1000, 1)
         return PdResponse(
             member=member,
             status=response.status,
@@ -216,8 +218,10 @@ class PdClient:
             method, url, body=body, headers=headers, deadline_s=deadline_s, name=name
         ) as response:
             content = await http_body.read_body(response, caps.PD_RESPONSE, MAX_COUNT_BYTES if count_only else None)
-            match = _COUNT_PATTERN.match(content) if count_only and len(content) >= MAX_COUNT_BYTES else None
-            return response.status_code, match[0] + b"}" if match else content
+            is_truncated = count_only and len(content) >= MAX_COUNT_BYTES
+            if is_truncated and (count_match := _COUNT_PATTERN.match(content)):
+                content = count_match[0] + b"}"  # close the JSON object after its `count` field
+            return response.status_code, content
 
     async def close(self) -> None:
         """Close the connections. This is idempotent, and the client can be reused afterward."""
@@ -236,36 +240,36 @@ def use_fixed_members(urls: Mapping[str, str]) -> Members:
 def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
     """Convert an HTTP status and body to a `PdResponse`."""
     is_page = is_html(content)
-    text = quote_body(content).removeprefix(f"{status} ") if is_page else content[:300].decode(errors="replace").strip()
-    if status == 400 and PLAIN_TO_TLS in content[:300]:
+    if is_page:
+        text = quote_body(content).removeprefix(f"{status} ")
+    else:
+        text = content[:_MAX_TEXT_BYTES].decode(errors="replace").strip()
+
+    if status == 400 and PLAIN_TO_TLS in content[:_MAX_TEXT_BYTES]:
         return PdResponse(member, error=SPEAKS_TLS, message=TLS_ADVICE)
     if status >= 300:
-        return PdResponse(member, status, text, text)
+        return PdResponse(member, status, body=text, text=text)
     if is_page:
-        return PdResponse(
-            member=member,
-            status=status,
-            body=None,
-            text=text,
-            error=BAD_ANSWER,
-            message=f"an HTML page instead of JSON: {text}",
-        )
+        return PdResponse(member, status, text=text, error=BAD_ANSWER, message=f"an HTML page instead of JSON: {text}")
     if not content.strip():
         return PdResponse(member, status)
     try:
-        return PdResponse(member, status, json_text.decode_json(content, caps.PD_RESPONSE), text)
+        return PdResponse(member, status, body=json_text.decode_json(content, caps.PD_RESPONSE), text=text)
     except caps.ExcessError as error:
-        return PdResponse(
-            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message=f"response rejected: {error}"
-        )
+        return PdResponse(member, status, text=text, error=BAD_ANSWER, message=f"response rejected: {error}")
     except ValueError:
         # PD responds to commands with plain text.
-        plain = not text.startswith(("{", "[")) and len(content) <= 300
-        if plain:
-            return PdResponse(member, status, text, text)
-        return PdResponse(
-            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message="the response is not JSON"
-        )
+        is_plain_text = not text.startswith(("{", "[")) and len(content) <= _MAX_TEXT_BYTES
+        if is_plain_text:
+            return PdResponse(member, status, body=text, text=text)
+        return PdResponse(member, status, text=text, error=BAD_ANSWER, message="the response is not JSON")
+
+
+class _ListedMember(NamedTuple):
+    """An entry in PD's member list."""
+
+    name: str
+    url: str  # its first client URL, or empty if it has none
 
 
 async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, str]:
@@ -276,35 +280,70 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     member is reachable. Raises ValueError if the URLs belong to different clusters.
     """
     urls = list(urls)
-    responses = await _request_members(client, urls)
-    url_by_cluster = {read_cluster_id(body): url for url, body in reversed(responses.items()) if read_cluster_id(body)}
-    if len(url_by_cluster) > 1:
-        named_urls = " and ".join(reversed(url_by_cluster.values()))
-        raise ValueError(f"{named_urls} belong to different clusters; specify only one cluster")
-    listed_members = next(filter(None, map(_read_members, responses.values())), {})
-    names = {name for name, _ in listed_members.values()}
-    given_urls: dict[str, str] = {}
+    body_by_url = await _request_members(client, urls)
+    _require_single_cluster(body_by_url)
+    listed_members = _find_member_list(body_by_url.values())
+    listed_names = {member.name for member in listed_members.values()}
+
+    given_urls: dict[str, str] = {}  # by member name
     proxies: list[str] = []
     for index, url in enumerate(urls):
         if name := await _identify_member(client, url, listed_members):
             given_urls[name] = url
-        elif _read_members(responses[url]):
+        elif _read_members(body_by_url[url]):
             proxies.append(url)
         else:
-            own_name = f"pd{index}"
-            given_urls[_remove_credentials(url).partition("://")[2] if own_name in names else own_name] = url
+            generated_name = f"pd{index}"
+            if generated_name in listed_names:
+                _, _, generated_name = _remove_credentials(url).partition("://")
+            given_urls[generated_name] = url
+
     scheme = urlsplit(urls[0]).scheme if urls else "http"
-    other_urls = {n: u for n, u in listed_members.values() if n not in given_urls and u.startswith(f"{scheme}://")}
-    # PD lists cluster-internal addresses, which may not be reachable from here. Unreachable members are not polled, and
-    # their state comes from the other members.
-    pings = await asyncio.gather(
-        *(client.request_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in other_urls.items())
-    )
-    member_urls = {a.member: other_urls[a.member] for a in pings if a.status} | given_urls
-    if proxies and not names & member_urls.keys():  # any member behind the proxy forwards to the leader
-        leader = str(read_mapping(read_mapping(responses[proxies[0]]).get("leader")).get("name"))
-        member_urls[leader if leader in names else min(names)] = proxies[0]
+    other_urls = {}
+    for member in listed_members.values():
+        if member.name not in given_urls and member.url.startswith(f"{scheme}://"):
+            other_urls[member.name] = member.url
+    member_urls = await _select_reachable(client, other_urls) | given_urls
+
+    if proxies and listed_names.isdisjoint(member_urls):  # any member behind the proxy forwards to the leader
+        proxy = proxies[0]
+        leader = str(read_mapping(read_mapping(body_by_url[proxy]).get("leader")).get("name"))
+        proxied_name = leader if leader in listed_names else min(listed_names)
+        member_urls[proxied_name] = proxy
     return member_urls
+
+
+def _require_single_cluster(body_by_url: Mapping[str, Any]) -> None:
+    """Raise ValueError if the `/members` responses have different cluster IDs."""
+    url_by_cluster = {}
+    for url in reversed(list(body_by_url)):  # in reverse, so that each cluster's first URL is kept
+        if cluster_id := read_cluster_id(body_by_url[url]):
+            url_by_cluster[cluster_id] = url
+    if len(url_by_cluster) > 1:
+        named_urls = " and ".join(reversed(url_by_cluster.values()))
+        raise ValueError(f"{named_urls} belong to different clusters; specify only one cluster")
+
+
+def _find_member_list(bodies: Iterable[Any]) -> dict[str, _ListedMember]:
+    """Return the members from the first `/members` response that lists any."""
+    for body in bodies:
+        if members := _read_members(body):
+            return members
+    return {}
+
+
+async def _select_reachable(client: PdClient, url_by_name: Mapping[str, str]) -> dict[str, str]:
+    """Return the members that respond to a ping.
+
+    PD lists cluster-internal addresses, which may not be reachable from here. Unreachable members are not polled, and
+    their state comes from the other members.
+    """
+    pings = [
+        client.request_member(name, url, "GET", PD_PING, deadline_s=PING_DEADLINE_S)
+        for name, url in url_by_name.items()
+    ]
+    responses = await asyncio.gather(*pings)
+    return {response.member: url_by_name[response.member] for response in responses if response.status}
 
 
 async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
@@ -314,12 +353,13 @@ async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, A
     """
     responses = {url: await client.request_member(url, url, "GET", f"{PD_API}/members") for url in urls}
     if not any(response.ok for response in responses.values()):
-        for url in [url for url in urls if responses[url].error == "ReadTimeout"]:
+        timed_out_urls = [url for url in urls if responses[url].error == "ReadTimeout"]
+        for url in timed_out_urls:
             responses[url] = await client.request_member(url, url, "GET", f"{PD_API}/members")
     return {url: response.body for url, response in responses.items()}
 
 
-async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tuple[str, str]]) -> str | None:
+async def _identify_member(client: PdClient, url: str, listed: Mapping[str, _ListedMember]) -> str | None:
     """Return the name of the PD member at a URL, or None.
 
     Args:
@@ -328,12 +368,15 @@ async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tupl
     status = (await client.request_member(url, url, "POST", "/v3/maintenance/status", {})).body
     member_id = str(read_mapping(read_mapping(status).get("header")).get("member_id"))
     if member_id in listed:
-        return listed[member_id][0]
-    wanted_url = _spell_loopback(_remove_credentials(url))
-    return next((name for name, own_url in listed.values() if _spell_loopback(own_url) == wanted_url), None)
+        return listed[member_id].name
+    wanted_url = _normalize_loopback(_remove_credentials(url))
+    for member in listed.values():
+        if _normalize_loopback(member.url) == wanted_url:
+            return member.name
+    return None
 
 
-def _spell_loopback(url: str) -> str:
+def _normalize_loopback(url: str) -> str:
     return url.replace("://localhost:", "://127.0.0.1:")
 
 
@@ -342,17 +385,19 @@ def read_cluster_id(members: Any) -> str:
     return str(read_mapping(read_mapping(members).get("header")).get("cluster_id") or "")
 
 
-def _read_members(body: Any) -> dict[str, tuple[str, str]]:
-    members = body.get("members") if isinstance(body, Mapping) else None
-    rows = [m for m in members or () if isinstance(m, Mapping) and "member_id" in m and m.get("name")]
-    urls = {id(m): m.get("client_urls") for m in rows[: caps.MAX_MEMBERS]}
-    return {
-        str(m["member_id"]): (
-            str(m["name"])[:100],
-            str(u[0]).rstrip("/") if isinstance(u := urls[id(m)], list) and u else "",
-        )
-        for m in rows[: caps.MAX_MEMBERS]
-    }
+def _read_members(body: Any) -> dict[str, _ListedMember]:
+    """Return the named members in a `/members` response, by member ID."""
+    rows = []
+    for row in read_mapping(body).get("members") or ():
+        if isinstance(row, Mapping) and "member_id" in row and row.get("name"):
+            rows.append(row)
+
+    members = {}
+    for row in rows[: caps.MAX_MEMBERS]:
+        client_urls = read_list(row.get("client_urls"))
+        url = str(client_urls[0]).rstrip("/") if client_urls else ""
+        members[str(row["member_id"])] = _ListedMember(str(row["name"])[:100], url)
+    return members
 
 
 def parse_pd_url(text: str) -> str:
@@ -371,9 +416,12 @@ def parse_pd_url(text: str) -> str:
         raise ValueError(f"{_remove_credentials(text)!r} is not a valid PD address (http://HOST:PORT)")
     if parts.query or parts.fragment:
         raise ValueError(f"{_remove_credentials(text)!r}: the address must not have a query or fragment")
-    return url if port is not None or parts.scheme == "https" else url.replace(parts.netloc, f"{parts.netloc}:2379", 1)
+    if port is not None or parts.scheme == "https":
+        return url
+    return url.replace(parts.netloc, f"{parts.netloc}:2379", 1)
 
 
 def _remove_credentials(text: str) -> str:
-    scheme, found, rest = text.rpartition("://")
-    return scheme + found + rest.rpartition("@")[2]
+    scheme, separator, rest = text.rpartition("://")
+    _, _, location = rest.rpartition("@")
+    return scheme + separator + location

@@ -18,10 +18,11 @@ from console.util.finite_number import is_in_counter_range, parse_decimal, parse
 from console.util.go_duration import parse_go_duration
 
 SQL_PREFIX = b"/topology/tidb/"
-_SQL_ADDRESS = re.compile(r"(([\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)
+_SQL_ADDRESS = re.compile(r"(?P<address>(?P<host>[\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)
 _STATUS_PORT = re.compile(rb'"status_port": ?(\d{1,5})\b')
 _TTL_PREFIX = b"/config/ttl/"
 MAX_TEMPORARY_LIMITS = 100
+_MAX_STORE_LABELS = 50
 
 
 class ResponseError(ValueError):
@@ -42,42 +43,43 @@ def _require_list(value: Any) -> list[Any]:
 
 def reduce_stores(body: Any) -> list[dict[str, Any]]:
     """Reduce `/stores` to `[{id, addr, state, last_heartbeat, leaders, regions, slow_score, ...}]` in PD's order."""
-    rows = []
     entries = _require_list(_require_mapping(body).get("stores") or [])
     if len(entries) > caps.MAX_STORES:
         raise ResponseError(f"{len(entries):,} stores; at most {caps.MAX_STORES:,} are supported")
-    for item in entries:
-        store = _require_mapping(_require_mapping(item).get("store"))
-        status = _require_mapping(item.get("status") or {})
-        rows.append(
-            {
-                "id": store.get("id"),
-                "addr": store.get("address"),
-                "status_addr": store.get("status_address"),
-                "state": store.get("state_name"),
-                "last_heartbeat": store.get("last_heartbeat"),
-                # PD omits zero values, so a store without leaders has no leader_count.
-                "leaders": status.get("leader_count", 0),
-                "regions": status.get("region_count", 0),
-                "slow_score": status.get("slow_score"),
-                "net_slow": _reduce_network_scores(status.get("network_slow_score")),
-                "capacity": status.get("capacity"),
-                "available": status.get("available"),
-                "version": store.get("version"),
-                "start": store.get("start_timestamp"),
-                "node_state": store.get("node_state"),
-                "engine": _read_engine(store),
-                **_read_zone(store),
-                **({"destroyed": True} if store.get("physically_destroyed") else {}),
-            }
-        )
-    return rows
+    return [_reduce_store(_require_mapping(entry)) for entry in entries]
+
+
+def _reduce_store(entry: Mapping[str, Any]) -> dict[str, Any]:
+    store = _require_mapping(entry.get("store"))
+    status = _require_mapping(entry.get("status") or {})
+    row = {
+        "id": store.get("id"),
+        "addr": store.get("address"),
+        "status_addr": store.get("status_address"),
+        "state": store.get("state_name"),
+        "last_heartbeat": store.get("last_heartbeat"),
+        # PD omits zero values, so a store without leaders has no leader_count.
+        "leaders": status.get("leader_count", 0),
+        "regions": status.get("region_count", 0),
+        "slow_score": status.get("slow_score"),
+        "net_slow": _reduce_network_scores(status.get("network_slow_score")),
+        "capacity": status.get("capacity"),
+        "available": status.get("available"),
+        "version": store.get("version"),
+        "start": store.get("start_timestamp"),
+        "node_state": store.get("node_state"),
+        "engine": _read_engine(store),
+        **_read_zone(store),
+    }
+    if store.get("physically_destroyed"):
+        row["destroyed"] = True
+    return row
 
 
 def _reduce_network_scores(value: Any) -> dict[str, int]:
     """Return a store's network slow scores by peer store ID, omitting healthy links."""
-    mapping = value if isinstance(value, Mapping) else {}
-    scores = {str(peer): parse_int(score) for peer, score in list(mapping.items())[: caps.MAX_STORES]}
+    entries = list(read_mapping(value).items())[: caps.MAX_STORES]
+    scores = {str(peer): parse_int(score) for peer, score in entries}
     return {peer: score for peer, score in scores.items() if score is not None and score > 1}
 
 
@@ -92,15 +94,18 @@ def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
 
 def _read_engine(store: Mapping[str, Any]) -> str | None:
     """Return a store's `engine` label, or None for TiKV. Variants such as `tiflash_compute` become `tiflash`."""
-    engine = next((x.get("value") for x in _read_labels(store) if str(x.get("key")).lower() == "engine"), None)
+    engine = None
+    for label in _read_labels(store):
+        if str(label.get("key")).lower() == "engine":
+            engine = label.get("value")
+            break
     if not engine or engine == "tikv":
         return None
     return "tiflash" if str(engine).startswith("tiflash") else str(engine)[:40]
 
 
 def _read_labels(store: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    labels = store.get("labels")
-    return [x for x in labels if isinstance(x, Mapping)] if isinstance(labels, list) else []
+    return [label for label in read_list(store.get("labels")) if isinstance(label, Mapping)]
 
 
 def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
@@ -111,14 +116,14 @@ def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
     """
 
     def rank(row: Mapping[str, Any]) -> tuple[bool, bool, int]:
-        stays = row.get("state") not in (*LEAVING_STATES, TOMBSTONE_STATE)
-        return not row.get("destroyed"), stays, parse_int(row.get("last_heartbeat")) or 0
+        is_staying = row.get("state") not in (*LEAVING_STATES, TOMBSTONE_STATE)
+        return not row.get("destroyed"), is_staying, parse_int(row.get("last_heartbeat")) or 0
 
     addressed_rows = [row for row in rows if isinstance(row.get("addr"), str) and isinstance(row.get("id"), int)]
     if len({row["addr"] for row in addressed_rows}) == len(addressed_rows):
         return set()
-    present = {row["addr"]: row for row in sorted(addressed_rows, key=rank)}
-    return {row["id"] for row in addressed_rows if rank(row) < rank(present[row["addr"]])}
+    current_by_address = {row["addr"]: row for row in sorted(addressed_rows, key=rank)}  # the highest rank wins
+    return {row["id"] for row in addressed_rows if rank(row) < rank(current_by_address[row["addr"]])}
 
 
 def reduce_members(body: Any) -> dict[str, Any]:
@@ -128,18 +133,20 @@ def reduce_members(body: Any) -> dict[str, Any]:
     `unstarted: {member-ID: peer URL}`, and etcd learners in `learners: [name]`. Both keys are omitted if empty.
     """
     response = _require_mapping(body)
-    members = [_require_mapping(m) for m in _require_list(response.get("members") or [])[: caps.MAX_MEMBERS]]
+    entries = _require_list(response.get("members") or [])
+    members = [_require_mapping(entry) for entry in entries[: caps.MAX_MEMBERS]]
     reduced = {
         "leader": _require_mapping(response.get("leader") or {}).get("name"),
         "etcd_leader": _require_mapping(response.get("etcd_leader") or {}).get("name"),
-        "n": len(_require_list(response.get("members") or [])),
-        "members": {_name_member(m): _read_url(m, "client_urls") for m in members if m.get("name")},
+        "n": len(entries),
+        "members": {_name_member(member): _read_url(member, "client_urls") for member in members if member.get("name")},
     }
-    nameless = [m for m in members if not m.get("name") and m.get("member_id")]
-    if nameless:
-        reduced["unstarted"] = {_name_member(m): _read_url(m, "peer_urls") for m in nameless}
-    if learners := [_name_member(m) for m in members if m.get("is_learner") or m.get("isLearner")]:
-        reduced["learners"] = learners
+    unstarted = [member for member in members if not member.get("name") and member.get("member_id")]
+    if unstarted:
+        reduced["unstarted"] = {_name_member(member): _read_url(member, "peer_urls") for member in unstarted}
+    learners = [member for member in members if member.get("is_learner") or member.get("isLearner")]
+    if learners:
+        reduced["learners"] = [_name_member(member) for member in learners]
     return reduced
 
 
@@ -155,8 +162,8 @@ def _read_url(member: Mapping[str, Any], key: str) -> str:
 
 def reduce_health(body: Any) -> dict[str, bool]:
     """Reduce `/health` to `{member name: bool}`."""
-    rows = [_require_mapping(m) for m in _require_list(body)]
-    return {str(m.get("name")): bool(m.get("health")) for m in rows if m.get("name")}
+    members = [_require_mapping(entry) for entry in _require_list(body)]
+    return {str(member.get("name")): bool(member.get("health")) for member in members if member.get("name")}
 
 
 def reduce_leader(body: Any) -> dict[str, Any] | None:
@@ -187,7 +194,7 @@ def reduce_regions(body: Any) -> dict[str, Any]:
 
 def reduce_operators(body: Any) -> list[str]:
     """Reduce `/operators` to a list of PD's operator descriptions."""
-    return [str(x)[:500] for x in _require_list(body or [])[:200]]
+    return [str(operator)[:500] for operator in _require_list(body or [])[:200]]
 
 
 def reduce_config(body: Any) -> dict[str, Any]:
@@ -198,7 +205,9 @@ def reduce_config(body: Any) -> dict[str, Any]:
 def reduce_election(body: Any) -> dict[str, float]:
     """Reduce `/config` to `{tick_s, election_s, lease_s}`, or to an empty dict if any of them is missing."""
     config = _require_mapping(body)
-    tick, election, lease = (config.get(key) for key in ("tick-interval", "election-interval", "lease"))
+    tick = config.get("tick-interval")
+    election = config.get("election-interval")
+    lease = config.get("lease")
     if tick is None or election is None or lease is None:
         return {}
     seconds = {
@@ -217,23 +226,32 @@ def reduce_schedule(body: Any) -> dict[str, Any]:
     The limits have the form `{store ID: {add-peer, remove-peer}}`, in operations per minute.
     """
     limits = _require_mapping(_require_mapping(body).get("store-limit") or {})
-    rates = {str(k): reduce_config(v) for k, v in limits.items()}
-    return {**reduce_config(body), **({"store-limit": rates} if rates else {})}
+    reduced = reduce_config(body)
+    if limits:
+        reduced["store-limit"] = {str(store_id): reduce_config(rates) for store_id, rates in limits.items()}
+    return reduced
+
+
+def _build_prefix_query(prefix: bytes) -> dict[str, str]:
+    """Return the etcd range request for all keys under a prefix that ends with a slash."""
+    range_end = prefix.removesuffix(b"/") + b"0"  # "0" follows "/" in ASCII
+    return {"key": base64.b64encode(prefix).decode(), "range_end": base64.b64encode(range_end).decode()}
 
 
 def build_temporary_limits_query() -> dict[str, str]:
     """Return the etcd range request for PD's temporary (TTL) settings, which `/config` does not show."""
-    first, beyond = (base64.b64encode(key).decode() for key in (_TTL_PREFIX, _TTL_PREFIX[:-1] + b"0"))
-    return {"key": first, "range_end": beyond}
+    return _build_prefix_query(_TTL_PREFIX)
 
 
 def reduce_temporary_limits(body: Any) -> dict[str, float]:
     """Reduce the etcd response for temporary settings to `{name: value}`, keeping only numeric values."""
     limits = {}
-    for row in _require_list(_require_mapping(body).get("kvs") or [])[:MAX_TEMPORARY_LIMITS]:
+    rows = _require_list(_require_mapping(body).get("kvs") or [])
+    for row in rows[:MAX_TEMPORARY_LIMITS]:
         try:
             key = base64.b64decode(str(_require_mapping(row).get("key"))).removeprefix(_TTL_PREFIX).decode()
-            limits[key.removeprefix("schedule.")] = parse_decimal(base64.b64decode(str(row.get("value"))).decode())
+            value = base64.b64decode(str(row.get("value"))).decode()
+            limits[key.removeprefix("schedule.")] = parse_decimal(value)
         except ValueError:
             continue  # a boolean or other non-numeric value
     return limits
@@ -241,8 +259,7 @@ def reduce_temporary_limits(body: Any) -> dict[str, float]:
 
 def build_sql_servers_query() -> dict[str, str]:
     """Return the etcd range request for the registered TiDB servers."""
-    first, beyond = (base64.b64encode(key).decode() for key in (SQL_PREFIX, SQL_PREFIX[:-1] + b"0"))
-    return {"key": first, "range_end": beyond}
+    return _build_prefix_query(SQL_PREFIX)
 
 
 def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
@@ -251,15 +268,18 @@ def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
     The `ADDRESS/info` key is permanent, while `ADDRESS/ttl` has a lease and shows that the server is alive.
     """
     values = {}
-    for row in map(_require_mapping, _require_list(_require_mapping(body).get("kvs") or [])[: 2 * caps.MAX_STORES]):
+    rows = _require_list(_require_mapping(body).get("kvs") or [])
+    for row in map(_require_mapping, rows[: 2 * caps.MAX_STORES]):  # two keys per server
         key = base64.b64decode(str(row.get("key"))).removeprefix(SQL_PREFIX).decode(errors="replace")
         values[key] = base64.b64decode(str(row.get("value", "")))
+
     servers = []
     for key, value in values.items():
-        if (address := _SQL_ADDRESS.fullmatch(key)) and (port := _STATUS_PORT.search(value)):
-            status = f"{address[2]}:{int(port[1])}"
-            is_alive = f"{address[1]}/ttl" in values
-            servers.append({"addr": address[1], "status_addr": status, "alive": is_alive})
+        if (key_match := _SQL_ADDRESS.fullmatch(key)) and (port_match := _STATUS_PORT.search(value)):
+            address = key_match["address"]
+            status_address = f"{key_match['host']}:{int(port_match[1])}"
+            is_alive = f"{address}/ttl" in values
+            servers.append({"addr": address, "status_addr": status_address, "alive": is_alive})
     return servers
 
 
@@ -269,8 +289,12 @@ def reduce_rules(body: Any) -> dict[str, Any]:
     Rules that are limited to a key range, to learners or by label constraints are not counted.
     """
     rules = [_require_mapping(rule) for rule in _require_list(body or [])]
-    everywhere = [r for r in rules if not (r.get("start_key") or r.get("end_key") or r.get("label_constraints"))]
-    return {"replicas": sum(parse_int(r.get("count")) or 0 for r in everywhere if r.get("role") != "learner")}
+    replicas = 0
+    for rule in rules:
+        is_restricted = rule.get("start_key") or rule.get("end_key") or rule.get("label_constraints")
+        if not is_restricted and rule.get("role") != "learner":
+            replicas += parse_int(rule.get("count")) or 0
+    return {"replicas": replicas}
 
 
 def reduce_slow_stores(body: Any) -> dict[str, Any]:
@@ -280,20 +304,24 @@ def reduce_slow_stores(body: Any) -> dict[str, Any]:
     key.
     """
     config = read_mapping(body)
-    lists = (read_list(config.get(key)) for key in ("evict-stores", "evicted-network-slow-stores"))
-    stores = [store for listed in lists for store in listed[: caps.MAX_STORES] if isinstance(store, int)]
-    return {"stores": stores if stores or "batch" in config else None}
+    stores = []
+    for key in ("evict-stores", "evicted-network-slow-stores"):
+        stores += [store for store in read_list(config.get(key))[: caps.MAX_STORES] if isinstance(store, int)]
+    if not stores and "batch" not in config:
+        return {"stores": None}
+    return {"stores": stores}
 
 
 def reduce_evict_leader_config(body: Any) -> dict[str, Any]:
     """Reduce the evict-leader scheduler's config to `{stores}`, the IDs of the evicted stores."""
-    store_ids = (parse_int(store) for store in _require_mapping(_require_mapping(body).get("store-id-ranges") or {}))
+    ranges_by_store = _require_mapping(_require_mapping(body).get("store-id-ranges") or {})
+    store_ids = [parse_int(store) for store in ranges_by_store]
     return {"stores": sorted(store for store in store_ids if store is not None)}
 
 
 def reduce_schedulers(body: Any) -> dict[str, Any]:
     """Reduce `/schedulers` to `{active}`."""
-    return {"active": [str(x) for x in _require_list(body or [])[:100]]}
+    return {"active": [str(name) for name in _require_list(body or [])[:100]]}
 
 
 def reduce_flow(response: Any) -> dict[int, float]:
@@ -301,15 +329,13 @@ def reduce_flow(response: Any) -> dict[int, float]:
 
     Any other response gives an empty dict. Before bootstrap, PD responds with a panic message (docs/facts/tikv.md 1.2).
     """
-    flows = response if isinstance(response, Mapping) else {}
+    flows = read_mapping(response)
     for unit in ("query", "bytes"):
         rates: dict[int, float] = {}
         for kind in ("read", "write"):
-            given = flows.get(f"{unit}-{kind}-rate")
-            if isinstance(given, Mapping):
-                for store, rate in given.items():
-                    if str(store).isdecimal() and isinstance(rate, (int, float)) and is_in_counter_range(rate):
-                        rates[int(store)] = rates.get(int(store), 0.0) + rate
+            for store, rate in read_mapping(flows.get(f"{unit}-{kind}-rate")).items():
+                if str(store).isdecimal() and isinstance(rate, (int, float)) and is_in_counter_range(rate):
+                    rates[int(store)] = rates.get(int(store), 0.0) + rate
         if any(rates.values()):
             return rates
     return {}
@@ -317,13 +343,13 @@ def reduce_flow(response: Any) -> dict[int, float]:
 
 def reduce_labels(response: Any) -> dict[int, dict[str, str]]:
     """Reduce `/stores` to each store's labels, by store ID. Any other response gives an empty dict."""
-    rows = response.get("stores") if isinstance(response, Mapping) else None
+    rows = read_list(read_mapping(response).get("stores"))
     labels_by_store: dict[int, dict[str, str]] = {}
-    if isinstance(rows, list):
-        for row in rows[: caps.MAX_STORES]:
-            store = row.get("store") if isinstance(row, Mapping) else None
-            if isinstance(store, Mapping) and isinstance(store.get("id"), int):
-                labels_by_store[store["id"]] = {
-                    str(x.get("key"))[:100]: str(x.get("value"))[:100] for x in _read_labels(store)[:50]
-                }
+    for row in rows[: caps.MAX_STORES]:
+        store = read_mapping(read_mapping(row).get("store"))
+        if isinstance(store.get("id"), int):
+            labels = _read_labels(store)[:_MAX_STORE_LABELS]
+            labels_by_store[store["id"]] = {
+                str(label.get("key"))[:100]: str(label.get("value"))[:100] for label in labels
+            }
     return labels_by_store

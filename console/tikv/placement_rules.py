@@ -30,9 +30,12 @@ class _Constraint(msgspec.Struct, frozen=True):
 
     def is_met_by(self, labels: Mapping[str, str]) -> bool:
         value = labels.get(self.key.lower(), "")
-        if self.op in ("exists", "notExists"):
-            return bool(value) == (self.op == "exists")
-        return (bool(value) and value in (self.values or ())) == (self.op == "in")
+        if self.op == "exists":
+            return bool(value)
+        if self.op == "notExists":
+            return not value
+        is_listed = bool(value) and value in (self.values or ())
+        return is_listed if self.op == "in" else not is_listed
 
 
 class _Rule(msgspec.Struct, frozen=True):
@@ -62,14 +65,16 @@ def parse_replication_config(config: Mapping[str, Any], stores: Mapping[str, Pla
     replicas = max_replicas if isinstance(max_replicas, int) and max_replicas > 0 else DEFAULT_REPLICAS
     labels = _normalize_labels(parse_location_labels(config))
     isolation_level = str(config.get("isolation-level") or "").lower()
-    return Placement(((VoterRule(replicas, frozenset(), labels, isolation_level),),), stores, labels)
+    only_layout = (VoterRule(replicas, frozenset(), labels, isolation_level),)
+    return Placement((only_layout,), stores, labels)
 
 
 def parse_location_labels(config: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the `location-labels` in PD's `/config/replicate`, preserving their case."""
     labels = config.get("location-labels")
     names = labels if isinstance(labels, list) else str(labels or "").split(",")
-    return tuple(filter(None, (str(name).strip() for name in names)))
+    stripped_names = [str(name).strip() for name in names]
+    return tuple(name for name in stripped_names if name)
 
 
 def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, PlacedStore]) -> tuple[VoterLayout, ...]:
@@ -84,7 +89,8 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
         raise ResponseError(str(error)) from error
     if len(rules) > MAX_RULES:
         raise ResponseError(f"more than {MAX_RULES:,} rules")
-    groups = {rule.group_id: _Group(rule.group_id) for rule in rules} | groups
+    default_groups = {rule.group_id: _Group(rule.group_id) for rule in rules}
+    groups = default_groups | groups
     rules_by_range = [_select_rules(covering, groups) for covering in _list_ranges(rules)]
 
     @cache
@@ -92,36 +98,40 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
         return frozenset(name for name, store in stores.items() if not _matches(store.labels, constraints or ()))
 
     # A store that matches no rule keeps its old replicas until PD has moved them, so it may hold any voter.
-    all_constraints = {rule.label_constraints for selected in rules_by_range for rule in selected}
+    all_constraints: set[tuple[_Constraint, ...] | None] = set()
+    for range_rules in rules_by_range:
+        all_constraints.update(rule.label_constraints for rule in range_rules)
     misplaced = {name for name, store in stores.items() if not store.is_empty}
-    misplaced.intersection_update(*map(list_rejected, all_constraints))
+    for constraints in all_constraints:
+        misplaced &= list_rejected(constraints)
 
     @cache
     def list_excluded(constraints: tuple[_Constraint, ...] | None) -> frozenset[str]:
         return list_rejected(constraints) - misplaced
 
-    layouts = dict.fromkeys(
-        tuple(_build_rule(rule, list_excluded(rule.label_constraints)) for rule in selected if _has_voters(rule))
-        for selected in rules_by_range
-    )
-    if not any(layouts):
+    layouts = []
+    for range_rules in rules_by_range:
+        voter_rules = [rule for rule in range_rules if _has_voters(rule)]
+        if voter_rules:
+            layouts.append(tuple(_build_rule(rule, list_excluded(rule.label_constraints)) for rule in voter_rules))
+    if not layouts:
         raise ResponseError("no rule specifies a voter")
-    return tuple(filter(None, layouts))
+    return tuple(dict.fromkeys(layouts))
 
 
 def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
     """Split the key space at rule boundaries, and return the rules that cover each range. Hex keys sort correctly."""
     rules_by_start: dict[str, list[_Rule]] = {}
-    ending: dict[str, list[_Rule]] = {}
+    rules_by_end: dict[str, list[_Rule]] = {}
     for rule in rules:
         rules_by_start.setdefault(rule.start_key.lower(), []).append(rule)
         if rule.end_key:
-            ending.setdefault(rule.end_key.lower(), []).append(rule)
+            rules_by_end.setdefault(rule.end_key.lower(), []).append(rule)
     covering_rules: set[_Rule] = set()
     ranges = []
-    for key in sorted(rules_by_start.keys() | ending.keys()):
+    for key in sorted(rules_by_start.keys() | rules_by_end.keys()):
         covering_rules.update(rules_by_start.get(key, ()))
-        covering_rules.difference_update(ending.get(key, ()))
+        covering_rules.difference_update(rules_by_end.get(key, ()))
         if len(covering_rules) > MAX_RULES_PER_RANGE:
             raise ResponseError(f"more than {MAX_RULES_PER_RANGE} rules for one key range")
         ranges.append(frozenset(covering_rules))
@@ -133,10 +143,14 @@ def _select_rules(covering: Collection[_Rule], groups: Mapping[str, _Group]) -> 
     ordered_rules = sorted(covering, key=lambda rule: (groups[rule.group_id].index, rule.group_id, rule.index, rule.id))
     selected: list[_Rule] = []
     for group_id, members in groupby(ordered_rules, key=lambda rule: rule.group_id):
-        of_group: list[_Rule] = []
+        group_rules: list[_Rule] = []
         for rule in members:
-            of_group = [rule] if rule.override else [*of_group, rule]
-        selected = of_group if groups[group_id].override else [*selected, *of_group]
+            if rule.override:
+                group_rules.clear()
+            group_rules.append(rule)
+        if groups[group_id].override:
+            selected.clear()
+        selected += group_rules
     return selected
 
 
@@ -146,8 +160,10 @@ def _matches(labels: Mapping[str, str], constraints: Sequence[_Constraint]) -> b
     A store with an exclusive label, such as `engine`, matches only if a constraint names that label.
     """
     named_keys = {constraint.key.lower() for constraint in constraints}
-    if any(key not in named_keys for key in labels if key.startswith("$") or key in _EXCLUSIVE_LABELS):
-        return False
+    for key in labels:
+        is_exclusive = key.startswith("$") or key in _EXCLUSIVE_LABELS
+        if is_exclusive and key not in named_keys:
+            return False
     return all(constraint.is_met_by(labels) for constraint in constraints)
 
 

@@ -103,7 +103,7 @@ class RawClient:
         self._tls = tls
         self._identity = ClusterIdentity(pd, "")
         self._regions: list[RegionRoute] = []
-        self._channels: dict[int, tuple[str, Channel]] = {}
+        self._channels: dict[int, tuple[str, Channel]] = {}  # the store name and channel, by store ID
         self._locks: dict[int, asyncio.Lock] = {}
         self._refreshes: set[asyncio.Task[RegionRoute | None]] = set()
         self.sent = Counter[str]()  # request count by store
@@ -117,11 +117,15 @@ class RawClient:
 
     def list_stores(self, key: bytes) -> list[int]:
         """Return the stores that are known to hold a key."""
-        return next((list(r.peers) for r in self._regions if r.holds(key)), [])
+        region = self._get_cached_region(key)
+        return [] if region is None else list(region.peers)
 
     def list_followers(self, key: bytes) -> list[int]:
         """Return the stores that are known to hold a key, except for the presumed leader."""
-        return next(([store for store in r.peers if store != r.leader] for r in self._regions if r.holds(key)), [])
+        region = self._get_cached_region(key)
+        if region is None:
+            return []
+        return [store for store in region.peers if store != region.leader]
 
     def set_routes(self, regions: list[RegionRoute]) -> None:
         """Replace the route cache with regions freshly read from PD."""
@@ -129,7 +133,14 @@ class RawClient:
 
     def find_former_leader(self, key: bytes) -> int | None:
         """Return the previous leader of a key's region, if it has not yet confirmed that it lost leadership."""
-        return next((r.former for r in self._regions if r.holds(key)), None)
+        region = self._get_cached_region(key)
+        return None if region is None else region.former
+
+    def _get_cached_region(self, key: bytes) -> RegionRoute | None:
+        for region in self._regions:
+            if region.holds(key):
+                return region
+        return None
 
     async def get(self, key: bytes, store: int | None = None, *, is_stale: bool = False) -> RawResult:
         """Read a key from its leader, or from `store` if given.
@@ -137,11 +148,13 @@ class RawClient:
         Args:
             is_stale: Allow a stale read from the store's local data.
         """
-        return _add_value(*await self._call("RawGet", key, {"key": key}, store=store, flags={"stale_read": is_stale}))
+        result, response = await self._call("RawGet", key, {"key": key}, store=store, flags={"stale_read": is_stale})
+        return _add_value(result, response)
 
     async def read_replica(self, key: bytes, store: int) -> RawResult:
         """Read a key with a replica read, for which the follower first applies all entries committed by its leader."""
-        return _add_value(*await self._call("RawGet", key, {"key": key}, store=store, flags=_REPLICA_READ))
+        result, response = await self._call("RawGet", key, {"key": key}, store=store, flags=_REPLICA_READ)
+        return _add_value(result, response)
 
     async def read_checksum(self, region: RegionRoute, store: int, start: bytes, end: bytes) -> RawResult:
         """Read the `Checksum` of a key range from one replica, using a replica read."""
@@ -168,7 +181,8 @@ class RawClient:
 
     async def put(self, key: bytes, value: bytes) -> RawResult:
         """Write a key. `for_cas` is set because a swap is atomic only if every write to the key sets it."""
-        return (await self._call("RawPut", key, {"key": key, "value": value, "for_cas": True}))[0]
+        result, _ = await self._call("RawPut", key, {"key": key, "value": value, "for_cas": True})
+        return result
 
     async def swap(self, key: bytes, expected: bytes | None, value: bytes) -> RawResult:
         """Atomically write a key if it has the expected value. None means that the key must not exist."""
@@ -176,9 +190,8 @@ class RawClient:
         result, response = await self._call("RawCompareAndSwap", key, fields)
         if response is None or response.succeed:
             return result
-        return RawResult(
-            OperationOutcome.NOT_DONE, result.store, (None if response.previous_not_exist else response.previous_value,)
-        )
+        actual_value = None if response.previous_not_exist else response.previous_value
+        return RawResult(OperationOutcome.NOT_DONE, result.store, (actual_value,))
 
     async def scan(self, prefix: bytes, most: int) -> RawResult:
         """List the keys with a prefix, one region at a time. Stops once at least `most` keys have been read."""
@@ -186,26 +199,34 @@ class RawClient:
 
     async def scan_range(self, start: bytes, end: bytes, most: int, column_family: str = "") -> RawResult:
         """List the stored keys in a range, as `scan` does. An empty `end` is the end of the key space."""
-        keys = list[bytes]()
+        keys: list[bytes] = []
         while True:
             region = await self.find_region(start)
-            stop = min(filter(None, (end, region.end if region is not None else b"")), default=b"")
+            stop = end  # or the end of the region, if that comes first
+            if region is not None and region.end and _is_before(region.end, end):
+                stop = region.end
             fields = {"start_key": start, "end_key": stop, "limit": SCAN_LIMIT, "key_only": True, "cf": column_family}
             result, response = await self._call("RawScan", start, fields, region=region)
             if response is None:
                 return result
             if any(pair.HasField("error") for pair in response.kvs):  # A failed scan has one pair, with its error.
                 return RawResult(OperationOutcome.NOT_DONE, result.store, error=f"{result.store}: the scan failed")
-            keys += (pair.key for pair in response.kvs if start <= pair.key and (not stop or pair.key < stop))
-            start = keys[-1] + b"\0" if keys and len(response.kvs) >= SCAN_LIMIT and keys[-1] >= start else stop
-            if not start or (end and start >= end) or len(keys) >= most:
+            keys += (pair.key for pair in response.kvs if start <= pair.key and _is_before(pair.key, stop))
+
+            is_page_full = len(response.kvs) >= SCAN_LIMIT
+            has_new_keys = bool(keys) and keys[-1] >= start
+            # After a full page, continue after its last key. Otherwise, go on to the next region.
+            start = keys[-1] + b"\0" if is_page_full and has_new_keys else stop
+            is_range_exhausted = not start or not _is_before(start, end)
+            if is_range_exhausted or len(keys) >= most:
                 return RawResult(OperationOutcome.DONE, result.store, (keys,))
 
     async def delete(self, keys: list[bytes]) -> RawResult:
         """Delete the keys that are in the same region as the first key. `keys` must be sorted."""
         region = await self.find_region(keys[0])
         region_keys = [key for key in keys if region is not None and region.holds(key)]
-        return (await self._call("RawBatchDelete", keys[0], {"keys": region_keys, "for_cas": True}, region=region))[0]
+        result, _ = await self._call("RawBatchDelete", keys[0], {"keys": region_keys, "for_cas": True}, region=region)
+        return result
 
     async def close(self) -> None:
         """Close all connections."""
@@ -213,14 +234,15 @@ class RawClient:
             task.cancel()
         await asyncio.gather(*self._refreshes, return_exceptions=True)
         while self._channels:
-            self._channels.popitem()[1][1].close()
+            _, (_, channel) = self._channels.popitem()
+            channel.close()
 
     async def find_region(self, key: bytes) -> RegionRoute | None:
         """Return a key's cached route, fetching it if needed, or None if PD does not provide one.
 
         A possibly stale route is returned immediately and refreshed in the background.
         """
-        region = next((r for r in self._regions if r.holds(key)), None)
+        region = self._get_cached_region(key)
         if region is None:
             return await self.read_region(key)
         if region.is_doubted and asyncio.get_running_loop().time() - region.read_at >= ROUTE_PERIOD_S:
@@ -235,14 +257,15 @@ class RawClient:
         region = await request_region(self._pd, key)
         if region is None:
             return None
-        known_region = next((r for r in self._regions if (r.id, r.epoch) == (region.id, region.epoch)), None)
-        if known_region is not None:  # keep the cached route, whose leader is more recent than PD's
-            return known_region
+        for cached in self._regions:
+            if cached.id == region.id and cached.epoch == region.epoch:
+                return cached  # its leader is more recent than PD's
         try:
             await self._identity.prove()
         except PlatformError:
             return None
-        self._regions = [region, *(r for r in self._regions if not (r.holds(region.start) or region.holds(r.start)))]
+        other_regions = [cached for cached in self._regions if not _overlaps(cached, region)]
+        self._regions = [region, *other_regions]
         return region
 
     async def _call(
@@ -258,11 +281,15 @@ class RawClient:
         region = region or await self.find_region(key)
         if region is None:
             return RawResult(OperationOutcome.NOT_DONE, error="PD returned no region for the key"), None
-        is_to_leader = store is None or store not in region.peers
-        store = region.leader if store is None or is_to_leader else store
+
+        is_to_leader = False
+        if store is None or store not in region.peers:
+            is_to_leader = True
+            store = region.leader
         peer = {"id": region.peers[store], "store_id": store}
         context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, **(flags or {})}
         context["cluster_id"] = int(self._identity.cluster_id or 0)  # 0 disables the store's check
+
         try:
             name, channel = await self.connect(store)
         except PlatformError as error:
@@ -273,13 +300,13 @@ class RawClient:
             async with asyncio.timeout(DEADLINE_S):
                 response = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
         except CALL_ERRORS as error:
-            if self._channels.get(store, ("", None))[1] is channel:
-                self._channels.pop(store)[1].close()  # the store may come back at another port
+            self._discard_channel(store, channel)  # the store may come back at another port
             _try_next_peer(region, store)
             if _is_id_refused(error):
                 await self._identity.note_refusal(name)
                 return RawResult(OperationOutcome.NOT_DONE, name, error=f"{name}: it belongs to another cluster"), None
             return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
+
         if response.HasField("region_error"):
             if region.former == store and not is_to_leader:  # a store that rejects writes may still serve reads
                 region.former = None
@@ -290,26 +317,43 @@ class RawClient:
             region.note_leader(store)
         return RawResult(OperationOutcome.DONE, name), response
 
+    def _discard_channel(self, store: int, channel: Channel) -> None:
+        """Close and forget a store's channel, unless a concurrent request has already discarded it."""
+        _, cached_channel = self._channels.get(store, ("", None))
+        if cached_channel is channel:
+            del self._channels[store]
+            channel.close()
+
     async def _exchange(self, channel: Channel, method: str, request: Any) -> Any:
-        reply = _RAW_MESSAGES[f"{method}Answer"]
+        reply_type = _RAW_MESSAGES[f"{method}Answer"]
         try:
-            return await UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", type(request), reply)(request)
+            return await UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", type(request), reply_type)(request)
         finally:
-            if not any(channel is kept for _, kept in self._channels.values()):
+            if not any(channel is cached for _, cached in self._channels.values()):
                 channel.close()  # A concurrent request discarded the channel, and this one may have reconnected it.
 
     async def connect(self, store: int) -> tuple[str, Channel]:
         """Return a store's name and an open channel. Raises PlatformError, in which case nothing was sent."""
-        place = f"store {store}"
+        location = f"store {store}"
         try:
             async with asyncio.timeout(DEADLINE_S), self._locks.setdefault(store, asyncio.Lock()):
                 if store not in self._channels:
-                    end = await self._find_endpoint(store)
-                    place = f"{end.component} at {end.host}:{end.port}"
-                    self._channels[store] = end.component, await open_channel(end, self._tls)
+                    endpoint = await self._find_endpoint(store)
+                    location = f"{endpoint.component} at {endpoint.host}:{endpoint.port}"
+                    channel = await open_channel(endpoint, self._tls)
+                    self._channels[store] = (endpoint.component, channel)
                 return self._channels[store]
         except OSError as error:
-            raise PlatformError(f"{place}: {describe_call_error(error)}", retryable=True) from error
+            raise PlatformError(f"{location}: {describe_call_error(error)}", retryable=True) from error
+
+
+def _is_before(key: bytes, end: bytes) -> bool:
+    """Return whether a key is before the end of a range. An empty `end` is the end of the key space."""
+    return not end or key < end
+
+
+def _overlaps(first: RegionRoute, second: RegionRoute) -> bool:
+    return first.holds(second.start) or second.holds(first.start)
 
 
 def _is_id_refused(error: Exception) -> bool:
@@ -321,20 +365,24 @@ def _is_id_refused(error: Exception) -> bool:
 def _add_value(result: RawResult, response: Any) -> RawResult:
     if response is None:
         return result
-    return RawResult(OperationOutcome.DONE, result.store, (None if response.not_found else response.value,))
+    value = None if response.not_found else response.value
+    return RawResult(OperationOutcome.DONE, result.store, (value,))
 
 
 def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> RawResult:
-    if (hinted_store := refusal.not_leader.leader.store_id) in region.peers and hinted_store != store:
+    """Update the route after a region error, and return the request's outcome."""
+    hinted_store = refusal.not_leader.leader.store_id
+    if hinted_store in region.peers and hinted_store != store:
         region.leader = hinted_store
     else:
         _try_next_peer(region, store)
-    outcome = OperationOutcome.NOT_DONE if any(map(refusal.HasField, _REFUSING_ERRORS)) else OperationOutcome.UNKNOWN
+    was_never_proposed = any(refusal.HasField(error) for error in _REFUSING_ERRORS)
+    outcome = OperationOutcome.NOT_DONE if was_never_proposed else OperationOutcome.UNKNOWN
     return RawResult(outcome, name, error=f"{name}: {refusal.message[:200] or 'a region error'}")
 
 
-def _try_next_peer(region: RegionRoute, failed: int) -> None:
+def _try_next_peer(region: RegionRoute, failed_store: int) -> None:
     region.is_doubted = True
-    if region.leader == failed:
+    if region.leader == failed_store:
         stores = list(region.peers)
-        region.leader = stores[(stores.index(failed) + 1) % len(stores)]
+        region.leader = stores[(stores.index(failed_store) + 1) % len(stores)]

@@ -32,14 +32,14 @@ def reduce_region(body: Any) -> dict[str, Any]:
     """
     region = read_mapping(body)
     peers = _list_objects(region.get("peers"), caps.MAX_PEERS)
-    down_peers = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
+    down_peers = _list_down_peers(region)
     row = {
         "id": parse_int(region.get("id")),
         "start": str(region.get("start_key") or "")[: caps.MAX_KEY_DIGITS],
         "end": str(region.get("end_key") or "")[: caps.MAX_KEY_DIGITS],
         "leader": parse_int(read_mapping(region.get("leader")).get("store_id")),
-        "voters": _list_stores([p for p in peers if not is_learner(p)]),
-        "learners": _list_stores([p for p in peers if is_learner(p)]),
+        "voters": _list_stores([peer for peer in peers if not is_learner(peer)]),
+        "learners": _list_stores([peer for peer in peers if is_learner(peer)]),
         "pending": _list_stores(_list_objects(region.get("pending_peers"), caps.MAX_PEERS)),
         "down": _list_stores(down_peers),
         "size_mb": parse_int(region.get("approximate_size")),
@@ -48,7 +48,11 @@ def reduce_region(body: Any) -> dict[str, Any]:
 
 
 def _list_objects(value: Any, limit: int) -> list[Mapping[str, Any]]:
-    return [x for x in value[:limit] if isinstance(x, Mapping)] if isinstance(value, list) else []
+    return [item for item in read_list(value)[:limit] if isinstance(item, Mapping)]
+
+
+def _list_down_peers(region: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    return [read_mapping(entry.get("peer")) for entry in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
 
 
 def is_learner(peer: Mapping[str, Any]) -> bool:
@@ -57,7 +61,8 @@ def is_learner(peer: Mapping[str, Any]) -> bool:
 
 
 def _list_stores(peers: list[Mapping[str, Any]]) -> list[int]:
-    return [store for peer in peers if (store := parse_int(peer.get("store_id")))]
+    store_ids = [parse_int(peer.get("store_id")) for peer in peers]
+    return [store_id for store_id in store_ids if store_id]
 
 
 def parse_region_voters(body: Any, store_names: Mapping[int, str]) -> list[RegionVoters]:
@@ -65,7 +70,10 @@ def parse_region_voters(body: Any, store_names: Mapping[int, str]) -> list[Regio
     rows = read_mapping(body).get("regions") or []
     if not isinstance(body, Mapping) or not isinstance(rows, list):
         raise ResponseError("expected a list of regions")
-    return [voters for row in rows for voters in _parse_voters(read_mapping(row), store_names)]
+    voters = []
+    for row in rows:
+        voters += _parse_voters(read_mapping(row), store_names)
+    return voters
 
 
 def _parse_voters(region: Mapping[str, Any], store_names: Mapping[int, str]) -> list[RegionVoters]:
@@ -76,16 +84,14 @@ def _parse_voters(region: Mapping[str, Any], store_names: Mapping[int, str]) -> 
     voters = [peer for peer in _list_objects(region.get("peers"), caps.MAX_PEERS) if not is_learner(peer)]
     if region_id is None or not _list_stores(voters):
         raise ResponseError("a region has no ID or no voters")
-    down_peers = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
+    down_peers = _list_down_peers(region)
     lagging = name_stores(down_peers + _list_objects(region.get("pending_peers"), caps.MAX_PEERS))
     witnesses = name_stores([peer for peer in voters if peer.get("is_witness")])
     # The two configurations differ only during joint consensus.
     outgoing = name_stores([peer for peer in voters if peer.get("role_name") != "IncomingVoter"])
     incoming = name_stores([peer for peer in voters if peer.get("role_name") != "DemotingVoter"])
-    return [
-        RegionVoters(region_id, stores, lagging & stores, witnesses & stores)
-        for stores in dict.fromkeys((outgoing, incoming))
-    ]
+    configurations = [outgoing] if outgoing == incoming else [outgoing, incoming]
+    return [RegionVoters(region_id, stores, lagging & stores, witnesses & stores) for stores in configurations]
 
 
 def covers_key_space(body: Any) -> bool:
@@ -93,7 +99,11 @@ def covers_key_space(body: Any) -> bool:
     regions = [read_mapping(region) for region in read_list(read_mapping(body).get("regions"))]
     starts = [region.get("start_key") or "" for region in regions]
     ends = [region.get("end_key") or "" for region in regions]
-    return bool(regions) and [*starts, ""] == ["", *ends]
+    if not regions:
+        return False
+    is_unbounded = starts[0] == "" and ends[-1] == ""
+    is_contiguous = starts[1:] == ends[:-1]  # each region starts where the previous one ends
+    return is_unbounded and is_contiguous
 
 
 def list_hot_regions(body: Any, total: int) -> list[int]:
@@ -101,14 +111,14 @@ def list_hot_regions(body: Any, total: int) -> list[int]:
 
     The average is taken over `total` regions.
     """
-    flows = {
-        region: read_finite(row.get("flow_bytes")) or 0.0
-        for store in read_mapping(read_mapping(body).get("as_leader")).values()
-        for row in _list_objects(read_mapping(store).get("statistics"), caps.MAX_LISTED_REGIONS)
-        if (region := parse_int(row.get("region_id")))
-    }
+    flows: dict[int, float] = {}  # by region ID
+    for store in read_mapping(read_mapping(body).get("as_leader")).values():
+        for row in _list_objects(read_mapping(store).get("statistics"), caps.MAX_LISTED_REGIONS):
+            if region_id := parse_int(row.get("region_id")):
+                flows[region_id] = read_finite(row.get("flow_bytes")) or 0.0
     threshold = HOT_FACTOR * sum(flows.values()) / max(1, total)
-    return sorted((region for region, flow in flows.items() if flow > threshold), key=lambda region: -flows[region])
+    hot_regions = [region_id for region_id, flow in flows.items() if flow > threshold]
+    return sorted(hot_regions, key=lambda region_id: -flows[region_id])
 
 
 def map_operators(body: Any) -> dict[int, str]:
@@ -116,8 +126,12 @@ def map_operators(body: Any) -> dict[int, str]:
 
     Raises ResponseError.
     """
-    matches = ((_OPERATOR_REGION.search(text), text) for text in reduce_operators(body))
-    return {int(match[1]): text.partition(" (kind:")[0] for match, text in matches if match}
+    descriptions = {}
+    for text in reduce_operators(body):
+        if match := _OPERATOR_REGION.search(text):
+            description, _, _ = text.partition(" (kind:")
+            descriptions[int(match[1])] = description
+    return descriptions
 
 
 def format_key(digits: str) -> str:
@@ -126,5 +140,12 @@ def format_key(digits: str) -> str:
         raw = bytes.fromhex(digits)
     except ValueError:
         return clean_line(digits)
-    text = "".join(chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}" for byte in raw)
-    return clean_line(text + ("…" if len(digits) >= caps.MAX_KEY_DIGITS else ""))
+    text = "".join(_format_byte(byte) for byte in raw)
+    if len(digits) >= caps.MAX_KEY_DIGITS:  # the key was truncated
+        text += "…"
+    return clean_line(text)
+
+
+def _format_byte(byte: int) -> str:
+    is_printable_ascii = 32 <= byte < 127
+    return chr(byte) if is_printable_ascii else f"\\x{byte:02x}"

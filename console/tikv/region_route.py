@@ -42,7 +42,9 @@ class RegionRoute(Struct):
 
     def holds(self, key: bytes) -> bool:
         """Return whether the key is in the region's range."""
-        return self.start <= key and (not self.end or key < self.end)
+        if key < self.start:
+            return False
+        return not self.end or key < self.end  # an empty end is the end of the key space
 
 
 async def request_region(pd: PdClient, key: bytes) -> RegionRoute | None:

@@ -37,7 +37,10 @@ def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> li
 
 def is_ending_fault(kind: str) -> bool:
     """Return whether a fault type terminates processes."""
-    return kind in FAULTS and (FAULTS[kind].ends_process or FAULTS[kind].destroys_data)
+    if kind not in FAULTS:
+        return False
+    fault = FAULTS[kind]
+    return fault.ends_process or fault.destroys_data
 
 
 def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:

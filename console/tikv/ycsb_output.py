@@ -15,10 +15,12 @@ from typing import Any
 from msgspec import Struct
 
 from console.boundary import caps, json_text
+from console.boundary.shapes import read_list
 from console.model.error_codes import OTHER_CODE
 
 _SYSBENCH_LINE = re.compile(
-    r"^\[\s*(\d+)s\s*\] (?:thds|threads): \d+,? tps: ([\d.]+)(?:.*?(?:err/s|errors):?\s+([\d.]+))?"
+    r"^\[\s*(?P<elapsed_s>\d+)s\s*\] (?:thds|threads): \d+,? tps: (?P<tps>[\d.]+)"
+    r"(?:.*?(?:err/s|errors):?\s+(?P<errors>[\d.]+))?"
 )
 _OLD_SYSBENCH_QUERIES = re.compile(r"reads(?:/s)?: ([\d.]+), writes(?:/s)?: ([\d.]+)")
 _SYSBENCH_RECONNECTS = re.compile(r"(?:reconn/s|reconnects):?\s+([\d.]+)")
@@ -30,12 +32,19 @@ _SYSBENCH_ERROR = re.compile(
 _GO_FAILURE = re.compile(r"\[[\d :-]{19}\] execute \w+ failed, err |operation err: |failed to ping db, err ")
 _GO_MYSQL_CODE = re.compile(r"\bError (\d{4,5})(?: \(\w{5}\))?:")
 _MIN_GO_TPC_TAKES_S = 0.05  # it rounds to tenths of a second
-_GO_TPC_LINE = re.compile(r"^\[Current\] ([A-Z_\d]{2,40}) - Takes\(s\): ([\d.]+), Count: (\d+), .*?Avg\(ms\): ([\d.]+)")
-_JAVA_LINE = re.compile(r"(?:^|\s)(\d+) sec: \d+ operations;(?: ([\d.,]+) current ops/sec;)?(.*)$")
-_JAVA_OPERATION = re.compile(r"\[([A-Z][A-Z_]+(?:-[A-Z_]+)?): Count=(\d+),[^\]]*?Avg=([\d.,]+), ")
+_GO_TPC_LINE = re.compile(
+    r"^\[Current\] (?P<operation>[A-Z_\d]{2,40}) - Takes\(s\): (?P<takes_s>[\d.]+), Count: (?P<count>\d+), "
+    r".*?Avg\(ms\): (?P<mean_ms>[\d.]+)"
+)
+_JAVA_LINE = re.compile(
+    r"(?:^|\s)(?P<elapsed_s>\d+) sec: \d+ operations;(?: (?P<rate>[\d.,]+) current ops/sec;)?(?P<operations>.*)$"
+)
+_JAVA_OPERATION = re.compile(
+    r"\[(?P<name>[A-Z][A-Z_]+(?:-[A-Z_]+)?): Count=(?P<count>\d+),[^\]]*?Avg=(?P<avg_us>[\d.,]+), "
+)
 _JAVA_FAILURE = "-"  # READ-FAILED, UPDATE-TIMEOUT
-_CRASH_LOG = ("SQL statistics:", "[Summary]", "[OVERALL], ")  # the start of each client's final summary
-_ERROR_SUFFIX = "_ERR"
+_FINAL_SUMMARY_PREFIXES = ("SQL statistics:", "[Summary]", "[OVERALL], ")  # the start of each client's final summary
+_GO_TPC_ERROR_SUFFIX = "_ERR"
 MAX_FIGURE = 1e12
 
 
@@ -53,42 +62,67 @@ class IntervalRow(Struct, frozen=True):
 def parse_interval(line: str) -> IntervalRow | None:
     """Parse an interval report, or return None for any other line."""
     if (match := _SYSBENCH_LINE.match(line)) is not None:
-        return _build_sysbench_row(line, *(_read_figure(text or "0") for text in match.groups()))
+        return _build_sysbench_row(line, match)
     if (match := _GO_TPC_LINE.match(line)) is not None:
-        seconds, count, mean_ms = (_read_figure(text) for text in match.groups()[1:])
-        active_s = max(seconds, _MIN_GO_TPC_TAKES_S)
-        if match[1].endswith(_ERROR_SUFFIX):
-            return IntervalRow(0.0, count / active_s, active_s)
-        return IntervalRow(count / active_s, active_s=active_s, mean_ms=mean_ms if count else None)
+        return _build_go_tpc_row(match)
     if "operations;" in line and (match := _JAVA_LINE.search(line)) is not None:
-        return _build_java_row(_read_figure(match[1]), _read_java_decimal(match[2] or "0"), match[3])
+        return _build_java_row(match)
     return None
 
 
-def _build_sysbench_row(line: str, elapsed_s: float, tps: float, errors: float) -> IntervalRow:
+def _build_sysbench_row(line: str, report: re.Match[str]) -> IntervalRow:
     """Build a row from a sysbench report. Reconnects count as errors, because sysbench omits the errors behind them."""
+    tps = _read_figure(report["tps"])
     if not tps and (queries := _OLD_SYSBENCH_QUERIES.search(line)):
         tps = sum(map(_read_figure, queries.groups()))  # sysbench 0.5 counts only explicit transactions
-    reconnects = _SYSBENCH_RECONNECTS.search(line)
-    errors += _read_figure(reconnects[1]) if reconnects else 0.0
-    latency = _SYSBENCH_PERCENTILE.search(line)
-    percentile = (int(latency[1]), _read_figure(latency[2])) if latency and tps and int(latency[1]) else None
-    return IntervalRow(tps, errors, elapsed_s=elapsed_s, percentile=percentile)
+
+    errors = _read_figure(report["errors"] or "0")
+    if reconnects := _SYSBENCH_RECONNECTS.search(line):
+        errors += _read_figure(reconnects[1])
+
+    percentile = None
+    if tps and (latency := _SYSBENCH_PERCENTILE.search(line)):
+        rank = int(latency[1])
+        if rank:
+            percentile = (rank, _read_figure(latency[2]))
+    return IntervalRow(tps, errors, elapsed_s=_read_figure(report["elapsed_s"]), percentile=percentile)
 
 
-def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalRow:
+def _build_go_tpc_row(report: re.Match[str]) -> IntervalRow:
+    count = _read_figure(report["count"])
+    active_s = max(_read_figure(report["takes_s"]), _MIN_GO_TPC_TAKES_S)
+    if report["operation"].endswith(_GO_TPC_ERROR_SUFFIX):
+        return IntervalRow(ops=0.0, errors=count / active_s, active_s=active_s)
+    mean_ms = _read_figure(report["mean_ms"]) if count else None
+    return IntervalRow(ops=count / active_s, active_s=active_s, mean_ms=mean_ms)
+
+
+def _build_java_row(report: re.Match[str]) -> IntervalRow:
     """Build a row from a Java YCSB report.
 
     The reported rate includes failures, so it is split into successes and errors using the per-operation counts.
     """
-    figures = [(m[1], _read_figure(m[2]), _read_java_decimal(m[3])) for m in _JAVA_OPERATION.finditer(operations)]
-    figures = [f for f in figures if f[0] != "CLEANUP"]
-    good = [(count, avg_us) for name, count, avg_us in figures if _JAVA_FAILURE not in name]
-    total = sum(count for _, count, _ in figures)
-    succeeded_count = sum(count for count, _ in good)
-    share = succeeded_count / total if total else 1.0
-    mean_ms = sum(count * avg_us for count, avg_us in good) / succeeded_count / 1000 if succeeded_count else None
-    return IntervalRow(rate * share, rate * (1 - share), elapsed_s=elapsed_s, mean_ms=mean_ms)
+    total_count = 0.0
+    success_count = 0.0
+    success_times_us = []  # the total time of each successful operation type
+    for operation in _JAVA_OPERATION.finditer(report["operations"]):
+        if operation["name"] == "CLEANUP":
+            continue
+        count = _read_figure(operation["count"])
+        total_count += count
+        if _JAVA_FAILURE not in operation["name"]:
+            success_count += count
+            success_times_us.append(count * _read_java_decimal(operation["avg_us"]))
+
+    rate = _read_java_decimal(report["rate"] or "0")
+    success_ratio = success_count / total_count if total_count else 1.0
+    mean_ms = sum(success_times_us) / success_count / 1000 if success_count else None
+    return IntervalRow(
+        ops=rate * success_ratio,
+        errors=rate * (1 - success_ratio),
+        elapsed_s=_read_figure(report["elapsed_s"]),
+        mean_ms=mean_ms,
+    )
 
 
 def _read_java_decimal(text: str) -> float:
@@ -98,7 +132,10 @@ def _read_java_decimal(text: str) -> float:
 
 def is_throughput_report(line: str) -> bool:
     """Return whether a line is an interval report, or a go-ycsb summary of successful operations."""
-    return parse_interval(line) is not None or any(not row.failed for row in parse_rows(line) or ())
+    if parse_interval(line) is not None:
+        return True
+    rows = parse_rows(line) or ()
+    return any(not row.failed for row in rows)
 
 
 def parse_error_code(line: str) -> str:
@@ -116,7 +153,7 @@ def parse_error_code(line: str) -> str:
 
 def is_last_word(line: str) -> bool:
     """Return whether a line starts the summary that a client prints when it finishes."""
-    return line.startswith(_CRASH_LOG)
+    return line.startswith(_FINAL_SUMMARY_PREFIXES)
 
 
 def _read_figure(text: str) -> float:
@@ -165,19 +202,25 @@ def parse_rows(line: str, t: float = 0.0) -> tuple[SummaryRow, ...] | None:
     Args:
         t: When the line was printed. This is used for clients that do not report their elapsed time.
     """
-    if (plain := _PLAIN_ROW.match(line)) is not None:
-        fields = {k.lower(): v for k, v in _PLAIN_FIELD.findall(plain[2])}
-        return _wrap_row(_build_row(plain[1], fields if plain[2].startswith("Takes") else {"takes(s)": t, **fields}))
+    if (match := _PLAIN_ROW.match(line)) is not None:
+        operation, text = match.groups()
+        fields = {name.lower(): value for name, value in _PLAIN_FIELD.findall(text)}
+        if not text.startswith("Takes"):
+            fields.setdefault("takes(s)", t)
+        return _as_rows(_build_row(operation, fields))
     if line.startswith("[{") and '"Takes(s)"' in line:
         return _parse_json(line)
     if line.startswith("|") and not is_decoration(line):
-        return _parse_table([cell.strip() for cell in line.strip().strip("|").split("|")])
+        cells = line.strip().strip("|").split("|")
+        return _parse_table([cell.strip() for cell in cells])
     return None
 
 
 def is_decoration(line: str) -> bool:
     """Return whether a line is a table border or heading."""
-    return line.startswith("+-") or (line.startswith("|") and "TAKES(S)" in line.upper())
+    is_border = line.startswith("+-")
+    is_heading = line.startswith("|") and "TAKES(S)" in line.upper()
+    return is_border or is_heading
 
 
 def _parse_json(line: str) -> tuple[SummaryRow, ...]:
@@ -186,31 +229,34 @@ def _parse_json(line: str) -> tuple[SummaryRow, ...]:
     except ValueError:
         return ()
     rows: list[SummaryRow] = []
-    if isinstance(items, list):
-        for item in items[:MAX_ROWS]:
-            if isinstance(item, Mapping):
-                fields = {str(k).lower(): v for k, v in item.items()}
-                rows += _wrap_row(_build_row(str(fields.get("operation", "")), fields))
+    for item in read_list(items)[:MAX_ROWS]:
+        if isinstance(item, Mapping):
+            fields = {str(name).lower(): value for name, value in item.items()}
+            rows += _as_rows(_build_row(str(fields.get("operation", "")), fields))
     return tuple(rows)
 
 
 def _parse_table(cells: Sequence[str]) -> tuple[SummaryRow, ...] | None:
     if len(cells) <= _P99_COLUMN or not _OPERATION_NAME.match(cells[0]):
         return None
-    return _wrap_row(
-        _build_row(cells[0], {**dict(zip(_TABLE_HEADINGS, cells, strict=False)), _P99_HEADING: cells[_P99_COLUMN]})
-    )
+    fields = dict(zip(_TABLE_HEADINGS, cells, strict=False))
+    fields[_P99_HEADING] = cells[_P99_COLUMN]
+    return _as_rows(_build_row(cells[0], fields))
 
 
 def _build_row(operation: str, fields: Mapping[str, Any]) -> SummaryRow | None:
-    takes, count, avg = (_read_number(fields.get(name)) for name in ("takes(s)", "count", "avg(us)"))
-    if not _OPERATION_NAME.match(operation) or takes is None or count is None or avg is None:
+    takes = _read_number(fields.get("takes(s)"))
+    count = _read_number(fields.get("count"))
+    avg = _read_number(fields.get("avg(us)"))
+    if not _OPERATION_NAME.match(operation):
+        return None
+    if takes is None or count is None or avg is None:
         return None
     p99 = _read_number(fields.get(_P99_HEADING))
     return SummaryRow(operation, takes, int(count), int(avg), None if p99 is None else int(p99))
 
 
-def _wrap_row(row: SummaryRow | None) -> tuple[SummaryRow, ...]:
+def _as_rows(row: SummaryRow | None) -> tuple[SummaryRow, ...]:
     return () if row is None else (row,)
 
 
