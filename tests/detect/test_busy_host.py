@@ -56,6 +56,18 @@ def test_old_death_makes_no_incident_of_a_short_freeze(well: tuple[Detection, St
     assert after[0].ended is not None
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize(("closed_at", "is_reported"), [(41.5, True), (60.0, False)])
+def test_idle_connection_that_expires_during_a_silence_opens_no_second_incident(
+    well: tuple[Detection, Stream], closed_at: float, is_reported: bool
+) -> None:
+    detection, stream = well
+    stream.broken["tikv1", "status"] = SILENT_ANSWER
+    feed_all(detection, [*stream.run(40, closed_at), Observation(closed_at, "tikv1", "tcp", CLOSED_ANSWER)])
+    (incident,) = feed_all(detection, stream.run(closed_at, 70))
+    assert any(finding.symptom is Symptom.CLOSED for finding in incident.findings) is is_reported
+
+
 def test_brief_uncorroborated_silence_is_a_flicker(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = SILENT_ANSWER

@@ -17,6 +17,7 @@ MIN_SILENCE_S = 1.0
 MIN_SILENCE_ROUND_TRIPS = 25  # in baseline round trips; the threshold is capped at `MOMENT_S`
 EVENT_SOURCE = "docker events"  # this source fails as soon as the engine does
 DIRECT_PROBE_GRACE_S = 1.5  # a direct probe follows within this time
+MAX_CLOSE_DELAY_S = 5.0  # from the first timeout to the report of an idle connection that a dying process closed
 _PUBLISHED_SYMPTOMS = (Symptom.REFUSED, Symptom.SILENT, Symptom.UNREACHABLE, Symptom.CLOSED)
 # At its instance address, a paused process accepts connections but a partitioned one does not (docs/facts/diagnosis.md
 # 3.2).
@@ -50,9 +51,9 @@ class PortDetector(Detector):
 def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
     if probe.reach is Reach.REFUSED:
         return Symptom.REFUSED
-    idle = cluster.get_probe(name, "tcp")
-    is_idle_closed = idle.reach is Reach.RESET and (probe.last_ok is None or idle.at >= probe.last_ok)
-    if is_idle_closed or (probe.reach is Reach.RESET and probe.misses >= MISSES_UNTIL_LOST):
+    if _is_closed_by_failure(cluster.get_probe(name, "tcp"), probe):
+        return Symptom.CLOSED
+    if probe.reach is Reach.RESET and probe.misses >= MISSES_UNTIL_LOST:
         return Symptom.CLOSED
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or probe.down_since is None:
         return None
@@ -61,6 +62,20 @@ def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
         return None
     # The console's local proxy to a pod accepts connections regardless of the pod's state.
     return Symptom.SILENT if probe.reach is Reach.SILENT and not cluster.traits.is_proxied else Symptom.UNREACHABLE
+
+
+def _is_closed_by_failure(idle: Probe, probe: Probe) -> bool:
+    """Return whether the idle connection was closed when the port stopped responding.
+
+    A connection that closes long into a series of timeouts has expired, which is no sign that the process ended.
+    """
+    if idle.reach is not Reach.RESET:
+        return False
+    if probe.last_ok is not None and idle.at < probe.last_ok:
+        return False
+    if probe.reach in (Reach.SILENT, Reach.UNREACHABLE) and probe.down_since is not None:
+        return idle.at - probe.down_since <= MAX_CLOSE_DELAY_S
+    return True
 
 
 def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:
