@@ -121,7 +121,10 @@ class StepReader:
 
     def _read_params(self, path: str, kind: str, raw_params: Any) -> dict[str, Any]:
         """Return a fault's parameters, with values such as `100ms` converted to numbers. Reports invalid ones."""
+        if not raw_params:
+            return {}
         if not isinstance(raw_params, dict):
+            self.add_problem(path, "must be a mapping of names to numbers, such as {delay: 200}")
             return {}
         accepted = {parameter.name: parameter for parameter in FAULTS[kind].params}
         params = dict(raw_params)

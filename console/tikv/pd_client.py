@@ -388,7 +388,7 @@ def read_cluster_id(members: Any) -> str:
 def _read_members(body: Any) -> dict[str, _ListedMember]:
     """Return the named members in a `/members` response, by member ID."""
     rows = []
-    for row in read_mapping(body).get("members") or ():
+    for row in read_list(read_mapping(body).get("members")):
         if isinstance(row, Mapping) and "member_id" in row and row.get("name"):
             rows.append(row)
 

@@ -154,7 +154,12 @@ def test_json_is_accepted_like_yaml() -> None:
 
 @pytest.mark.parametrize(
     ("argument", "value", "said"),
-    [("kind", "meltdown", "unknown fault type"), ("duration", 601, "from 1 to 600"), ("params", {"x": 1}, "accepts")],
+    [
+        ("kind", "meltdown", "unknown fault type"),
+        ("duration", 601, "from 1 to 600"),
+        ("params", {"x": 1}, "accepts"),
+        ("params", "delay=200", "must be a mapping"),
+    ],
 )
 def test_injections_are_checked_too(argument: str, value: Any, said: str) -> None:
     whole = build_data()

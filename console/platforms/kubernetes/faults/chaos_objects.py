@@ -338,7 +338,7 @@ def find_message(chaos: Mapping[str, Any], operation: str) -> str:
     if not failures:
         return ""
     latest = max(failures, key=lambda event: str(event.get("timestamp")))
-    return str(latest["message"])[:_MAX_MESSAGE_CHARS]
+    return str(latest.get("message", "no message"))[:_MAX_MESSAGE_CHARS]
 
 
 def build_annotations(lab: Lab, seconds: float) -> dict[str, str]:
