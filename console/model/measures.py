@@ -49,10 +49,10 @@ def _describe_component(cluster: Cluster, name: str) -> str:
     total = sum(leaders_by_store.values())
     if store is not None and name in leaders_by_store and total:
         leaders = leaders_by_store.pop(name)
-        share = f"leads {leaders:,} of {total:,} regions, {100 * leaders / total:.0f}%"
+        share = f"{100 * leaders / total:.0f}%"
         if leaders_by_store and leaders > max(leaders_by_store.values()):
-            share += " (most of any store)"
-        parts.append(share)
+            share += ", most of any store"
+        parts.append(f"leads {leaders:,} of {total:,} regions ({share})")
     instance = cluster.instances.get(name)
     if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
         parts.append(f"uses {instance.stats.cpu_pct:.0f}% of a core")

@@ -40,6 +40,7 @@ class TicketEvent(LabeledEnum):
     OPENED = "opened"
     REOPENED = "reopened"
     DIAGNOSED = "diagnosed"
+    INJECTED = "injected", "caused by"  # names the injection that caused the preceding occurrence
     RECURRED = "back", "recurred"
     ENDED = "over", "ended"
 

@@ -18,7 +18,6 @@ from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketEvent, Ti
 from console.model.vocabulary import Trait, list_symptoms
 from console.storage.fault_times import FaultTime, find_fault
 from console.storage.runs import StoredRun
-from console.storage.tickets import INJECTED_ENTRY
 from console.storage.watch_log import WatchedTime
 from console.util.formatting import format_quantity, pluralize
 
@@ -73,7 +72,7 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
     """Yield the ticket's occurrences, except those that its history marks as injected."""
     notes = tuple(e.text for e in entries if e.what == TicketAct.NOTE)
     for start, *later_entries in _split_history(entries):
-        if any(entry.what == INJECTED_ENTRY for entry in later_entries):
+        if any(entry.what == TicketEvent.INJECTED for entry in later_entries):
             continue
         ended_at = until
         lost_ops = None

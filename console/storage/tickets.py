@@ -32,7 +32,6 @@ _STATE_AFTER = {
 }
 
 
-INJECTED_ENTRY = "injected"  # history entry that names the injection that caused the preceding occurrence
 ISSUE_ENTRY = "issue"  # history entry that holds the issue URL
 
 
@@ -203,7 +202,7 @@ async def link_ticket(db: Database, actor: str, ticket: str, *, injection: str =
         old = _find_row(connection, ticket)
         is_linked = old is not None and old["injection"] == injection  # a console and `revert` may both link it
         if injection and not is_linked:
-            _add_entry(connection, ticket, actor, INJECTED_ENTRY, injection)
+            _add_entry(connection, ticket, actor, TicketEvent.INJECTED, injection)
         connection.execute(
             "UPDATE tickets SET injection = CASE WHEN ? = '' THEN injection ELSE ? END,"
             " run = CASE WHEN ? = '' THEN run ELSE ? END WHERE id = ?",

@@ -15,10 +15,10 @@ LED_CLUSTER = Cluster(leader="pd0", stores={f"tikv{n}": build_store(n, leaders) 
 
 
 def test_leaders_are_a_share_of_all() -> None:
-    assert describe_load(LED_CLUSTER, ["tikv0"]) == "tikv0 leads 6 of 9 regions, 67% (most of any store)"
+    assert describe_load(LED_CLUSTER, ["tikv0"]) == "tikv0 leads 6 of 9 regions (67%, most of any store)"
     assert (
         describe_load(LED_CLUSTER, ["tikv2", "tikv1"])
-        == "tikv2 leads 0 of 9 regions, 0%; tikv1 leads 3 of 9 regions, 33%"
+        == "tikv2 leads 0 of 9 regions (0%); tikv1 leads 3 of 9 regions (33%)"
     )
     assert describe_load(LED_CLUSTER, ["pd0"]) == "pd0 is the PD leader and handles all cluster operations"
 
@@ -31,4 +31,4 @@ def test_unknown_load_is_not_described() -> None:
 
 def test_no_store_leads_the_most_in_a_tie() -> None:
     balanced = replace(LED_CLUSTER, stores={f"tikv{n}": build_store(n, 4) for n in range(3)})
-    assert describe_load(balanced, ["tikv1"]) == "tikv1 leads 4 of 12 regions, 33%"
+    assert describe_load(balanced, ["tikv1"]) == "tikv1 leads 4 of 12 regions (33%)"

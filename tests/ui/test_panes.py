@@ -149,7 +149,7 @@ async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[i
     )
     text = await read_pane(replace(view, fault_records=(timer,)), "#timer", size)
     assert any("PD metrics" in row and "11.0s" in row for row in text.splitlines())
-    assert "PD has not noticed yet" in text
+    assert "PD status still Up" in text
 
 
 async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
@@ -178,8 +178,8 @@ def test_lanes_are_times_since_zero() -> None:
 @pytest.mark.parametrize(
     ("pd_noticed", "pd_sees", "headline"),
     [
-        (None, True, "PD has not noticed yet"),
-        (None, False, "not visible to PD"),
+        (None, True, "PD status stayed Up"),
+        (None, False, "PD status stayed Up"),
         (FAULT_AT + 20.3, True, "20.0s before PD noticed"),
         (FAULT_AT + 20.3, False, "20.0s before PD noticed"),
     ],
@@ -188,7 +188,13 @@ def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd
     """PD's lane is filled in every case, by a sign in its figures."""
     timer = fakes.build_explained().latest_record
     assert timer is not None
-    timer = replace(timer, pd_noticed=pd_noticed, pd_sees=pd_sees)
+    timer = replace(timer, pd_noticed=pd_noticed, pd_sees=pd_sees, ended=FAULT_AT + 30)
+    assert compare_with_pd(timer)[0] == headline
+
+
+@pytest.mark.parametrize(("pd_sees", "headline"), [(True, "PD has not noticed yet"), (False, "not visible to PD")])
+def test_without_symptoms_in_its_metrics_pd_has_not_noticed(pd_sees: bool, headline: str) -> None:
+    timer = replace(fakes.build_detected().latest_record, pd_sees=pd_sees)
     assert compare_with_pd(timer)[0] == headline
 
 
@@ -314,7 +320,9 @@ async def test_another_incident_has_a_line_while_its_cause_lasts(is_over: bool) 
     frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
     view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
     text = await read_whole_diagnosis(view)
-    assert ("tikv1 was killed" in text, "pd0 has been paused for 7s" in text) == (True, not is_over)
+    assert "tikv1 was killed" in text
+    below_headline = " ".join(text.partition("tikv1 was killed")[2].split())
+    assert ("Also pd0 has been paused for 7s" in below_headline) == (not is_over)
 
 
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:

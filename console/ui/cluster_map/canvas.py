@@ -8,7 +8,7 @@ from console.ui.styled_text import Line, Span, count_cells, merge_spans
 LINE_STYLE = "faint"
 # The marker and legend label for each unhealthy link state.
 LINK_MARKS: dict[LinkState, tuple[Span, str]] = {
-    LinkState.CUT: (("✖", "bad"), "cut"),
+    LinkState.CUT: (("✖", "bad"), "partitioned"),
     LinkState.UNUSED: (("×", "bad"), "no response"),
     LinkState.LOSSY: (("%", "warn"), "lossy"),
     LinkState.SLOW: (("≈", "warn"), "slow"),

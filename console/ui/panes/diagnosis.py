@@ -30,7 +30,7 @@ from console.util.structs import replace
 
 from .base import NAME_WIDTH, Pane
 from .faults import list_shown_injections
-from .labeled_rows import LABEL_WIDTH, LabeledRow, fit_rows
+from .labeled_rows import LABEL_WIDTH, LabeledRow, draw_row, fit_rows
 from .shown_diagnosis import (
     find_contradiction,
     find_deciding_test,
@@ -43,7 +43,7 @@ from .shown_diagnosis import (
 _STATUS_WORDS = {
     DiagnosisStatus.STREAMING: ("streaming", "accent"),
     DiagnosisStatus.DONE: ("done", "ok"),
-    DiagnosisStatus.CANCELLED: ("cancelled", "warn"),
+    DiagnosisStatus.CANCELLED: ("canceled", "warn"),
     DiagnosisStatus.FAILED: ("failed", "bad"),
 }
 _SEVERITY_STYLES = {"critical": "chip-bad", "warning": "chip-warn", "info": "chip-info"}
@@ -160,12 +160,12 @@ class DiagnosisView(Pane):
         above = [*self._build_notes(run, diagnosis, columns), *unseen]
         others = build_other_incidents(self.view, run, columns)
         below = self._build_follow_up(run, diagnosis, columns)
-        rows = [*above, *others]
+        rows = list(above)
         if diagnosis is not None:
-            used_rows = len(rows) + sum(1 for row in below if row)
+            used_rows = len(above) + len(others) + sum(1 for row in below if row)
             height = sys.maxsize if self.shows_evidence else self.body_height - used_rows
             rows += self._build_diagnosis(run, diagnosis, columns, height)
-        rows += below
+        rows += [*others, *below]
 
         is_history = diagnosis is not None and diagnosis.is_over and not build_cluster_status(self.view).causes
         if is_history and not unseen:
@@ -332,13 +332,11 @@ def _style_sentences(sentences: Sequence[str], first_style: str = "t") -> tuple[
 
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
-    """Return the headlines of other ongoing incidents. Only the most severe incident is shown in full."""
+    """Return a row with the headlines of other ongoing incidents. Only the most severe incident is shown in full."""
     confirmed_causes = [cause for cause in build_cluster_status(view).causes if cause.incident.sure]
     other_causes = [cause for cause in confirmed_causes if not cause.is_over and cause.incident.id != run.incident]
-    rows: list[Line] = []
-    for cause in other_causes[-MAX_OTHER_INCIDENTS:]:
-        rows += _wrap_paragraph(f"{cause.diagnosis.headline}.", columns, "strong")
-    return rows
+    headlines = [(f"{cause.diagnosis.headline}.", "strong") for cause in other_causes[-MAX_OTHER_INCIDENTS:]]
+    return draw_row("Also", headlines, columns) if headlines else []
 
 
 def describe_action(diagnosis: Diagnosis, cause: Injection | None, view: View) -> tuple[Span, ...]:

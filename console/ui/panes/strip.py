@@ -75,9 +75,10 @@ class Strip(Listing, can_focus=False):
         if not self.filter_text:  # Hide the simulator's info events, such as its addresses, unless filtering.
             events = [event for event in events if (event.source, event.tone) != (SIMULATED_SOURCE, "info")]
         empty_text = "no event matches the filter" if self.filter_text else "events appear here as they happen"
-        return [
-            build_event_line(event, with_source=self.size.width >= MIN_SOURCE_COLUMNS) for event in events[-count:]
-        ] or [line((empty_text, "dim"))]
+        if not events:
+            return [line((empty_text, "dim"))]
+        with_source = count > 1 and self.size.width >= MIN_SOURCE_COLUMNS  # A single row has no columns to scan.
+        return [build_event_line(event, with_source=with_source) for event in events[-count:]]
 
     def build_rows(self, columns: int) -> list[Row]:
         """Return the newest events that fit completely, with long ones wrapped."""

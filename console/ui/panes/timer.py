@@ -175,6 +175,8 @@ def compare_with_pd(record: FaultRecord) -> Span:
         if record.pd_noticed - detected_at < SAME_TIME_S or not lead_s:
             return ("PD noticed first", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
+    if dict(record.lanes).get(Vantage.PD) is not None:  # PD's metrics show symptoms, but it reports no failure.
+        return ("PD status still Up" if record.ended is None else "PD status stayed Up", "dim")
     if not record.pd_sees:
         return ("not visible to PD", "dim")
     if record.ended is not None:

@@ -159,7 +159,8 @@ class Topology(TopologyTable):
         parts = list[Line]()
         if content.leaderless:
             total = pluralize(self.view.cluster.region_list.total, "region")
-            parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} have no leader", "bad")))
+            verb = "has" if content.leaderless == 1 else "have"
+            parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} {verb} no leader", "bad")))
         elif not build_cluster_status(self.view).is_unknown:
             problems = find_health_problems(self.view.cluster)
             if problems:

@@ -160,7 +160,12 @@ class Findings(Listing):
 
 
 def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
-    end = "open" if finding.cleared is None else f"until {format_clock(finding.cleared)}"
+    if finding.cleared is None:
+        end = "open"
+    elif finding.cleared < finding.seen:  # A late report describes something that has already ended.
+        end = "ended"
+    else:
+        end = f"until {format_clock(finding.cleared)}"
     head = line(
         (f"{format_clock_tenths(finding.seen)} ", "dim"),
         (f"{vantage:<9}", "info"),

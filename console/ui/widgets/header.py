@@ -100,7 +100,10 @@ def build_header_parts(
     parts.append((PartForm(100, console_state, WORD_ROOM, is_right=True),))
     parts.append((PartForm(60, _build_load(view), LOAD_ROOM, is_right=True),))
     if connected:
-        injected = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
+        count = f"{len(view.begun)}/{view.limit}"
+        if len(view.begun) > view.limit:  # A confirmed host or zone fault is exempt from the limit.
+            count = str(len(view.begun)).rjust(len(count))
+        injected = line((count, "strong"), (" injected", "dim"))
         parts.append((PartForm(10, injected, is_right=True),))
         parts.append((PartForm(91, line((clock or format_clock(view.now), "dim")), is_right=True),))
     return parts
