@@ -28,7 +28,7 @@ CONTENTS_PAGE = "docs/index.md"
 FAULTS_PAGE = "docs/faults.md"
 GLOSSARY_PAGE = "docs/glossary.md"
 # Score multipliers for the page groups in the table of contents. The default is 1.
-GROUP_WEIGHTS = {"Evidence": 0.75, "Develop": 0.75}
+GROUP_WEIGHTS = {"Tasks": 1.25, "Extras": 0.8, "Evidence": 0.75, "Develop": 0.75}
 COLUMN_WEIGHTS = {"page": 1.5, "heading": 4.0, "term": 3.0, "text": 1.0}  # `term` is what a list item or row defines
 EXCERPT_WEIGHTS = {**COLUMN_WEIGHTS, "page": 0.0, "heading": 0.0}  # excerpts are ranked by their own text only
 LINE_WEIGHT = 1.5  # weight of a section's best line, relative to the whole section

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import tomllib
+
 import pytest
 
 from console.extras.advisor.manual_facts import wrap_sections
-from console.extras.advisor.manual_pages import split_lines, split_sections
-from console.extras.advisor.manual_search import ManualIndex
+from console.extras.advisor.manual_pages import load_pages, split_lines, split_sections
+from console.extras.advisor.manual_search import MANUAL_WORDS_FILE, ManualIndex
 from console.extras.advisor.wording import parse_question
 
 from .grounds import ask_advisor
@@ -100,3 +102,9 @@ def test_only_the_sections_are_wrapped() -> None:
 async def test_a_real_question_finds_its_page(question: str, page: str) -> None:
     answer = await ask_advisor(None, question)
     assert any(source.startswith(f"docs/{page}.md: ") for source in answer.sources), answer.sources
+
+
+def test_every_synonym_leads_to_a_term_of_the_manual() -> None:
+    manual = " ".join(load_pages().values()).lower().replace("-", " ")
+    terms = tomllib.loads(MANUAL_WORDS_FILE.read_text())
+    assert [term for term in terms if term not in manual] == []
