@@ -62,7 +62,8 @@ def _change_owner(name: str, parent: int, owner: os.stat_result, since: float) -
         return  # The entry is a link or a socket, or no longer exists.
     try:
         status = os.fstat(entry)
-        is_plain = stat.S_ISDIR(status.st_mode) or (stat.S_ISREG(status.st_mode) and status.st_nlink == 1)
+        is_file_without_hard_links = stat.S_ISREG(status.st_mode) and status.st_nlink == 1
+        is_plain = stat.S_ISDIR(status.st_mode) or is_file_without_hard_links
         if is_plain and status.st_uid == 0 and status.st_mtime >= since:
             os.fchown(entry, owner.st_uid, owner.st_gid)
     finally:

@@ -13,17 +13,22 @@ def find_nearest(word: str, choices: Iterable[str]) -> str:
     """Return the choice that is most similar to the word, or an empty string if none is close."""
     from difflib import get_close_matches
 
-    return str(next(iter(get_close_matches(word, list(choices), 1)), ""))  # `str` converts enum members
+    matches = get_close_matches(word, list(choices), n=1)
+    return str(matches[0]) if matches else ""  # `str` converts enum members
 
 
 def pluralize(number: int, word: str) -> str:
     """Format a count with its noun, such as `1 store` or `3 stores`."""
-    return f"{number:,} {word}{'' if number == 1 else 's'}"
+    suffix = "" if number == 1 else "s"
+    return f"{number:,} {word}{suffix}"
 
 
 def join_words(words: Sequence[str]) -> str:
     """Join words as an English list: `a`, `a and b`, or `a, b and c`."""
-    return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
+    if not words:
+        return ""
+    all_but_last = ", ".join(words[:-1])
+    return " and ".join(part for part in (all_but_last, words[-1]) if part)
 
 
 MAX_LISTED_CHOICES = 12  # maximum number of choices listed next to a suggestion
@@ -32,11 +37,13 @@ MAX_LISTED_CHOICES = 12  # maximum number of choices listed next to a suggestion
 def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
     """Return a one-line error for an unknown name, with the closest match and all choices if there are few."""
     nearest_name = find_nearest(word, choices)
-    hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
-    choices_text = (
-        "" if nearest_name and len(choices) > MAX_LISTED_CHOICES else f" (available: {', '.join(choices) or 'none'})"
-    )
-    return f"unknown {noun} {clean_line(word, 80)!r}{hint}{choices_text}"
+    message = f"unknown {noun} {clean_line(word, 80)!r}"
+    if nearest_name:
+        message += f"; did you mean {nearest_name!r}?"
+    if not nearest_name or len(choices) <= MAX_LISTED_CHOICES:
+        available = ", ".join(choices) or "none"
+        message += f" (available: {available})"
+    return message
 
 
 def format_quantity(value: float, unit: str, spec: str = "g") -> str:
@@ -49,8 +56,10 @@ def elide_middle(text: str, limit: int) -> str:
     """Shorten text to `limit` characters. Both ends are kept, because nested errors put their root cause last."""
     if len(text) <= limit:
         return text
-    head = (limit - 1) // 2
-    return f"{text[:head]}…{text[head + 1 - limit :]}"
+    kept_length = limit - 1  # the ellipsis takes one character
+    head_length = kept_length // 2
+    tail_length = kept_length - head_length
+    return f"{text[:head_length]}…{text[-tail_length:]}"
 
 
 def compact_units(text: str) -> str:
@@ -96,5 +105,8 @@ def format_utc_clock(wall: float) -> str:
 
 def format_table_head(*titles: str) -> list[str]:
     """Return the header and delimiter rows of a Markdown table. Titles may be empty."""
-    cells = "".join(f" {title} |" if title else " |" for title in titles)
-    return [f"|{cells}", "|" + " --- |" * len(titles)]
+    header = "|"
+    for title in titles:
+        header += f" {title} |" if title else " |"
+    delimiter = "|" + " --- |" * len(titles)
+    return [header, delimiter]

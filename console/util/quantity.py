@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 
 from .finite_number import parse_decimal
 
@@ -13,17 +14,21 @@ _SIZE_PATTERN = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([KMGTP]?)i?B?\s*", re.IGNOREC
 def parse_size(text: str | None) -> float | None:
     """Parse a size into bytes, or return None if the text is not a size."""
     match = _SIZE_PATTERN.fullmatch(text or "")
-    return None if match is None else float(match[1]) * _BYTES_BY_UNIT[match[2].upper()]
+    if match is None:
+        return None
+    number, unit = match.groups()
+    return float(number) * _BYTES_BY_UNIT[unit.upper()]
 
 
 def format_size(count: float) -> str:
     """Format a number of bytes with a binary unit, such as `1.5 GiB`."""
-    for unit in reversed(_BYTES_BY_UNIT):
-        if abs(count) >= _BYTES_BY_UNIT[unit] and unit:
-            return f"{count / _BYTES_BY_UNIT[unit]:.3g} {unit}iB"
+    for unit, unit_bytes in reversed(_BYTES_BY_UNIT.items()):
+        if unit and abs(count) >= unit_bytes:
+            return f"{count / unit_bytes:.3g} {unit}iB"
     return f"{count:.0f} B"
 
 
+# The size of each unit in seconds, in megabytes and in kbit/s, respectively.
 _TIME_FACTORS = {"ms": 0.001, "s": 1.0, "sec": 1.0, "m": 60.0, "min": 60.0, "h": 3600.0, "d": 86400.0, "\u00b5s": 1e-6}
 _SIZE_FACTORS = {
     "k": 1e-3,
@@ -69,13 +74,32 @@ def parse_quantity(text: str, unit: str) -> float:
         return parse_decimal(text)
     except ValueError:
         pass
+
     factors = _FACTORS_BY_UNIT.get(unit.split(" ")[0], {})
-    plain = text.strip().removesuffix("/s")
-    sign, plain = (-1, plain[1:]) if plain[:1] in ("-", "\N{MINUS SIGN}") else (1, plain.removeprefix("+"))
-    parts = [(number, _UNIT_SYNONYMS.get(word.lower(), word.lower())) for number, word in _QUANTITY_PART.findall(plain)]
-    if not parts or "".join(_QUANTITY_PART.split(plain)[::3]) or any(word not in factors for _, word in parts):
-        units_text = f"; accepted units: {', '.join(factors)}" if factors else ""
-        raise ValueError(
-            f"{text.strip() or 'nothing'} is not a finite number{f' of {unit}' if unit else ''}{units_text}"
-        )
-    return parse_decimal(str(sign * sum(float(number) * factors[word] for number, word in parts)))
+    sign, magnitude = _split_sign(text.strip().removesuffix("/s"))
+    parts = []  # `1m30s` has two
+    for number, written_unit in _QUANTITY_PART.findall(magnitude):
+        word = written_unit.lower()
+        parts.append((number, _UNIT_SYNONYMS.get(word, word)))
+
+    has_only_parts = bool(parts) and _QUANTITY_PART.sub("", magnitude) == ""
+    if not has_only_parts or any(word not in factors for _, word in parts):
+        raise ValueError(_describe_invalid_quantity(text, unit, factors))
+    total = sign * sum(float(number) * factors[word] for number, word in parts)
+    return parse_decimal(str(total))  # rejects a total that is too large
+
+
+def _split_sign(text: str) -> tuple[int, str]:
+    """Return the sign as 1 or -1, and the text without it."""
+    if text.startswith(("-", "\N{MINUS SIGN}")):
+        return -1, text[1:]
+    return 1, text.removeprefix("+")
+
+
+def _describe_invalid_quantity(text: str, unit: str, accepted_units: Collection[str]) -> str:
+    message = f"{text.strip() or 'nothing'} is not a finite number"
+    if unit:
+        message += f" of {unit}"
+    if accepted_units:
+        message += f"; accepted units: {', '.join(accepted_units)}"
+    return message

@@ -13,6 +13,8 @@ from msgspec import Struct
 from .secret_names import hide_tokens, is_secret_name
 
 REDACTED_TEXT = "[redacted]"
+_MAX_INDENT = 40  # characters that are searched backward for the start of a line
+_MAX_COUNT_DIGITS = 8  # a longer integer may be a secret
 _QUOTE_PATTERN = r"(?:%22|%27|[\\\"'`])"
 # An unquoted value ends at whitespace, or at a closing character or separator that is followed by a new token.
 _CLOSING_PATTERN = r"[\"'`,;&|)}\]>]"
@@ -62,8 +64,11 @@ _SECRET_LEADS = (
         _NAME_HINTS,
         has_name=True,
     ),
+    # A command-line option whose value is the next word: `--password VALUE`.
     _SecretLead(re.compile(r"(?<![\w.-])(--?[\w-]++)(?:[\"']?,?\s++)(?![\s-])"), _NAME_HINTS, has_name=True),
+    # An XML element: `<password>VALUE`.
     _SecretLead(re.compile(r"<([\w:.-]++)>(?=[^\s<])"), _NAME_HINTS, has_name=True),
+    # A keyword of Redis, SQL or .netrc, such as `IDENTIFIED BY VALUE`.
     _SecretLead(
         re.compile(
             r"(?i)(?<![\w-])(?:(?:requirepass|masterauth|identified\s{1,9}by|login\s{1,9}\S{1,64}\s{1,9}password)\s++"
@@ -71,6 +76,7 @@ _SECRET_LEADS = (
         ),
         ("pass", "masterauth", "identified"),
     ),
+    # An HTTP authentication scheme, unless the next word looks like prose.
     _SecretLead(
         re.compile(
             r"(?i)(?<![\w-])(?:bearer|basic|negotiate|apikey)(?>\s|%20|\+)++"
@@ -78,10 +84,12 @@ _SECRET_LEADS = (
         ),
         ("bearer", "basic", "negotiate", "apikey"),
     ),
+    # curl's `-u user:VALUE`.
     _SecretLead(
         re.compile(r"(?<!\S)[\"']?(?:-u|-U|--user|--proxy-user)[\"']?[,=]?\s*+[\"']?[^\s:\"'=]++:(?!\d++(?!\S))"),
         ("-u",),
     ),
+    # The short password option of a known client, such as `mysql -pVALUE`.
     _SecretLead(
         re.compile(
             r"(?i)(?<![\w-])(?:mysql\w*+|mariadb\w*+|mycli|sshpass|redis-cli|mongo\w*+|ldap\w++|docker login)"
@@ -102,10 +110,11 @@ def redact_shapes(text: str) -> str:
     """Replace everything that looks like a secret with `[redacted]`. The number of lines is preserved."""
     text = hide_tokens(_redact_key_blocks(text), REDACTED_TEXT)
     if "@" in text:
-        text = _ACCOUNT_PATTERN.sub(_redact_account, _URL_PATTERN.sub(_redact_url, text))
+        text = _URL_PATTERN.sub(_redact_url, text)
+        text = _ACCOUNT_PATTERN.sub(_redact_account, text)
     lowercase = text.lower()
     for lead in _SECRET_LEADS:
-        if any(part in lowercase for part in lead.hints):
+        if any(hint in lowercase for hint in lead.hints):
             text = _redact_after_lead(text, lead)
     return text
 
@@ -121,33 +130,42 @@ def redact_lines(part: str) -> str:
 
 
 def _redact_after_lead(text: str, lead: _SecretLead) -> str:
-    out: list[str] = []
-    position = at = 0
-    while match := lead.pattern.search(text, at):
-        at = match.end()
+    """Redact the value that follows each match of the lead's pattern."""
+    pieces: list[str] = []
+    copied_until = 0
+    search_from = 0
+    while match := lead.pattern.search(text, search_from):
+        search_from = match.end()
         name = match[1] if lead.has_name else ""
         if lead.has_name and not is_secret_name(name):
             continue
-        start, end = _find_value(text, at, whole_line=_is_whole_line_secret(name, text, match))
+        start, end = _find_value(text, match.end(), whole_line=_is_whole_line_secret(name, text, match))
         value = text[start:end]
         if value and not _HARMLESS_VALUE.fullmatch(value) and not _is_harmless_match(match, name, value):
-            out += text[position:start], redact_lines(value)
-            position = end
-        at = max(at, end)
-    return "".join((*out, text[position:]))
+            pieces += [text[copied_until:start], redact_lines(value)]
+            copied_until = end
+        search_from = max(search_from, end)
+    pieces.append(text[copied_until:])
+    return "".join(pieces)
 
 
 def _is_whole_line_secret(name: str, text: str, match: re.Match[str]) -> bool:
     """Return whether the value extends to the end of the line, as in some headers and in YAML's `name: value`."""
     if name.lower().endswith(("authorization", "cookie")):
         return True
-    return match[0].endswith(": ") and _LINE_INDENT.search(text, max(0, match.start() - 40), match.start()) is not None
+    if not match[0].endswith(": "):
+        return False
+    indent = _LINE_INDENT.search(text, max(0, match.start() - _MAX_INDENT), match.start())
+    return indent is not None
 
 
 def _is_harmless_match(match: re.Match[str], name: str, value: str) -> bool:
     """Return whether the match is a false positive, such as the count `tokens: 512` or the test result `PASS: 12`."""
-    number = value.replace(".", "", 1).isdecimal() and (len(value) < 9 or "." in value)
-    return (number and name.lower().endswith(("token", "tokens", "keys"))) or (name == "PASS" and "=" not in match[0])
+    is_number = value.replace(".", "", 1).isdecimal()
+    may_be_count = len(value) <= _MAX_COUNT_DIGITS or "." in value
+    if is_number and may_be_count and name.lower().endswith(("token", "tokens", "keys")):
+        return True
+    return name == "PASS" and "=" not in match[0]
 
 
 def _find_value(text: str, position: int, *, whole_line: bool) -> tuple[int, int]:
@@ -166,30 +184,50 @@ def _find_value(text: str, position: int, *, whole_line: bool) -> tuple[int, int
 
 def _find_closing_quote(text: str, start: int, opener: str) -> int:
     """Return the offset of the closing quote, escaped to the same depth as `opener`, or of the end of the line."""
-    line = text.find("\n", start)
-    line = len(text) if line < 0 else line
-    quote, depth = (opener, 0) if opener[0] == "%" else (opener[-1], len(opener) - 1)
-    at = text.find(quote, start, line)
-    while at >= 0:
-        slashes = 0
-        while text[at - slashes - 1] == "\\":
-            slashes += 1
-        if slashes == depth or (not depth and slashes % 2 == 0):
-            return max(start, at - slashes)
-        at = text.find(quote, at + 1, line)
-    return line
+    line_end = text.find("\n", start)
+    if line_end < 0:
+        line_end = len(text)
+    if opener.startswith("%"):  # a URL-encoded quote
+        quote = opener
+        opener_backslashes = 0
+    else:
+        quote = opener[-1]
+        opener_backslashes = len(opener) - 1
+
+    quote_at = text.find(quote, start, line_end)
+    while quote_at >= 0:
+        backslashes = 0
+        while text[quote_at - backslashes - 1] == "\\":
+            backslashes += 1
+        # After a plain opening quote, pairs of backslashes escape each other and not the quote.
+        closes_plain_quote = opener_backslashes == 0 and backslashes % 2 == 0
+        if backslashes == opener_backslashes or closes_plain_quote:
+            return max(start, quote_at - backslashes)
+        quote_at = text.find(quote, quote_at + 1, line_end)
+    return line_end
 
 
 def _redact_url(match: re.Match[str]) -> str:
     """Redact the credentials in `scheme://user:password@host`."""
-    user, at_sign, host = match[2].rpartition("@")  # use the last @, because a password may contain @ and /
-    first = re.split(r"[/?#]", match[2], maxsplit=1)[0]
-    port = first.rpartition(":")[2]
-    has_user = "@" in first or first.startswith(":") or (":" in first and not port.isdecimal() and "]" not in port)
-    # An SSH user name alone is not a secret, because the key is not part of the URL.
-    if not at_sign or not has_user or (match[1] in ("ssh", "sftp") and ":" not in user):
+    ssh_scheme, address = match.groups()  # other schemes are not part of the match
+    credentials, at_sign, host = address.rpartition("@")  # use the last @, because a password may contain @ and /
+    if not at_sign or not _starts_with_credentials(address):
         return match[0]
-    return f"{match[1]}://{REDACTED_TEXT}@{host}"
+    # An SSH user name alone is not a secret, because the key is not part of the URL.
+    if ssh_scheme and ":" not in credentials:
+        return match[0]
+    return f"{ssh_scheme}://{REDACTED_TEXT}@{host}"
+
+
+def _starts_with_credentials(address: str) -> bool:
+    """Return whether the part of a URL after `://` starts with credentials rather than with a host."""
+    authority = re.split(r"[/?#]", address, maxsplit=1)[0]
+    if "@" in authority or authority.startswith(":"):
+        return True
+    # A password that contains `/` ends the authority early. It then looks like a host with an invalid port.
+    _, colon, port = authority.rpartition(":")
+    is_ipv6_host = "]" in port
+    return bool(colon) and not port.isdecimal() and not is_ipv6_host
 
 
 def _redact_account(match: re.Match[str]) -> str:
@@ -207,34 +245,38 @@ def _redact_key_blocks(text: str) -> str:
     """Redact private key blocks. If the BEGIN marker is missing, redact the Base64 lines before the END marker."""
     if "PRIVATE KEY" not in text:
         return text
-    out: list[str] = []
-    position = 0
-    opened_at = -1
-    for mark in _KEY_BLOCK_MARKER.finditer(text):
-        private = "PRIVATE KEY" in mark[0]
-        if opened_at < 0 and mark[1] == "END" and private:
-            opened_at = _find_base64_start(text, position, mark.start())
-        elif opened_at < 0:
-            opened_at = mark.start() if mark[1] == "BEGIN" and private else -1
+    pieces: list[str] = []
+    copied_until = 0
+    block_start: int | None = None  # None outside a block
+    for marker in _KEY_BLOCK_MARKER.finditer(text):
+        keyword = marker[1]  # None for a quote or bracket, which ends a truncated block
+        if block_start is None:
+            if "PRIVATE KEY" not in marker[0]:
+                continue
+            if keyword == "BEGIN":
+                block_start = marker.start()
+            else:
+                block_start = _find_base64_start(text, copied_until, marker.start())
+        if keyword == "BEGIN":
             continue
-        if mark[1] == "BEGIN":
-            continue
-        end = mark.end() if mark[1] else mark.start()
-        out += text[position:opened_at], redact_lines(text[opened_at:end])
-        position = end
-        opened_at = -1
-    if opened_at >= 0:
-        out += text[position:opened_at], redact_lines(text[opened_at:])
-        position = len(text)
-    return "".join((*out, text[position:]))
+        block_end = marker.end() if keyword == "END" else marker.start()
+        pieces += [text[copied_until:block_start], redact_lines(text[block_start:block_end])]
+        copied_until = block_end
+        block_start = None
+
+    if block_start is None:
+        pieces.append(text[copied_until:])
+    else:
+        pieces += [text[copied_until:block_start], redact_lines(text[block_start:])]
+    return "".join(pieces)
 
 
 def _find_base64_start(text: str, first_index: int, end: int) -> int:
     """Return the offset of the first of the consecutive Base64 lines before `end`."""
-    at = end
-    while at > first_index:
-        line = max(first_index, text.rfind("\n", first_index, at - 1) + 1)
-        if not _BASE64_LINE.fullmatch(text[line:at].strip()):
+    start = end
+    while start > first_index:
+        line_start = max(first_index, text.rfind("\n", first_index, start - 1) + 1)
+        if not _BASE64_LINE.fullmatch(text[line_start:start].strip()):
             break
-        at = line
-    return at
+        start = line_start
+    return start

@@ -39,25 +39,24 @@ def clean_line(text: object, limit: int = 2000) -> str:
 
     All untrusted text must pass through this function before it is displayed.
     """
-    clean_text = redact_secrets(
-        strip_unprintable(redact_known_secrets(str(text)[: limit * 4 + _REDACTION_MARGIN], words=False))
-    ).translate(_SPACES_TO_BLANKS)
+    raw_text = str(text)[: limit * 4 + _REDACTION_MARGIN]  # extra input, because cleaning shortens the text
+    # Redact multi-word secrets first, because they may contain characters that are about to be stripped.
+    printable_text = strip_unprintable(redact_known_secrets(raw_text, words=False))
+    clean_text = redact_secrets(printable_text).translate(_SPACES_TO_BLANKS)
     return clean_text if len(clean_text) <= limit else clean_text[: limit - 1] + "…"
 
 
 def clean_block(text: object, limit: int = 20_000) -> str:
     """Apply `clean_line` to each line. Line breaks are preserved, so chunks of a text can be cleaned separately."""
-    return "\n".join(
-        clean_line(line) for line in redact_secrets(str(text)[: limit + _REDACTION_MARGIN])[:limit].split("\n")
-    )
+    redacted_text = redact_secrets(str(text)[: limit + _REDACTION_MARGIN])
+    lines = redacted_text[:limit].split("\n")
+    return "\n".join(clean_line(line) for line in lines)
 
 
 def clean_lines(lines: Iterable[str], limit: int) -> tuple[str, ...]:
     """Clean and truncate each line of a log. Multiline secrets, such as private keys, are also redacted."""
-    return tuple(
-        clean_line(line, limit)
-        for line in redact_secrets("\n".join(line.replace("\n", " ") for line in lines)).split("\n")
-    )
+    text = "\n".join(line.replace("\n", " ") for line in lines)
+    return tuple(clean_line(line, limit) for line in redact_secrets(text).split("\n"))
 
 
 class CleanStream:
@@ -117,11 +116,12 @@ def clean_structure(data: Any, max_length: int = 10_000_000) -> Any:
 
 
 def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
+    """Clean one value. `name` is the field or option that holds it, which may mark it as a secret."""
     if isinstance(data, str):
         is_short = len(data) + len(name) < MAX_CACHED_LENGTH
         if is_short:
             return _clean_field(data, name, max_length)
-        return _clean_field.__wrapped__(data, name, max_length)
+        return _clean_field.__wrapped__(data, name, max_length)  # bypasses the cache
     if data is None:
         return None
     if isinstance(data, (int, float)):
@@ -129,24 +129,39 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
     if depth > MAX_DEPTH:
         return None
     if isinstance(data, (dict, Mapping)):  # checking for dict first is faster and almost always sufficient
-        named = _find_value_name(data) if "value" in data or "Value" in data else ""
-        keys = tuple(data)
-        is_common = (
-            len(keys) <= MAX_CACHED_KEYS and {*map(type, keys)} == {str} and max(map(len, keys)) < MAX_CACHED_LENGTH
-        )
-        clean_keys = _clean_keys if is_common else _clean_keys.__wrapped__
-        cleaned_mapping = {}
-        for clean_key, (key, value) in zip(clean_keys(keys, max_length), data.items(), strict=True):
-            if type(value) in _NUMBER_TYPES and -COUNTERS_END < value < COUNTERS_END:
-                cleaned_mapping[clean_key] = value  # fast path: most values are such numbers
-            else:
-                value_name = named if key in _VALUE_KEYS else str(key)
-                cleaned_mapping[clean_key] = _clean_value(value, value_name, depth + 1, max_length)
-        return cleaned_mapping
+        return _clean_mapping(data, depth, max_length)
     if isinstance(data, (list, tuple)):
-        before = (name, *(v if isinstance(v, str) and v.startswith("--") else name for v in data))
-        return [_clean_value(v, n, depth + 1, max_length) for v, n in zip(data, before, strict=False)]
+        return _clean_sequence(data, name, depth, max_length)
     return data
+
+
+def _clean_mapping(data: Mapping[Any, Any], depth: int, max_length: int) -> dict[Any, Any]:
+    pair_name = _find_value_name(data) if "value" in data or "Value" in data else ""
+    keys = tuple(data)
+    is_cacheable = (
+        len(keys) <= MAX_CACHED_KEYS and set(map(type, keys)) == {str} and max(map(len, keys)) < MAX_CACHED_LENGTH
+    )
+    clean_keys = _clean_keys if is_cacheable else _clean_keys.__wrapped__
+
+    cleaned_mapping = {}
+    for clean_key, (key, value) in zip(clean_keys(keys, max_length), data.items(), strict=True):
+        if type(value) in _NUMBER_TYPES and -COUNTERS_END < value < COUNTERS_END:
+            cleaned_mapping[clean_key] = value  # fast path: most values are such numbers
+        else:
+            value_name = pair_name if key in _VALUE_KEYS else str(key)
+            cleaned_mapping[clean_key] = _clean_value(value, value_name, depth + 1, max_length)
+    return cleaned_mapping
+
+
+def _clean_sequence(items: Iterable[Any], name: str, depth: int, max_length: int) -> list[Any]:
+    """Clean each item. An item that follows an option, as in `["--password", "x"]`, takes the option's name."""
+    cleaned_items = []
+    item_name = name
+    for item in items:
+        cleaned_items.append(_clean_value(item, item_name, depth + 1, max_length))
+        is_option = isinstance(item, str) and item.startswith("--")
+        item_name = item if is_option else name
+    return cleaned_items
 
 
 _VALUE_KEYS = ("value", "Value")
@@ -161,8 +176,12 @@ def _clean_keys(keys: tuple[Any, ...], max_length: int) -> tuple[Any, ...]:
 
 @lru_cache(maxsize=8192)
 def _clean_field(text: str, name: str, max_length: int) -> str:
-    text = (text if text.isprintable() else strip_unprintable(text))[:max_length]
-    return (_redact_named_value(name, text) if name and _is_secret(name) else "") or redact_secrets(text)
+    text = strip_unprintable(text)[:max_length]
+    if name and _is_secret(name):
+        replacement = _redact_named_value(name, text)
+        if replacement:
+            return replacement
+    return redact_secrets(text)
 
 
 register_redaction_cache(_clean_keys.cache_clear)
@@ -171,7 +190,11 @@ register_redaction_cache(_clean_field.cache_clear)
 
 def _find_value_name(data: Mapping[Any, Any]) -> str:
     """Return the name from a pair such as `{"name": ..., "value": ...}`, or an empty string if there is none."""
-    return next((data[k] for k in ("name", "Name", "key", "Key") if isinstance(data.get(k), str)), "")
+    for key in ("name", "Name", "key", "Key"):
+        name = data.get(key)
+        if isinstance(name, str):
+            return name
+    return ""
 
 
 @lru_cache(maxsize=8192)

@@ -26,23 +26,29 @@ _MIN_LENGTH_BY_PREFIX = {
 
 
 def _build_branch(prefix: str, min_length: int) -> str:
+    """Return the pattern for tokens with this prefix. Prefixes that are common in text need a hexadecimal body."""
     body = "[0-9a-f]" if prefix in ("AC", "SK", "key-") else r"[\w.=~+/-]"
     return f"{re.escape(prefix)}{body}{{{min_length},}}+"
 
 
 # Shorter words skip the prefix comparison. The shortest JSON Web Token that the pattern matches has 11 characters.
 _MIN_TOKEN_LENGTH = min(11, *(len(prefix) + min_length for prefix, min_length in _MIN_LENGTH_BY_PREFIX.items()))
+_PREFIXES_LONGEST_FIRST = sorted(_MIN_LENGTH_BY_PREFIX, key=len, reverse=True)
 # Tokens start at a word boundary and are matched possessively, so each character is scanned a bounded number of times.
 TOKEN_PATTERN = re.compile(
     rf"(?<![A-Za-z0-9])(?=[\w.=~+/:-]{{{_MIN_TOKEN_LENGTH}}})(?:"
-    + "|".join(_build_branch(p, n) for p, n in sorted(_MIN_LENGTH_BY_PREFIX.items(), key=lambda item: -len(item[0])))
+    + "|".join(_build_branch(prefix, _MIN_LENGTH_BY_PREFIX[prefix]) for prefix in _PREFIXES_LONGEST_FIRST)
     + r"|eyJ[\w=-]{8,}+(?:\.[\w=-]*+){0,4}"  # a JSON Web Token, or other Base64-encoded text that starts with {"
     + r"|[0-9]{8,10}:[\w-]{30,}+)"  # a Telegram bot token
 )
 _MIN_RANDOM_LENGTH = 20  # minimum length of a token without a known prefix
 _UNBROKEN_RUN = re.compile(rf"(?<![A-Za-z0-9+/_=-])[A-Za-z0-9+/_-]{{{_MIN_RANDOM_LENGTH},}}+={{0,2}}+")
 _DIGEST_PREFIX = re.compile(r"(?i)(?:sha\d{1,3}|md5)[:-]$")  # precedes a digest, which is not a secret
+_MAX_DIGEST_PREFIX_LENGTH = 8
 _SPELLED_WORD = re.compile(r"[a-z]{3,}+")
+_MIN_LETTERS_PER_CASE = 3
+_MAX_SPELLED_SHARE = 0.5  # share of characters in lowercase words; 0.2 on average in random Base64
+_MIN_CHANGE_SHARE = 0.27  # share of characters whose class differs from the previous one; 0.55 in random Base64
 
 
 def _is_random(run: str) -> bool:
@@ -50,19 +56,21 @@ def _is_random(run: str) -> bool:
     parts = run.split("/")
     if sum(part.isalpha() and part.islower() for part in parts) > 1:  # a path, which may end in a token
         return any(_is_random(part) for part in parts)
-    kinds = "".join(_classify_character(c) for c in run if c.isalnum())
-    if len(run) < _MIN_RANDOM_LENGTH or min(kinds.count("u"), kinds.count("l"), 3 * kinds.count("d")) < 3:
+    classes = "".join(_classify_character(character) for character in run if character.isalnum())
+    if len(run) < _MIN_RANDOM_LENGTH or "d" not in classes:
+        return False
+    if min(classes.count("u"), classes.count("l")) < _MIN_LETTERS_PER_CASE:
         return False
     spelled_length = sum(len(word) for word in _SPELLED_WORD.findall(run))
-    changes = sum(a != b for a, b in pairwise(kinds))
-    return spelled_length < len(run) * 0.5 and changes > len(run) * 0.27  # random Base64: 0.2 and 0.55 on average
+    class_changes = sum(previous != current for previous, current in pairwise(classes))
+    return spelled_length < len(run) * _MAX_SPELLED_SHARE and class_changes > len(run) * _MIN_CHANGE_SHARE
 
 
 def hide_tokens(text: str, replacement: str) -> str:
     """Replace all access tokens in the text."""
 
     def redact_random(match: re.Match[str]) -> str:
-        before = text[max(0, match.start() - 8) : match.start()]
+        before = text[max(0, match.start() - _MAX_DIGEST_PREFIX_LENGTH) : match.start()]
         return replacement if _is_random(match[0]) and not _DIGEST_PREFIX.search(before) else match[0]
 
     return _UNBROKEN_RUN.sub(redact_random, TOKEN_PATTERN.sub(replacement, text))
@@ -101,6 +109,7 @@ _METADATA_WORDS = frozenset({
 })  # fmt: skip
 # The shell's working directory variables, and etcd's identifier for a new cluster.
 _HARMLESS_NAMES = frozenset(("PWD", "OLDPWD", "initial-cluster-token"))
+# Words that may follow a secret word, as in `token_prod`.
 _QUALIFIER_WORDS = frozenset(("value", "prod", "production", "dev", "test", "staging", "new", "old", "string"))
 # First words of names that hold a token count, such as `max_tokens`.
 _TOKEN_COUNT_WORDS = frozenset(("max", "min", "num", "input", "output", "prompt", "completion"))
@@ -114,21 +123,27 @@ _DROP_SEPARATORS = str.maketrans("", "", "_-. $")
 def is_secret_name(name: str) -> bool:
     """Return whether a variable, field, flag or header with this name holds a secret."""
     name = name[-MAX_NAME_LENGTH:]
-    words = [w.lower() for w in _WORD_PATTERN.findall(name)]
-    if (
-        not words
-        or words[-1] in _METADATA_WORDS
-        or name in _HARMLESS_NAMES
-        or (words[-1] == "tokens" and words[0] in _TOKEN_COUNT_WORDS)
-    ):
+    words = [word.lower() for word in _WORD_PATTERN.findall(name)]
+    if not words or name in _HARMLESS_NAMES:
         return False
+    last_word = words[-1]
+    is_token_count = last_word == "tokens" and words[0] in _TOKEN_COUNT_WORDS
+    if last_word in _METADATA_WORDS or is_token_count:
+        return False
+
     squashed_name = name.translate(_DROP_SEPARATORS).lower()
     if any(stem in squashed_name for stem in _SECRET_STEMS):
         return True
-    if words[-1] in ("key", "keys"):
-        before = words[-2] if len(words) > 1 else ""
-        return before in _SECRET_KEY_WORDS or (name.isupper() and before != "" and before not in _DATA_KEY_WORDS)
-    return words[-1] in _SECRET_WORDS or (words[-1] in _QUALIFIER_WORDS and not _SECRET_WORDS.isdisjoint(words[-2:]))
+
+    previous_word = words[-2] if len(words) > 1 else ""
+    if last_word in ("key", "keys"):
+        if previous_word in _SECRET_KEY_WORDS:
+            return True
+        # An environment variable such as `STRIPE_KEY` is a secret unless it names a data key.
+        return name.isupper() and previous_word != "" and previous_word not in _DATA_KEY_WORDS
+    if last_word in _QUALIFIER_WORDS:
+        return previous_word in _SECRET_WORDS
+    return last_word in _SECRET_WORDS
 
 
 def _classify_character(character: str) -> str:

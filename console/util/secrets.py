@@ -95,7 +95,9 @@ def redact_known_secrets_in(data: Any) -> Any:
         return redact_known_secrets(data)
     if isinstance(data, Mapping):
         return {redact_known_secrets_in(k): redact_known_secrets_in(v) for k, v in data.items()}
-    return [redact_known_secrets_in(v) for v in data] if isinstance(data, (list, tuple)) else data
+    if isinstance(data, (list, tuple)):
+        return [redact_known_secrets_in(item) for item in data]
+    return data
 
 
 def redact_secrets(text: str) -> str:
