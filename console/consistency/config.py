@@ -158,9 +158,10 @@ def remove_old_histories(database: Path, settings: RecordSettings) -> None:
         files = [path.stat() for path in folder.iterdir()]
         kept_bytes += sum(file.st_size for file in files)
         age_s = time.time() - max(file.st_mtime for file in [folder.stat(), *files])
-        if age_s > timedelta(days=settings.days).total_seconds() or (
-            kept_bytes > settings.total_megabytes * 1_000_000 and age_s > IN_USE_S
-        ):
+        is_expired = age_s > timedelta(days=settings.days).total_seconds()
+        is_over_size_limit = kept_bytes > settings.total_megabytes * 1_000_000
+        may_be_in_use = age_s <= IN_USE_S
+        if is_expired or (is_over_size_limit and not may_be_in_use):
             shutil.rmtree(folder)
 
 

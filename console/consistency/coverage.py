@@ -77,4 +77,5 @@ def _is_covered(fault: Sequence[Injection], served_stores: Collection[str]) -> b
 
 
 def _describe_fault(fault: Sequence[Injection]) -> str:
-    return f"{fault[0].kind} on {join_words(sorted(injection.component for injection in fault))}"
+    components = sorted(injection.component for injection in fault)
+    return f"{fault[0].kind} on {join_words(components)}"

@@ -42,8 +42,11 @@ START_MOMENT = -1  # before the first event
 HINT_BUDGET = 1_000_000  # search steps for finding an option that would make a history pass
 _UNEXPLAINED = (Verdict.VIOLATED, Verdict.UNKNOWN)
 _FUNCTIONS = (READ, *WORKLOAD_BY_WRITE_FUNCTION)
-_FUNCTION_BY_WORD = {colon + name: name for name in _FUNCTIONS for colon in ("", ":")}
-_OUTCOME_BY_WORD = {colon + outcome.value: outcome for outcome in OperationOutcome for colon in ("", ":")}
+# EDN keywords have a leading colon, so each word is accepted with and without one.
+_FUNCTION_BY_WORD = {name: name for name in _FUNCTIONS}
+_FUNCTION_BY_WORD |= {f":{name}": name for name in _FUNCTIONS}
+_OUTCOME_BY_WORD = {outcome.value: outcome for outcome in OperationOutcome}
+_OUTCOME_BY_WORD |= {f":{outcome.value}": outcome for outcome in OperationOutcome}
 _NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # names of the process that injects faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
 
@@ -53,7 +56,8 @@ class HistoryWriter:
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("wb")
-        self._index = self._process_count = 0
+        self._index = 0
+        self._process_count = 0
         self._process_by_client: dict[int | str, int] = {}
 
     def __enter__(self) -> Self:
@@ -67,7 +71,8 @@ class HistoryWriter:
         if operation.client not in self._process_by_client:
             self._process_by_client[operation.client] = self._process_count
             self._process_count += 1
-        self._write(operation, "invoke", operation.began, None if operation.function == "read" else operation.value)
+        value = None if operation.function == "read" else operation.value
+        self._write(operation, "invoke", operation.began, value)
 
     def add_completion(self, operation: Operation) -> None:
         """Write an operation's completion event. After an unknown outcome, its client gets a new process number."""
@@ -80,15 +85,18 @@ class HistoryWriter:
             "index": self._index,
             "time": round(time * NS_PER_S),
             "process": self._process_by_client[operation.client],
+            "type": kind,
+            "f": operation.function,
+            "value": value,
+            "client": operation.client,
         }
-        event |= {"type": kind, "f": operation.function, "value": value, "client": operation.client}
-        extras = {"key": operation.key, "node": operation.node or None, "found": operation.found or None}
-        self._file.write(
-            msgspec.json.encode(
-                event | {name: extra_value for name, extra_value in extras.items() if extra_value is not None}
-            )
-            + b"\n"
-        )
+        if operation.key is not None:
+            event["key"] = operation.key
+        if operation.node:
+            event["node"] = operation.node
+        if operation.found:
+            event["found"] = operation.found
+        self._file.write(msgspec.json.encode(event) + b"\n")
         self._file.flush()
         self._index += 1
 
@@ -122,9 +130,9 @@ class History:
         self._times = array("d")  # the time of each event
         self._origin_ns: float | None = None
         self._item_count = 0
-        self._open_invocations: dict[int | str, tuple[int, _Event]] = {}
+        self._open_invocations: dict[int | str, tuple[int, _Event]] = {}  # (event number, event) by process
         self._interned_names: dict[int | str | None, Any] = {}  # interned to save memory
-        self._has_keyed_read = False
+        self._has_keyed_read = False  # some read is invoked with [key, null]
         self._may_have_keys = False  # all values are pairs, which may or may not be [key, value]
         self._has_late_value = False  # some write has its value only in its completion event
         self._mismatch: Mismatch | None = None  # the first event that does not fit the model
@@ -137,7 +145,8 @@ class History:
                 raise HistoryError(f"invalid text encoding ({error}); save it as UTF-8") from error
         if self._workload.has_key_ranges:
             self._split_keys()
-        self._check_reads(self._check_writes())
+        workload_by_key = self._check_writes()
+        self._check_reads(workload_by_key)
         self._has_times = len(self._times) == len(self._lines)
         if self._has_times and any(later_time < earlier_time for earlier_time, later_time in pairwise(self._times)):
             self._order_by_time()
@@ -165,26 +174,10 @@ class History:
         self, operations: list[Operation], initial: Any, budget: int = DEFAULT_BUDGET, *, may_overdraw: bool = False
     ) -> Analysis:
         """Check the operations. An `initial` value is treated as a write to each register before the first event."""
-        starts = []
-        if initial is not None:
-            keys = {operation.key for operation in operations} - {
-                operation.key for operation in operations if operation.function == "add"
-            }
-            starts = [
-                Operation(
-                    "",
-                    function="write",
-                    value=initial,
-                    outcome=OperationOutcome.DONE,
-                    began=START_MOMENT,
-                    ended=START_MOMENT,
-                    key=key,
-                )
-                for key in keys
-            ]
-        analysis = check_history([*operations, *starts], self._model, budget, self._format_times, may_overdraw)
+        initial_writes = [] if initial is None else _build_initial_writes(operations, initial)
+        analysis = check_history([*operations, *initial_writes], self._model, budget, self._format_times, may_overdraw)
         evidence = tuple(operation for operation in analysis.evidence if operation.began != START_MOMENT)
-        return replace(analysis, evidence=evidence, checked=analysis.checked - len(starts))
+        return replace(analysis, evidence=evidence, checked=analysis.checked - len(initial_writes))
 
     def _refuse_other_model(self) -> None:
         mismatch = self._mismatch or self._find_unnamed_write() or find_shape_mismatch(self.operations)
@@ -200,16 +193,13 @@ class History:
 
     def _find_unnamed_write(self) -> Mismatch | None:
         """Find an incomplete write whose value is unknown, in a history that records values only on completion."""
-        if self._has_late_value:
-            for operation in self.operations:
-                if (
-                    operation.function != "read"
-                    and operation.value is None
-                    and operation.outcome is OperationOutcome.UNKNOWN
-                ):
-                    return Mismatch(
-                        operation.began, f"the value and outcome of this {operation.function} are both unknown"
-                    )
+        if not self._has_late_value:
+            return None
+        for operation in self.operations:
+            is_unknown_write = operation.function != "read" and operation.outcome is OperationOutcome.UNKNOWN
+            if is_unknown_write and operation.value is None:
+                reason = f"the value and outcome of this {operation.function} are both unknown"
+                return Mismatch(operation.began, reason)
         return None
 
     def _suggest_overdraft(self) -> str | None:
@@ -222,11 +212,13 @@ class History:
 
         Raises HistoryError if the history proves that the register did not start empty.
         """
-        of_key = [operation for operation in self.operations if operation.key == analysis.evidence[0].key]
-        if self._model is Model.SET or any(operation.function == "add" for operation in of_key):
+        key_operations = [operation for operation in self.operations if operation.key == analysis.evidence[0].key]
+        if self._model is Model.SET or any(operation.function == "add" for operation in key_operations):
             return None
-        for value in dict.fromkeys([*list_seen_values(of_key)[:1], *list_seen_values(analysis.evidence)]):
-            if value is None or self._check(of_key, value, HINT_BUDGET).verdict in _UNEXPLAINED:
+        # Try the first value that was observed on the key, then the values in the evidence.
+        candidates = [*list_seen_values(key_operations)[:1], *list_seen_values(analysis.evidence)]
+        for value in dict.fromkeys(candidates):
+            if value is None or self._check(key_operations, value, HINT_BUDGET).verdict in _UNEXPLAINED:
                 continue
             value_text = clean_line(json.dumps(value), MAX_SHOWN_LENGTH)
             option = f"--initial {shlex.quote(value_text)}"
@@ -238,7 +230,9 @@ class History:
 
     def locate(self, moment: float) -> tuple[int, float | None]:
         """Return the line number of an operation's `began` or `ended` event, and its time in seconds if known."""
-        return self._lines[int(moment)], self._times[int(moment)] if self._has_times else None
+        line = self._lines[int(moment)]
+        seconds = self._times[int(moment)] if self._has_times else None
+        return line, seconds
 
     def _format_times(self, moments: Collection[float]) -> dict[float, str]:
         events = [moment for moment in moments if moment != START_MOMENT]
@@ -259,8 +253,12 @@ class History:
             try:
                 self._add_event(line, data)
             except ValueError as error:
-                number = f", event {len(self._lines)}" if self._lines[-2:-1] == self._lines[-1:] else ""
-                raise HistoryError(f"line {line}{number}: {clean_line(error, 200)}") from error
+                place = f"line {line}"
+                shares_line = len(self._lines) > 1 and self._lines[-2] == line
+                if shares_line:
+                    place += f", event {len(self._lines)}"
+                raise HistoryError(f"{place}: {clean_line(error, 200)}") from error
+        # An operation that never completed has an unknown outcome.
         for began, invocation in self._open_invocations.values():
             self._add_operation(began, invocation, began, invocation, OperationOutcome.UNKNOWN)
 
@@ -269,6 +267,7 @@ class History:
         self._lines.append(line)
         HISTORY_FILE.check_count(number + 1, "events")
         if type(data) is dict and data.get("process") in _NEMESIS_NAMES:
+            # The event is not checked, but it needs a time to keep `_times` aligned with `_lines`.
             if len(self._times) == number:
                 self._times.append(self._times[-1] if number else float("-inf"))
             return
@@ -283,20 +282,28 @@ class History:
         event.f = _FUNCTION_BY_WORD[event.f]
         event.value = self._freeze(event.value)
         if event.type in ("invoke", ":invoke"):
-            if event.process in self._open_invocations:
-                earlier_place = self.name_place(self._open_invocations[event.process][0])
-                raise ValueError(
-                    f"process {event.process} invokes an operation while the one from {earlier_place} is still pending"
-                )
-            if event.f == "cas" and not is_pair(event.value):
-                raise ValueError("a cas value must be [expected, new]")
-            self._open_invocations[event.process] = number, event
-        elif event.type not in _OUTCOME_BY_WORD:
-            raise ValueError(f"type is {event.type[:40]!r}; it must be invoke, ok, fail or info")
-        elif event.process not in self._open_invocations or self._open_invocations[event.process][1].f != event.f:
-            raise ValueError(f"process {event.process} completes a {event.f} that it never invoked")
+            self._add_invocation(number, event)
         else:
-            self._add_operation(*self._open_invocations.pop(event.process), number, event, _OUTCOME_BY_WORD[event.type])
+            self._add_completion(number, event)
+
+    def _add_invocation(self, number: int, event: _Event) -> None:
+        if event.process in self._open_invocations:
+            earlier_number, _ = self._open_invocations[event.process]
+            earlier_place = self.name_place(earlier_number)
+            raise ValueError(
+                f"process {event.process} invokes an operation while the one from {earlier_place} is still pending"
+            )
+        if event.f == "cas" and not is_pair(event.value):
+            raise ValueError("a cas value must be [expected, new]")
+        self._open_invocations[event.process] = number, event
+
+    def _add_completion(self, number: int, event: _Event) -> None:
+        if event.type not in _OUTCOME_BY_WORD:
+            raise ValueError(f"type is {event.type[:40]!r}; it must be invoke, ok, fail or info")
+        began, invocation = self._open_invocations.pop(event.process, (0, None))
+        if invocation is None or invocation.f != event.f:
+            raise ValueError(f"process {event.process} completes a {event.f} that it never invoked")
+        self._add_operation(began, invocation, number, event, _OUTCOME_BY_WORD[event.type])
 
     def _add_time(self, time_ns: float) -> None:
         if not abs(time_ns) < 2**64:
@@ -311,23 +318,26 @@ class History:
         function = invocation.f
         value = invocation.value
         found_values = ()
-        share = self._interned_names.setdefault
+        intern = self._interned_names.setdefault
         if self._mismatch is None and (reason := describe_event_mismatch(function, value, completion.value, outcome)):
             self._mismatch = Mismatch(began, reason)
         if function == "read":
-            self._has_keyed_read = self._has_keyed_read or (is_pair(value) and value[1] is None)
+            if is_pair(value) and value[1] is None:
+                self._has_keyed_read = True
             value = completion.value if outcome is OperationOutcome.DONE else None
         elif value is None and outcome is OperationOutcome.DONE:
             value = completion.value
-            self._has_late_value = self._has_late_value or value is not None
+            if value is not None:
+                self._has_late_value = True
         elif function == "cas" and outcome is OperationOutcome.NOT_DONE and completion.found is not None:
             found_values = self._freeze(completion.found)
             if type(found_values) is not tuple or len(found_values) > 1:
                 raise ValueError("found must be a list with the single value that the cas observed")
+
         client = invocation.client if type(invocation.client) in (int, str) else invocation.process
         key = completion.key if invocation.key is None else invocation.key
         node = completion.node or invocation.node
-        node = share(node, node) if type(node) is str else ""
+        node = intern(node, node) if type(node) is str else ""
         self.operations.append(
             Operation(
                 client=client,
@@ -336,7 +346,7 @@ class History:
                 outcome=outcome,
                 began=began,
                 ended=end_index,
-                key=share(key, key),
+                key=intern(key, key),
                 node=node,
                 found=found_values,
             )
@@ -365,16 +375,16 @@ class History:
         for operation in self.operations:
             if operation.function == "read" and operation.outcome is not OperationOutcome.DONE:
                 continue
-            if (
-                operation.key is not None
-                or not is_pair(operation.value)
-                or not isinstance(operation.value[0], int | str)
-            ):
+            if operation.key is not None or not is_pair(operation.value):
                 return
-            if operation.function == "cas" and not is_pair(operation.value[1]):
+            key, value = operation.value
+            if not isinstance(key, int | str):
                 return
-            is_keyed_read = operation.function == "read" and isinstance(operation.value[1], tuple | None)
-            is_certain = is_certain or is_keyed_read or operation.function == "cas"
+            if operation.function == "cas" and not is_pair(value):
+                return
+            is_keyed_read = operation.function == "read" and isinstance(value, tuple | None)
+            if is_keyed_read or operation.function == "cas":
+                is_certain = True
         if is_certain:
             self.operations = [_split_key(operation) for operation in self.operations]
         self._may_have_keys = not is_certain
@@ -423,10 +433,11 @@ class History:
                 raise HistoryError(f"{self.name_place(mismatch.moment)}: {mismatch.reason}")
 
     def _order_by_time(self) -> None:
+        """Renumber the events in timestamp order. At equal times, invocations come before completions."""
         times = self._times
-        ends = {operation.ended for operation in self.operations if operation.ended != operation.began}
-        order = sorted(range(len(times)), key=lambda number: (times[number], number in ends))
-        ranks = array("q", bytes(8 * len(order)))
+        completions = {operation.ended for operation in self.operations if operation.ended != operation.began}
+        order = sorted(range(len(times)), key=lambda number: (times[number], number in completions))
+        ranks = array("q", [0]) * len(order)  # the new number of each event
         for rank, number in enumerate(order):
             ranks[number] = rank
         for index, operation in enumerate(self.operations):
@@ -437,6 +448,24 @@ class History:
             self.operations[index] = replace(operation, began=began, ended=end_rank)
         self._lines = array("q", (self._lines[n] for n in order))
         self._times = array("d", (times[n] for n in order))
+
+
+def _build_initial_writes(operations: list[Operation], value: Any) -> list[Operation]:
+    """Return a write of `value` before the first event, for each key that is not a set."""
+    all_keys = {operation.key for operation in operations}
+    set_keys = {operation.key for operation in operations if operation.function == "add"}
+    return [
+        Operation(
+            client="",
+            function="write",
+            value=value,
+            outcome=OperationOutcome.DONE,
+            began=START_MOMENT,
+            ended=START_MOMENT,
+            key=key,
+        )
+        for key in all_keys - set_keys
+    ]
 
 
 def _split_key(operation: Operation) -> Operation:

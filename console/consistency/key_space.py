@@ -85,16 +85,17 @@ class KeySpace:
             await self.sql.check_reach()
         else:
             await self._check_reach()
-        await add_keys(self._db, config.lab, config.run, 0 if self.sql else config.parts, config.cluster_id)
+        raw_parts = 0 if self.sql else config.parts
+        await add_keys(self._db, config.lab, config.run, raw_parts, config.cluster_id)
 
     def hold_lab(self, stop: Callable[[], None]) -> contextlib.AbstractAsyncContextManager[None]:
         """Prevent a scratch lab from being rebuilt or removed during a block, and call `stop` if that is requested."""
 
-        def give_way() -> None:
+        def stop_for_teardown() -> None:
             self._is_lab_ending = True
             stop()
 
-        return use_lab(self._config.project, give_way)
+        return use_lab(self._config.project, stop_for_teardown)
 
     async def create(self, workloads: Sequence[Workload] = ()) -> None:
         """Split the key ranges, and try to give each store a leader. Raises PlatformError."""
@@ -123,9 +124,8 @@ class KeySpace:
             await asyncio.sleep(SPREAD_PERIOD_S)
             with contextlib.suppress(TimeoutError, PlatformError, StorageError):
                 async with asyncio.timeout(SPREAD_TIMEOUT_S):
-                    faults = [
-                        injection for injection in await journal.list_live() if injection.kind not in BACKGROUND_KINDS
-                    ]
+                    injections = await journal.list_live()
+                    faults = [injection for injection in injections if injection.kind not in BACKGROUND_KINDS]
                     if any(not injection.state.undone for injection in faults):
                         self.unled = ()  # Missing leaders are caused by the fault, and could reveal a hidden one.
                     elif await self._note_stores_without_leader():
@@ -159,30 +159,34 @@ class KeySpace:
         except keys.RemovalError as error:
             if config.simulated_at:
                 return
-            what, pronoun = (f"database {format_database(config.run)}", "it") if self.sql else ("keys", "them")
-            raise KeysRemainError(
-                f"its {what} may remain ({error}); `chaos-console revert` removes {pronoun}"
-            ) from error
+            if self.sql:
+                database = format_database(config.run)
+                message = f"its database {database} may remain ({error}); `chaos-console revert` removes it"
+            else:
+                message = f"its keys may remain ({error}); `chaos-console revert` removes them"
+            raise KeysRemainError(message) from error
 
     async def _find_endpoint(self, store: int) -> Endpoint:
         if store not in self._rows:
-            await self._list_serving()
+            await self._list_serving()  # refreshes `_rows`
         row = self._rows.get(store)
         instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
-        instance = next((c for c in instances if row and c.service == row["component"]), None)
-        if row is not None and instance is None:
-            instance = await self._lab.find_added_store(row["addr"])
-        if row is None or instance is None:
-            raise PlatformError(f"no container found for store {row['addr'] if row else store}")
-        return await open_store_endpoint(self._lab, instance, row["addr"])
+        if row is None:
+            raise PlatformError(f"no container found for store {store}")
+        for instance in instances:
+            if instance.service == row["component"]:
+                return await open_store_endpoint(self._lab, instance, row["addr"])
+        added_instance = await self._lab.find_added_store(row["addr"])
+        if added_instance is None:
+            raise PlatformError(f"no container found for store {row['addr']}")
+        return await open_store_endpoint(self._lab, added_instance, row["addr"])
 
     async def _list_serving(self) -> list[int]:
         """Return the IDs of the running stores that can be leaders."""
         instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
-        running = {c.service for c in instances if c.running and not c.paused}
-        rows = [
-            row for row in await self._lab.pd_queries.list_stores() if row["state"] != "Tombstone" and not row["engine"]
-        ]
+        running = {instance.service for instance in instances if instance.running and not instance.paused}
+        all_rows = await self._lab.pd_queries.list_stores()
+        rows = [row for row in all_rows if row["state"] != "Tombstone" and not row["engine"]]
         self._rows |= {row["id"]: row for row in rows}
         return sorted(row["id"] for row in rows if row["state"] == "Up" and row["component"] in running)
 
@@ -199,7 +203,10 @@ class KeySpace:
             except PlatformError as error:
                 raise PlatformError(f"a store is unreachable: {error}{self._suggest_remedy(error)}") from error
         deadline = read_loop_time() + REACH_TIMEOUT_S
-        while (result := await self._raw_client.get(keys.format_range_start(0))).outcome is not OperationOutcome.DONE:
+        while True:
+            result = await self._raw_client.get(keys.format_range_start(0))
+            if result.outcome is OperationOutcome.DONE:
+                return
             if read_loop_time() > deadline:
                 raise PlatformError(f"the stores do not serve API V1 raw reads ({result.error})")
             await asyncio.sleep(keys.RETRY_S)

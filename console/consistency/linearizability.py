@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from console.model.consistency import Operation, OperationOutcome
 
-from .search import NO_VALUE, StepBudget, find_effect, search_contradiction
+from .search import NO_VALUE, StepBudget, find_effect, get_new_value, search_contradiction
 from .violation import Violation, blame_source, format_value
 
 _GET_BEGAN = attrgetter("began")
@@ -39,52 +39,49 @@ def check_register(operations: list[Operation], budget: StepBudget) -> Violation
     readers: dict[Any, list[Operation]] = {}
     is_unique = True
     for operation in operations:
-        saw, left = find_effect(operation)
-        if left is not NO_VALUE:
-            is_unique = is_unique and left is not None and left not in writers
-            writers[left] = operation
+        saw, new_value = find_effect(operation)
+        if new_value is not NO_VALUE:
+            if new_value is None or new_value in writers:  # None repeats the initial value
+                is_unique = False
+            writers[new_value] = operation
         elif saw is not NO_VALUE and operation.outcome is not OperationOutcome.UNKNOWN:
             readers.setdefault(saw, []).append(operation)
+
     for operation in operations:
         saw = find_effect(operation).saw
-        if (
-            saw is not NO_VALUE
-            and saw is not None
-            and saw not in writers
-            and operation.outcome is not OperationOutcome.UNKNOWN
-        ):
+        needs_writer = saw is not NO_VALUE and saw is not None
+        if needs_writer and saw not in writers and operation.outcome is not OperationOutcome.UNKNOWN:
             return _blame_missing_write(operation, operations)
+
     if is_unique:
         return _Chains(operations, writers, readers).find_violation()
     evidence = search_contradiction(operations, budget)
-    if not evidence:
-        return None
+    return _blame_contradiction(evidence) if evidence else None
+
+
+def _blame_contradiction(evidence: list[Operation]) -> Violation:
+    """Build the violation for the result of `search_contradiction`."""
     culprit = evidence[0]
     conflicting_operations = sorted(evidence[1:], key=_find_end)
     saw = find_effect(culprit).saw
-    objection = f"no write of {format_value(saw)} fits {'in between' if conflicting_operations else 'before'}"
-    if (
-        len(conflicting_operations) > 1
-        or any(operation.ended >= culprit.began for operation in conflicting_operations)
-        or saw is None
-    ):
+    overlaps_culprit = any(operation.ended >= culprit.began for operation in conflicting_operations)
+    if len(conflicting_operations) > 1 or overlaps_culprit or saw is None:
         objection = "no write order explains that"
+    elif conflicting_operations:
+        objection = f"no write of {format_value(saw)} fits in between"
+    else:
+        objection = f"no write of {format_value(saw)} fits before"
     return Violation(culprit, conflicting_operations, objection=objection)
 
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> Violation:
+    """Build the violation for an observed value that was never written, citing a failed write of it if one exists."""
     saw = find_effect(reader).saw
-    writes = (
-        operation
-        for operation in operations
-        if operation.function != "read" and operation.outcome is OperationOutcome.NOT_DONE
-    )
-    refused_writes = (
-        operation
-        for operation in writes
-        if (operation.value[1] if operation.function == "cas" else operation.value) == saw
-    )
-    return blame_source(reader, next(refused_writes, None))
+    for operation in operations:
+        is_failed_write = operation.function != "read" and operation.outcome is OperationOutcome.NOT_DONE
+        if is_failed_write and get_new_value(operation) == saw:
+            return blame_source(reader, operation)
+    return blame_source(reader, None)
 
 
 class _Chains:
@@ -96,7 +93,7 @@ class _Chains:
         self._operations = operations
         self._writers = writers
         self._readers = readers
-        self._heads: list[Any] = [None]
+        self._heads: list[Any] = [None]  # the first chain starts with the empty register
         self._swaps: dict[Any, Operation] = {}  # keyed by the value that each swap replaced
         self._zones: list[_Zone] = []
 
@@ -104,6 +101,7 @@ class _Chains:
         return self._link_swaps() or self._measure_zones() or self._compare_zones()
 
     def _link_swaps(self) -> Violation | None:
+        """Link each swap to the value that it replaced. Return a violation if two swaps replaced the same value."""
         # An unknown write took effect if its value was observed, including by a proven swap. Others are ignored.
         proven_values = [value for value, writer in self._writers.items() if self._is_proven(value, writer)]
         for value in proven_values:  # the list grows during iteration
@@ -115,10 +113,11 @@ class _Chains:
             source = self._writers.get(replaced_value)
             if replaced_value is not None and source is None:
                 return _blame_missing_write(writer, self._operations)
-            if (rival := self._swaps.setdefault(replaced_value, writer)) is not writer:
+            rival = self._swaps.setdefault(replaced_value, writer)
+            if rival is not writer:
                 first, second = sorted((rival, writer), key=_GET_BEGAN)
-                proofs = [read for operation in (first, second) for read in self._list_proof(operation)]
-                return Violation(second, [first], [*filter(None, [source]), *proofs])
+                sources = [source] if source else []
+                return Violation(second, [first], [*sources, *self._list_proof(first), *self._list_proof(second)])
             if source and not self._is_proven(replaced_value, source):
                 proven_values.append(replaced_value)
         return None
@@ -127,7 +126,10 @@ class _Chains:
         return writer.outcome is OperationOutcome.DONE or value in self._readers
 
     def _list_proof(self, swap: Operation) -> list[Operation]:
-        return self._readers.get(swap.value[1], [])[:1] if swap.outcome is OperationOutcome.UNKNOWN else []
+        """Return the first read of a swap's value, if the swap's own outcome does not prove that it took effect."""
+        if swap.outcome is not OperationOutcome.UNKNOWN:
+            return []
+        return self._readers.get(swap.value[1], [])[:1]
 
     def _list_steps(self, value: Any) -> Iterator[Sequence[Operation]]:
         """Yield a chain's steps in order. Reads of the same value form one step, since they are unordered."""
@@ -184,8 +186,8 @@ class _Chains:
 
 def _blame_order(earlier_operation: Operation, later_operation: Operation, writers: dict[Any, Operation]) -> Violation:
     """Build the violation for two operations whose real-time order contradicts their order in the chain."""
-    saw, left = find_effect(earlier_operation)
-    if saw is NO_VALUE or left == find_effect(later_operation).saw:
+    saw, new_value = find_effect(earlier_operation)
+    if saw is NO_VALUE or new_value == find_effect(later_operation).saw:
         return blame_source(later_operation, earlier_operation)
     sources = (writers.get(find_effect(operation).saw) for operation in (earlier_operation, later_operation))
     return Violation(earlier_operation, [later_operation], [operation for operation in sources if operation])
@@ -196,22 +198,21 @@ def _blame_overlap(
 ) -> Violation:
     """Build the violation for two chains that must each precede the other."""
     replacing_write = min(newer, key=_find_end)
-    stale = min((operation for operation in older if operation.began > replacing_write.ended), key=_GET_BEGAN)
-    following_operation = min(
-        (operation for operation in newer if operation.began > older_end),
-        key=lambda each: (each is not replacing_write, each.began),
-    )
+    older_after_write = [operation for operation in older if operation.began > replacing_write.ended]
+    stale = min(older_after_write, key=_GET_BEGAN)
+    # This operation shows that the newer chain follows the older one. Prefer the write, to keep the evidence short.
+    newer_after_older = [operation for operation in newer if operation.began > older_end]
+    following_operation = min(newer_after_older, key=lambda each: (each is not replacing_write, each.began))
     preceding_operations = [operation for operation in older if _find_end(operation) < following_operation.began]
-    sources = [
-        writers[saw]
-        for operation in (stale, replacing_write, following_operation)
-        if (saw := find_effect(operation).saw) in writers
-    ]
-    context = (
-        sources
-        if any(operation in sources for operation in preceding_operations)
-        else sources + preceding_operations[-1:]
-    )
+
+    context = []
+    for operation in (stale, replacing_write, following_operation):
+        saw = find_effect(operation).saw
+        if saw in writers:
+            context.append(writers[saw])
+    if preceding_operations and not any(operation in context for operation in preceding_operations):
+        context.append(preceding_operations[-1])
+
     if following_operation.began > stale.ended:
         return Violation(following_operation, [replacing_write, stale], context)
     return Violation(stale, [replacing_write], [*context, following_operation])

@@ -11,9 +11,10 @@ from typing import Any, NamedTuple
 
 from console.model.consistency import Operation, OperationOutcome
 
-from .search import NO_VALUE, find_effect
+from .search import NO_VALUE, find_effect, get_new_value
 
-_STEP_NAMES = frozenset(colon + name for colon in ("", ":") for name in ("r", "w", "read", "write", "append"))
+# The names of transaction steps, as JSON strings and as EDN keywords.
+_STEP_NAMES = frozenset(("r", "w", "read", "write", "append", ":r", ":w", ":read", ":write", ":append"))
 
 
 class FrozenMap(tuple[tuple[str, Any], ...]):
@@ -42,29 +43,23 @@ def describe_event_mismatch(
         return f"this {function} contains transaction steps"
     if invoke_value is None:
         return None
+    is_done = outcome is OperationOutcome.DONE
     if function != "read":
-        is_changed = (
-            outcome is OperationOutcome.DONE
-            and isinstance(completion_value, tuple)
-            and completion_value != invoke_value
-        )
-        return f"this {function} has different invocation and completion values" if is_changed else None
+        if is_done and isinstance(completion_value, tuple) and completion_value != invoke_value:
+            return f"this {function} has different invocation and completion values"
+        return None
     if is_pair(invoke_value) and invoke_value[1] is None:
         has_same_key = is_pair(completion_value) and completion_value[0] == invoke_value[0]
-        return (
-            None
-            if has_same_key or outcome is not OperationOutcome.DONE
-            else "this read does not return its [key, value]"
-        )
-    # Some tools copy a read's result into its invocation.
-    return (
-        None
-        if outcome is OperationOutcome.DONE and invoke_value == completion_value
-        else "this read is invoked with an argument"
-    )
+        if is_done and not has_same_key:
+            return "this read does not return its [key, value]"
+        return None
+    if is_done and invoke_value == completion_value:  # Some tools copy a read's result into its invocation.
+        return None
+    return "this read is invoked with an argument"
 
 
 def _are_steps(value: Any) -> bool:
+    """Return whether a value is a list of transaction steps, each `[function, key, value]`."""
     if type(value) is not tuple or not value:
         return False
     return all(type(step) is tuple and len(step) == 3 and step[0] in _STEP_NAMES for step in value)
@@ -78,18 +73,23 @@ def find_shape_mismatch(operations: Sequence[Operation]) -> Mismatch | None:
     """
     set_keys = {operation.key for operation in operations if operation.function == "add"}
     writes = [operation for operation in operations if operation.function != "read"]
-    written_values = [operation.value[1] if operation.function == "cas" else operation.value for operation in writes]
-    if len({tuple(dict(value)) for value in written_values if isinstance(value, FrozenMap)}) > 1 and not set_keys:
+    written_values = [get_new_value(write) for write in writes]
+    map_key_sets = {tuple(dict(value)) for value in written_values if isinstance(value, FrozenMap)}
+    if len(map_key_sets) > 1 and not set_keys:
         return Mismatch(writes[0].began, "the writes are maps with different keys, which suggests multiple registers")
-    shapes = {_name_shape(value) for value in written_values if value is not None}
-    mismatch = None
+
+    written_shapes = {_name_shape(value) for value in written_values if value is not None}
+    first_mismatch = None
     for read in operations:
         for value in _list_read_values(read, is_set=read.key in set_keys):
             shape = _name_shape(value)
-            if shape in shapes or not (shapes or isinstance(value, tuple)):
+            if shape in written_shapes:
                 return None
-            mismatch = mismatch or Mismatch(read.ended, _describe_shape_mismatch(shape, has_writes=bool(writes)))
-    return mismatch
+            if not written_shapes and not isinstance(value, tuple):  # may be the register's initial value
+                return None
+            if first_mismatch is None:
+                first_mismatch = Mismatch(read.ended, _describe_shape_mismatch(shape, has_writes=bool(writes)))
+    return first_mismatch
 
 
 def _list_read_values(operation: Operation, *, is_set: bool) -> Iterator[Any]:
@@ -116,10 +116,8 @@ def _describe_shape_mismatch(shape: str, *, has_writes: bool) -> str:
 
 def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
     """Return the distinct register values that these operations definitely observed, in completion order."""
-    certain = sorted(
-        (operation for operation in operations if operation.outcome is not OperationOutcome.UNKNOWN),
-        key=lambda each: each.ended,
-    )
+    certain = [operation for operation in operations if operation.outcome is not OperationOutcome.UNKNOWN]
+    certain.sort(key=lambda operation: operation.ended)
     seen_values = (find_effect(operation).saw for operation in certain)
     return list(dict.fromkeys(value for value in seen_values if value is not NO_VALUE))
 
@@ -127,9 +125,9 @@ def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
 def was_there_before(value: Any, operations: Sequence[Operation]) -> bool:
     """Return whether a value that no client tried to write was observed before any write had completed."""
     writes = [operation for operation in operations if operation.function != "read"]
-    if any((operation.value[1] if operation.function == "cas" else operation.value) == value for operation in writes):
+    if any(get_new_value(write) == value for write in writes):
         return False
-    first_end = min(
-        (operation.ended for operation in writes if operation.outcome is OperationOutcome.DONE), default=float("inf")
-    )
-    return value in list_seen_values([operation for operation in operations if operation.began < first_end])
+    write_ends = [write.ended for write in writes if write.outcome is OperationOutcome.DONE]
+    first_end = min(write_ends, default=float("inf"))
+    early_operations = [operation for operation in operations if operation.began < first_end]
+    return value in list_seen_values(early_operations)

@@ -237,11 +237,13 @@ class CheckProcess:
             analysis = recorder.evaluate()
             if analysis.verdict is Verdict.VALID and (unmet := self._coverage.describe_unmet()):
                 analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason=unmet)
-            is_new = analysis.verdict is Verdict.VIOLATED and state.violated_at is None
+            violated_at = state.violated_at
+            if analysis.verdict is Verdict.VIOLATED and violated_at is None:
+                violated_at = max(operation.ended for operation in analysis.evidence)
             state = replace(
                 state,
                 analysis=analysis,
-                violated_at=max(op.ended for op in analysis.evidence) if is_new else state.violated_at,
+                violated_at=violated_at,
                 not_done=recorder.outcomes[OperationOutcome.NOT_DONE],
                 longest_gap_s=round(recorder.longest_gap_s, 2),
                 ticks=(recorder.take_tick(),),

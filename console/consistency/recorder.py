@@ -110,7 +110,7 @@ class Recorder:
         }
         self._key_numbers = itertools.count(1)
         self._pending_by_client: dict[int, tuple[Key, Operation]] = {}
-        self._changed_keys: dict[Key, None] = {}
+        self._changed_keys: dict[Key, None] = {}  # an ordered set
         self._undecided_keys: dict[Key, Analysis] = {}
         self._violation: Analysis | None = None
         self._tick_operations: list[Operation] = []
@@ -137,7 +137,9 @@ class Recorder:
 
     async def read_all(self, timeout_s: float) -> int:
         """Read every key a final time from its leader. Return how many could not be read in time."""
-        unread_keys = [key for key_range in self._ranges for key in key_range.keys]
+        unread_keys: list[Key] = []
+        for key_range in self._ranges:
+            unread_keys += key_range.keys
         unread_keys += self._shared_keys.values()
         deadline = read_loop_time() + timeout_s
 
@@ -216,13 +218,15 @@ class Recorder:
         random = self.context.random
         own_ranges = self._ranges[client % CLIENT_GROUPS :: CLIENT_GROUPS]
         while not self._is_stopping and self.outcomes.total() < MAX_OPERATIONS:
+            # All clients wake at multiples of the interval, so a group picks the same range and its requests overlap.
             until_next_s = self._interval_s - read_loop_time() % self._interval_s
             await asyncio.sleep(until_next_s + random.uniform(0, MAX_JITTER_S))
-            key_range = own_ranges[int(read_loop_time() / self._interval_s) % len(own_ranges)]
+            interval_number = int(read_loop_time() / self._interval_s)
+            key_range = own_ranges[interval_number % len(own_ranges)]
             if key_range.is_unreachable:
                 step = _REGISTER_READ
             else:
-                (step,) = random.choices([*self._weight_by_step], [*self._weight_by_step.values()])
+                step = random.choices(list(self._weight_by_step), weights=list(self._weight_by_step.values()))[0]
 
             if not step.workload.has_key_ranges:
                 key = self._shared_keys[step.workload.model]

@@ -15,6 +15,8 @@ from console.model.consistency import Operation, OperationOutcome
 
 NO_VALUE: Any = object()  # marks that an operation observed no value, or wrote none
 STEPS_PER_STATE = 20  # memoized states use memory, so they also count against the budget
+_MASK_BITS_PER_STEP = 64  # large masks use additional memory
+_SCANNED_WRITES_PER_STEP = 4
 MAX_EVIDENCE = 8
 
 
@@ -76,26 +78,30 @@ def find_effect(operation: Operation) -> Effect:
     return Effect(NO_VALUE, operation.value)
 
 
+def get_new_value(write: Operation) -> Any:
+    """Return the value that a write, add or cas tried to store, whatever its outcome."""
+    return write.value[1] if write.function == "cas" else write.value
+
+
 def search_contradiction(operations: Sequence[Operation], budget: StepBudget) -> list[Operation]:
     """Return operations that cannot be linearized, with the culprit first, or an empty list if there are none.
 
     Raises OutOfBudgetError.
     """
-    effects = [(operation, *find_effect(operation)) for operation in operations]
-    seen_values = {saw for _, saw, _ in effects}
-    # An unknown write whose value was never observed can be treated as not having happened.
-    unknown = [
-        operation
-        for operation, _, new_value in effects
-        if operation.outcome is OperationOutcome.UNKNOWN and new_value is not NO_VALUE and new_value in seen_values
-    ]
-    certain = [
-        operation
-        for operation, saw, new_value in effects
-        if operation.outcome is not OperationOutcome.UNKNOWN and saw is not new_value
-    ]
+    effects = [find_effect(operation) for operation in operations]
+    seen_values = {effect.saw for effect in effects}
+    certain = []
+    unknown = []
+    for operation, (saw, new_value) in zip(operations, effects, strict=True):
+        if operation.outcome is not OperationOutcome.UNKNOWN:
+            if saw is not new_value:  # both are `NO_VALUE` if the operation neither observed nor wrote a value
+                certain.append(operation)
+        # An unknown write whose value was never observed can be treated as not having happened.
+        elif new_value is not NO_VALUE and new_value in seen_values:
+            unknown.append(operation)
     certain.sort(key=attrgetter("ended"))
     unknown.sort(key=attrgetter("began"))
+
     # First let unknown writes take effect repeatedly. That search is much smaller and finds most violations.
     repeat_choices = [True, False] if unknown else [False]
     for can_repeat in repeat_choices:
@@ -122,15 +128,15 @@ def _shrink_history(
             start = 0
             while start < len(needed_indexes):
                 remaining_indexes = needed_indexes[:start] + needed_indexes[start + size :]
-                if _Search(certain, unknown_writes, can_repeat, budget, set(remaining_indexes)).count_placed() < len(
-                    certain
-                ):
+                search = _Search(certain, unknown_writes, can_repeat, budget, set(remaining_indexes))
+                if search.count_placed() < len(certain):
                     needed_indexes = remaining_indexes
                 else:
                     start += size
     except OutOfBudgetError:
         pass  # the violation is already proven, and only the evidence is not minimal
     evidence = [certain[index] for index in needed_indexes[-MAX_EVIDENCE:]]
+    # The culprit is the last operation to begin among those that observed a value.
     return sorted(evidence, key=lambda each: (find_effect(each).saw is NO_VALUE, -each.began))
 
 
@@ -158,6 +164,7 @@ class _Search:
         self._budget = budget
         self._needed_indexes = range(len(certain)) if needed_indexes is None else needed_indexes
         self._effects = [find_effect(operation) for operation in certain]
+        # A stack of the operations that are not in flight yet, with the earliest start on top.
         self._unbegun = sorted(range(len(certain)), key=lambda index: -certain[index].began)
         self._open_operations: list[list[int]] = []  # for each operation, those in flight when it ends
         self._unknown_writes: dict[Effect, list[_UnknownWrite]] = {}
@@ -166,10 +173,9 @@ class _Search:
 
     def count_placed(self) -> int:
         """Return the length of the longest prefix of `certain` that can be linearized."""
-        visited_positions: dict[
-            tuple[int, int, Any], tuple[int, ...]
-        ] = {}  # the `used` masks with which each position was reached
-        stack = [self._place_reads(0, 0, None, 0, is_unseen=False)]
+        # For each position, the `used` masks with which it was reached.
+        visited_positions: dict[tuple[int, int, Any], tuple[int, ...]] = {}
+        stack = [self._place_reads(first_index=0, placed_mask=0, value=None, used_mask=0, is_unseen=False)]
         furthest = 0
         while stack and furthest < len(self._certain):
             state = stack.pop()
@@ -180,7 +186,8 @@ class _Search:
             # An earlier visit that used a subset of these unknown writes has already covered this state.
             is_covered = any(used_mask & state.used == used_mask for used_mask in earlier_visits)
             if furthest < len(self._certain) and not is_covered:
-                self._budget.spend(STEPS_PER_STATE + (state.used.bit_length() + state.placed.bit_length()) // 64)
+                mask_bits = state.used.bit_length() + state.placed.bit_length()
+                self._budget.spend(STEPS_PER_STATE + mask_bits // _MASK_BITS_PER_STEP)
                 visited_positions[position] = (*earlier_visits, state.used)
                 stack += reversed(list(self._list_next_states(state)))
         return furthest
@@ -188,7 +195,7 @@ class _Search:
     def _list_next_states(self, state: _State) -> Iterator[_State]:
         """Yield the state after each write that may come next."""
         first, placed, value, used, is_unseen = state
-        if first not in self._needed_indexes:
+        if first not in self._needed_indexes:  # an optional operation may be placed without taking effect
             yield self._place_reads(first, placed | 1, value, used, is_unseen=False)
         # Skip plain writes after an unobserved unknown write, since overwriting it would make it pointless.
         fitting_values = (value,) if is_unseen else (value, NO_VALUE)
@@ -199,8 +206,8 @@ class _Search:
         for (saw, new_value), writes in self._unknown_writes.items():
             self._budget.spend(1)
             if saw in fitting_values and new_value != value:
-                self._budget.spend(len(writes) // 4)
-                oldest = next((write for write in writes if not used & write.bit), None)
+                self._budget.spend(len(writes) // _SCANNED_WRITES_PER_STEP)
+                oldest = _find_oldest_unused(writes, used)
                 if oldest is not None and oldest.began <= self._certain[first].ended:
                     now_used = used if self._can_repeat else used | oldest.bit
                     yield self._place_reads(first, placed, new_value, now_used, is_unseen=True)
@@ -213,14 +220,17 @@ class _Search:
             if not placed_mask & 1:
                 self._budget.spend(len(self._open_operations[first_index]))
                 for index in self._open_operations[first_index]:
-                    saw, left = self._effects[index]
+                    saw, new_value = self._effects[index]
+                    if new_value is not NO_VALUE:
+                        continue
                     bit = 1 << (index - first_index)
-                    fits = left is NO_VALUE and (saw == value or index not in self._needed_indexes)
+                    fits = saw == value or index not in self._needed_indexes
                     if fits and not placed_mask & bit:
                         placed_mask |= bit
                         is_unseen = False
                 if not placed_mask & 1:
                     break
+            # The first operation is placed (bit 0), so advance to the next one.
             first_index += 1
             placed_mask >>= 1
         return _State(first_index, placed_mask, value, used_mask, is_unseen)
@@ -233,3 +243,10 @@ class _Search:
             indexes.append(self._unbegun.pop())
         self._budget.spend(len(indexes))
         self._open_operations.append(sorted(indexes))
+
+
+def _find_oldest_unused(writes: list[_UnknownWrite], used_mask: int) -> _UnknownWrite | None:
+    for write in writes:
+        if not used_mask & write.bit:
+            return write
+    return None

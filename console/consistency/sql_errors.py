@@ -44,8 +44,10 @@ def classify_error(error: Exception) -> str:
         return TIMEOUT_CODE
     if isinstance(error, ssl.SSLError) or isinstance(error.__cause__, ssl.SSLError):
         return TLS_FAILED_CODE
-    if isinstance(error, aiomysql.Error) and error.args and isinstance(error.args[0], int) and error.args[0] > 0:
-        return str(error.args[0])
+    if isinstance(error, aiomysql.Error) and error.args:
+        number = error.args[0]
+        if isinstance(number, int) and number > 0:
+            return str(number)
     return CONNECTION_LOST_CODE if isinstance(error, OSError) else OTHER_CODE
 
 

@@ -13,12 +13,17 @@ from console.util.safe_output import clean_line
 from .search import find_effect
 
 MAX_SHOWN_LENGTH = 40  # maximum length of a value or name in a message
+_MAX_TIME_DIGITS = 9  # nanoseconds
 MomentWording = Callable[[Collection[float]], dict[float, str]]
 
 
 def word_seconds(moments: Collection[float]) -> dict[float, str]:
     """Format each time as in `at 12.4s`, using the fewest digits that keep them distinct."""
-    digits = next((n for n in range(1, 9) if len({round(moment, n) for moment in moments}) == len(set(moments))), 9)
+    distinct_count = len(set(moments))
+    for digits in range(1, _MAX_TIME_DIGITS + 1):
+        rounded_moments = {round(moment, digits) for moment in moments}
+        if len(rounded_moments) == distinct_count:
+            break
     return {moment: f"at {moment:.{digits}f}s" for moment in moments}
 
 

@@ -132,9 +132,11 @@ class ReplicaChecker(Checker):
         for _ in range(MAX_READINGS):
             reading = await self._read_checksums(start, end)
             readings.append(reading)
-            is_repeated = readings[-CONFIRMING_READINGS:] == [reading] * CONFIRMING_READINGS
-            if reading is not None and (len(set(reading.values())) == 1 or is_repeated):
-                return reading
+            if reading is not None:
+                stores_agree = len(set(reading.values())) == 1
+                is_repeated = readings[-CONFIRMING_READINGS:].count(reading) == CONFIRMING_READINGS
+                if stores_agree or is_repeated:
+                    return reading
             await asyncio.sleep(RETRY_S)
         return None
 

@@ -118,11 +118,11 @@ class SettlingChecker(Checker):
         """Read the current state from PD. Raises PlatformError."""
         counts = {check: await self._count_regions(check) for check in _PROBLEM_BY_CHECK}
         stores = await self._lab.pd_queries.list_stores()
-        leaders = {
-            row["component"]: row["leaders"]
-            for row in stores
-            if row["state"] not in ("Offline", "Tombstone") and not row["engine"] and isinstance(row["leaders"], int)
-        }
+        leaders: dict[str, int] = {}
+        for row in stores:
+            can_lead = row["state"] not in ("Offline", "Tombstone") and not row["engine"]
+            if can_lead and isinstance(row["leaders"], int):
+                leaders[row["component"]] = row["leaders"]
         if not leaders:
             raise PlatformError("failed to list stores from PD")
         if any(row["engine"] for row in stores):

@@ -12,7 +12,17 @@ from .register import RegisterWorkload
 WORKLOADS: dict[Model, Workload] = {
     workload.model: workload for workload in (RegisterWorkload(), SetWorkload(), BankWorkload())
 }
-WORKLOAD_BY_WRITE_FUNCTION = {function: workload for workload in WORKLOADS.values() for function in workload.writes}
+
+
+def _map_write_functions() -> dict[str, Workload]:
+    workload_by_function = {}
+    for workload in WORKLOADS.values():
+        for function in workload.writes:
+            workload_by_function[function] = workload
+    return workload_by_function
+
+
+WORKLOAD_BY_WRITE_FUNCTION = _map_write_functions()
 
 
 def list_workloads(*, through_sql: bool) -> list[Workload]:

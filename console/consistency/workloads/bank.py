@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from itertools import chain
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
@@ -78,7 +79,7 @@ class BankWorkload(Workload):
         return _list_successful_reads(operations)[:1]
 
     def describe_untested(self, histories: Sequence[list[Operation]]) -> str | None:
-        operations = [operation for history in histories for operation in history]
+        operations = list(chain.from_iterable(histories))
         has_transfer = any(op.function == "transfer" and op.outcome is OperationOutcome.DONE for op in operations)
         read_count = len(_list_successful_reads(operations))
         if not has_transfer or read_count > 1:
