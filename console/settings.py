@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
@@ -49,7 +50,8 @@ UNIT_BY_FIELD = {
 MAX_PORT = 65535
 # The address is substituted into the user's commands, so it is limited to the characters of a host name.
 _SQL_ADDRESS = re.compile(r"(?:\w[\w.-]{0,252}|\[[0-9A-Fa-f:.]{2,45}\]):(\d{1,5})", re.ASCII)
-_ROLE_RULE = f"each role must be {', '.join(role for role in Role if role is not Role.OTHER)} or other"
+_NAMED_ROLES = ", ".join(role for role in Role if role is not Role.OTHER)
+_ROLE_RULE = f"each role must be {_NAMED_ROLES} or other"
 
 
 class SettingsError(Exception):
@@ -158,8 +160,10 @@ class SqlSettings(msgspec.Struct, forbid_unknown_fields=True):
 
     def find_mistake(self) -> str:
         """Return an error message if the address is invalid, or an empty string."""
+        if not self.address:
+            return ""
         match = _SQL_ADDRESS.fullmatch(self.address)
-        if not self.address or (match is not None and 1 <= int(match[1]) <= MAX_PORT):
+        if match is not None and 1 <= int(match[1]) <= MAX_PORT:
             return ""
         return "must have the form HOST:PORT, such as 127.0.0.1:4000"
 
@@ -200,7 +204,8 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
             return "url is missing: a program requires a URL or check that makes it use the cluster"
         if self.command and self.is_simulated:
             return f"url {self.url} is a simulated app and cannot be combined with a program"
-        if not self.url and (self.request or self.data or self.headers):
+        has_http_options = self.request or self.data or self.headers
+        if has_http_options and not self.url:
             return "url is missing: a method, body or header requires a URL"
         for name, seconds in (("startup_timeout", self.startup_timeout), ("verify_timeout", self.verify_timeout)):
             if not 1 <= seconds <= MAX_APP_TIMEOUT_S:
@@ -406,59 +411,57 @@ def _convert_quantities(tables: dict[str, object]) -> None:
 
 def check_settings(settings: Settings, location: str) -> None:
     """Validate the constraints that the field types cannot express. Raises SettingsError."""
-    problems = (
-        (0.2 <= settings.observe.poll <= 60, "observe.poll must be 0.2 to 60 seconds"),
-        (1 <= settings.safety.limit <= MAX_LIMIT, f"safety.limit must be 1 to {MAX_LIMIT}"),
-        (settings.diagnose.auto in ("rules", "model", "off"), "diagnose.auto must be rules, model or off"),
-        (0 <= settings.diagnose.looks <= 8, "diagnose.looks must be 0 to 8"),
-        (
-            all(s is None or 1 <= s <= 3600 for s in (settings.diagnose.timeout, settings.diagnose.silence)),
-            "diagnose.timeout and diagnose.silence must be 1 to 3600 seconds",
-        ),
-        (
-            MIN_RATE <= settings.load.rate <= MAX_RATE,
-            (f"load.rate must be {MIN_RATE} to {MAX_RATE} operations per second"),
-        ),
-        (0 <= settings.advisor.budget <= 1000, "advisor.budget must be 0 to 1000 USD per day"),
-        (settings.record.keep is None or 1 <= settings.record.keep <= 10_000, "record.keep must be 1 to 10000"),
-        (0 < settings.record.days <= 3650, "record.days must be greater than 0 and at most 3650"),
-        (1 <= settings.record.total_megabytes <= 1_000_000, "record.total_megabytes must be 1 to 1000000"),
-        (1 <= settings.record.megabytes <= MAX_RECORD_MB, f"record.megabytes must be 1 to {MAX_RECORD_MB}"),
-        (set(settings.map.roles.values()) <= set(Role), f"map.roles: {_ROLE_RULE}"),
-        (len({r.name for r in settings.alerts}) == len(settings.alerts), "alerts: each route needs a unique name"),
-        (all(1 <= r.per_hour <= 1000 for r in settings.alerts), "alerts: per_hour must be 1 to 1000"),
-        (
-            all(0 <= r.unacknowledged <= 1440 for r in settings.alerts),
-            "alerts: unacknowledged must be 0 to 1440 minutes",
-        ),
-        (
-            _is_complete_application(settings.discord),
-            "discord requires application, public_key (64 hexadecimal digits) and guild",
-        ),
-        (
-            settings.schedule.failure_modes == 0 or 1 <= settings.schedule.failure_modes <= 365,
-            "schedule.failure_modes must be 1 to 365 days, or 0",
-        ),
-        (
-            settings.schedule.weekly_report in ("", *(r.name for r in settings.alerts)),
-            "schedule.weekly_report must be the name of a route in [[alerts]]",
-        ),
-        (_is_repository_name(settings.github.repository), "github.repository must have the form OWNER/NAME"),
-        (not settings.github.review or settings.github.repository, "github.review requires github.repository"),
-        (
-            not settings.sql.password or settings.sql.password.startswith(("env:", "secret:", "vault:")),
-            "sql.password must be a secret reference: env:NAME, secret:PATH or vault:PATH#KEY",
-        ),
-        (bool(settings.tls.cert) == bool(settings.tls.key), "tls.cert and tls.key must be set together"),
-    )
     _check_abort_conditions(settings.safety.abort_if, location)
     if mistake := settings.app.find_mistake():
         raise SettingsError(f"{location}: app.{mistake}")
     if mistake := settings.sql.find_mistake():
         raise SettingsError(f"{location}: sql.address {mistake}")
-    for ok, message in problems:
-        if not ok:
-            raise SettingsError(f"{location}: {message}")
+    for is_met, requirement in _evaluate_requirements(settings):
+        if not is_met:
+            raise SettingsError(f"{location}: {requirement}")
+
+
+def _evaluate_requirements(settings: Settings) -> Iterator[tuple[bool, str]]:
+    """Yield whether each requirement is met, with its error message."""
+    yield 0.2 <= settings.observe.poll <= 60, "observe.poll must be 0.2 to 60 seconds"
+    yield 1 <= settings.safety.limit <= MAX_LIMIT, f"safety.limit must be 1 to {MAX_LIMIT}"
+
+    diagnose = settings.diagnose
+    yield diagnose.auto in ("rules", "model", "off"), "diagnose.auto must be rules, model or off"
+    yield 0 <= diagnose.looks <= 8, "diagnose.looks must be 0 to 8"
+    for seconds in (diagnose.timeout, diagnose.silence):
+        yield seconds is None or 1 <= seconds <= 3600, "diagnose.timeout and diagnose.silence must be 1 to 3600 seconds"
+    rate = settings.load.rate
+    yield MIN_RATE <= rate <= MAX_RATE, f"load.rate must be {MIN_RATE} to {MAX_RATE} operations per second"
+    yield 0 <= settings.advisor.budget <= 1000, "advisor.budget must be 0 to 1000 USD per day"
+
+    record = settings.record
+    yield record.keep is None or 1 <= record.keep <= 10_000, "record.keep must be 1 to 10000"
+    yield 0 < record.days <= 3650, "record.days must be greater than 0 and at most 3650"
+    yield 1 <= record.total_megabytes <= 1_000_000, "record.total_megabytes must be 1 to 1000000"
+    yield 1 <= record.megabytes <= MAX_RECORD_MB, f"record.megabytes must be 1 to {MAX_RECORD_MB}"
+    yield set(settings.map.roles.values()) <= set(Role), f"map.roles: {_ROLE_RULE}"
+
+    route_names = {route.name for route in settings.alerts}
+    yield len(route_names) == len(settings.alerts), "alerts: each route needs a unique name"
+    for route in settings.alerts:
+        yield 1 <= route.per_hour <= 1000, "alerts: per_hour must be 1 to 1000"
+    for route in settings.alerts:
+        yield 0 <= route.unacknowledged <= 1440, "alerts: unacknowledged must be 0 to 1440 minutes"
+    is_discord_valid = _is_complete_application(settings.discord)
+    yield is_discord_valid, "discord requires application, public_key (64 hexadecimal digits) and guild"
+
+    days = settings.schedule.failure_modes
+    yield days == 0 or 1 <= days <= 365, "schedule.failure_modes must be 1 to 365 days, or 0"
+    is_report_route_valid = settings.schedule.weekly_report in ("", *route_names)
+    yield is_report_route_valid, "schedule.weekly_report must be the name of a route in [[alerts]]"
+    yield _is_repository_name(settings.github.repository), "github.repository must have the form OWNER/NAME"
+    yield not settings.github.review or bool(settings.github.repository), "github.review requires github.repository"
+
+    password = settings.sql.password
+    is_password_valid = not password or password.startswith(("env:", "secret:", "vault:"))
+    yield is_password_valid, "sql.password must be a secret reference: env:NAME, secret:PATH or vault:PATH#KEY"
+    yield bool(settings.tls.cert) == bool(settings.tls.key), "tls.cert and tls.key must be set together"
 
 
 def _is_repository_name(name: str) -> bool:
@@ -470,8 +473,8 @@ def _is_complete_application(discord: DiscordSettings) -> bool:
     ids = (discord.application, discord.guild)
     if not any((*ids, discord.public_key)):
         return True
-    key = len(discord.public_key) == 64 and set(discord.public_key.lower()) <= set("0123456789abcdef")
-    return key and all(i.isascii() and i.isdecimal() for i in ids)
+    is_key_valid = len(discord.public_key) == 64 and set(discord.public_key.lower()) <= set("0123456789abcdef")
+    return is_key_valid and all(each.isascii() and each.isdecimal() for each in ids)
 
 
 def _check_abort_conditions(texts: list[str], location: str) -> None:

@@ -56,7 +56,8 @@ class AbortCondition(Struct, frozen=True):
 
     def __str__(self) -> str:
         hold_text = f" for {self.hold_s:g}s" if self.hold_s else ""
-        return f"{self.metric} {'<' if self.below else '>'} {self.value:g}{self.unit}{hold_text}"
+        comparison = "<" if self.below else ">"
+        return f"{self.metric} {comparison} {self.value:g}{self.unit}{hold_text}"
 
 
 def parse_condition(text: str) -> AbortCondition:

@@ -34,8 +34,8 @@ class RegionChange(Struct, frozen=True):
 
     t: float
     of_leader: bool  # False for a replica move
-    left: int | None
-    reached: int | None
+    left: int | None  # source store ID
+    reached: int | None  # destination store ID
 
 
 class PdRegion(Struct, frozen=True):
@@ -397,7 +397,8 @@ def name_vantage(vantage: str, cluster: Cluster) -> str:
 
 def is_instance_source(name: str) -> bool:
     """Return whether a source lists instances: the platform source, or `docker@HOST` in a multi-host lab."""
-    return name.partition("@")[0] in PLATFORM_SOURCES and " " not in name
+    source, _, _host = name.partition("@")
+    return source in PLATFORM_SOURCES and " " not in name
 
 
 class Observer(Struct, frozen=True):
@@ -405,13 +406,13 @@ class Observer(Struct, frozen=True):
 
     at: float = 0.0
     lag_ms: float = 0.0  # event loop lag at the last tick
-    sick_since: float = 0.0
-    sick_until: float = -1.0
+    sick_since: float = 0.0  # start of the latest period in which the console lagged
+    sick_until: float = -1.0  # the console counts as lagging until this time
     late_ms: float = 0.0  # the lag that marked the console as CPU-starved
     pressure: float | None = None  # host CPU pressure: percentage of time that a process waited for a CPU
     load: float | None = None  # running and waiting processes per core
     pressure_at: float = 0.0
-    busy_until: float = -1.0
+    busy_until: float = -1.0  # the host counts as busy until this time
 
     @property
     def is_host_busy(self) -> bool:

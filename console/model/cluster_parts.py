@@ -15,7 +15,8 @@ def describe_parts(view: View) -> str:
     for name in sorted(cluster.stores, key=natural_sort_key):
         pd = cluster.stores[name].pd
         lines.append(f"{name}, store {pd.id} at {pd.address}, {pd.version or 'version unknown'}" if pd else name)
-    lines.append(f"Regions: {'unknown' if cluster.regions.total is None else cluster.regions.total}")
+    region_count = "unknown" if cluster.regions.total is None else cluster.regions.total
+    lines.append(f"Regions: {region_count}")
     kinds = ", ".join(sorted(e.fault.kind for e in view.faults if e.availability.ok))
     lines.append(f"{build_faults_title(view)}: {kinds or 'none found'}")
     return "\n".join([f"{view.project} ({view.mode.value})", "", *(f"- {line}" for line in lines)])

@@ -145,13 +145,18 @@ class CheckState(Struct, frozen=True):
         lanes = [[IDLE_CELL] * cells for _ in range(CLIENTS)]
 
         def mark(client: int | str, start: float, end: float, cell: str) -> None:
-            lane = lanes[client] if isinstance(client, int) and 0 <= client < CLIENTS else []
-            for n in range(
-                max(0, math.floor((start - began) / cell_s)), min(len(lane), math.ceil((end - began) / cell_s))
-            ):
-                lane[n] = max(cell, lane[n], key=lambda c: _RANK_BY_CELL.get(c, 0))
+            if not isinstance(client, int) or not 0 <= client < CLIENTS:
+                return
+            lane = lanes[client]
+            first_index = max(0, math.floor((start - began) / cell_s))
+            end_index = min(len(lane), math.ceil((end - began) / cell_s))
+            for index in range(first_index, end_index):
+                if _RANK_BY_CELL.get(cell, 0) >= _RANK_BY_CELL.get(lane[index], 0):
+                    lane[index] = cell
 
-        for tick in (tick for tick in self.ticks if tick.ended > began and tick.began < began + cells * cell_s):
+        ended = began + cells * cell_s
+        visible_ticks = [tick for tick in self.ticks if tick.ended > began and tick.began < ended]
+        for tick in visible_ticks:
             step_s = (tick.ended - tick.began) / CELLS_PER_TICK
             for client, lane in enumerate(tick.lanes):
                 for n, cell in enumerate(lane):
@@ -169,7 +174,7 @@ class CheckState(Struct, frozen=True):
         if self.analysis.verdict is not Verdict.VALID or tested_count >= MIN_TESTED_OPERATIONS:
             return self.analysis
         reason = f"{pluralize(tested_count, 'operation')} overlapped the fault; {MIN_TESTED_OPERATIONS} required"
-        return Analysis(Verdict.NOT_TESTED, reason, (), self.analysis.checked, self.analysis.unknown)
+        return Analysis(Verdict.NOT_TESTED, reason, checked=self.analysis.checked, unknown=self.analysis.unknown)
 
 
 class CheckRequest(Struct, frozen=True):
@@ -206,12 +211,14 @@ def format_counts(analysis: Analysis) -> str:
 
 def format_operation_counts(analysis: Analysis) -> str:
     """Return `4,812 operations checked, 7 writes unconfirmed`. An unconfirmed write may or may not have committed."""
-    operations = f"{analysis.checked:,} operation{'' if analysis.checked == 1 else 's'}"
-    if not analysis.unknown:
-        return f"{operations} checked"
-    return f"{operations} checked, {analysis.unknown:,} write{'' if analysis.unknown == 1 else 's'} unconfirmed"
+    text = f"{pluralize(analysis.checked, 'operation')} checked"
+    if analysis.unknown:
+        text += f", {pluralize(analysis.unknown, 'write')} unconfirmed"
+    return text
 
 
 def format_analysis(analysis: Analysis) -> str:
     """Return the counts, and the reason if there is one."""
-    return ": ".join(filter(None, (format_counts(analysis), analysis.reason.removesuffix("."))))
+    counts = format_counts(analysis)
+    reason = analysis.reason.removesuffix(".")
+    return f"{counts}: {reason}" if reason else counts

@@ -138,8 +138,13 @@ def find_slowest(settings: Mapping[str, RaftSettings]) -> RaftSettings | None:
     deciding = find_deciding(settings)
     if deciding is None:
         return None
-    failed_store = next(name for name, each in settings.items() if each is deciding)
-    successor = find_deciding({name: each for name, each in settings.items() if name != failed_store})
+    # Remove only one store, because several may share the same settings object.
+    remaining = dict(settings)
+    for name, store_settings in settings.items():
+        if store_settings is deciding:
+            del remaining[name]
+            break
+    successor = find_deciding(remaining)
     return max(deciding, successor or deciding, key=lambda each: each.max_election_s)
 
 

@@ -50,4 +50,8 @@ def describe_error_codes(codes: ErrorCodes) -> str:
     """Return text such as `error 2013: 8, timeout: 2, other: 1`, or an empty string if no error has a code."""
     named = tuple(pair for pair in codes if pair[0] != OTHER_CODE)
     shown = sum_error_codes([named[:MAX_DESCRIBED_CODES]], total=count_errors(codes))
-    return ", ".join(f"{'error ' if code.isdecimal() else ''}{code}: {count:,}" for code, count in shown)
+    parts = []
+    for code, count in shown:
+        label = f"error {code}" if code.isdecimal() else code
+        parts.append(f"{label}: {count:,}")
+    return ", ".join(parts)

@@ -205,7 +205,10 @@ class HypothesisState(Struct, frozen=True):
     @property
     def why(self) -> str:
         """A description of the first probe that is out of tolerance, or an empty string."""
-        return next((f"probe {p.name}: {p.message or 'out of tolerance'}" for p in self.probes if p.met is False), "")
+        for probe in self.probes:
+            if probe.met is False:
+                return f"probe {probe.name}: {probe.message or 'out of tolerance'}"
+        return ""
 
     @property
     def failed(self) -> bool:
@@ -257,8 +260,10 @@ class Experiment(Struct, frozen=True):
 
         An empty `approver` records that the approval was not confirmed interactively.
         """
+        if not self.approved_by:
+            return self
         addition = f"; {approver}" if approver else ", in the file; not confirmed interactively"
-        return replace(self, approved_by=self.approved_by + addition) if self.approved_by else self
+        return replace(self, approved_by=self.approved_by + addition)
 
     @property
     def breaks(self) -> bool:
@@ -267,8 +272,9 @@ class Experiment(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """The file's name without its suffix."""
-        return self.source.rsplit("/", 1)[-1].rsplit(".", 1)[0] or self.title
+        """The file's name without its suffix, or the title if there is no file."""
+        file_name = self.source.rpartition("/")[2]
+        return file_name.rsplit(".", 1)[0] or self.title
 
 
 class Sample(Struct, frozen=True):
@@ -403,7 +409,12 @@ class Run(Struct, frozen=True):
     @property
     def start(self) -> float:
         """The session time of the first event or sample, which is time zero in the timeline and the chart."""
-        return min([m.t for m in self.marks[:1]] + [s.t for s in self.samples[:1]], default=0.0)
+        first_times = []
+        if self.marks:
+            first_times.append(self.marks[0].t)
+        if self.samples:
+            first_times.append(self.samples[0].t)
+        return min(first_times, default=0.0)
 
     @property
     def exit_code(self) -> ExitCode:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from itertools import chain
 
 from msgspec import Struct
 
@@ -28,21 +29,23 @@ def list_failure_domains(placement: Placement) -> list[FailureDomain]:
     As in PD, any label in `location-labels` is a level, values are case-insensitive, and equal values below different
     parents are different locations. A store that lacks a label belongs to no location at that level.
     """
-    return [
-        domain
-        for label, parents in _map_parent_labels(placement).items()
-        for domain in _list_domains_at(placement, label, parents)
-    ]
+    domains: list[FailureDomain] = []
+    for label, parents in _map_parent_labels(placement).items():
+        domains.extend(_list_domains_at(placement, label, parents))
+    return domains
 
 
 def list_location_labels(placement: Placement) -> list[str]:
     """Return the labels that the configuration or a placement rule declares as locations."""
-    return list(dict.fromkeys(label for hierarchy in _list_hierarchies(placement) for label in hierarchy))
+    labels = chain.from_iterable(_list_hierarchies(placement))
+    return list(dict.fromkeys(labels))
 
 
 def _list_hierarchies(placement: Placement) -> list[tuple[str, ...]]:
-    of_rules = {rule.location_labels for layout in placement.layouts for rule in layout}
-    return [placement.location_labels, *sorted(of_rules, key=lambda labels: (-len(labels), labels))]
+    """Return the configured label hierarchy, followed by those of the placement rules, deepest first."""
+    rule_hierarchies = {rule.location_labels for rule in chain.from_iterable(placement.layouts)}
+    deepest_first = sorted(rule_hierarchies, key=lambda labels: (-len(labels), labels))
+    return [placement.location_labels, *deepest_first]
 
 
 def _map_parent_labels(placement: Placement) -> dict[str, tuple[str, ...]]:
@@ -66,6 +69,7 @@ def _list_domains_at(placement: Placement, label: str, parents: tuple[str, ...])
     uses_by_value = Counter(path[-1] for path in stores_by_path)
     for path, names in sorted(stores_by_path.items()):
         labels = placement.stores[names[0]].labels
-        keys = (*parents, label) if uses_by_value[path[-1]] > 1 else (label,)
+        is_ambiguous = uses_by_value[path[-1]] > 1
+        keys = (*parents, label) if is_ambiguous else (label,)
         domain_name = ",".join(f"{key}={labels[key]}" for key in keys if labels.get(key))
         yield FailureDomain(domain_name, label, frozenset(names))

@@ -43,7 +43,8 @@ class Param(Struct, frozen=True):
         """Return an error message if the value is out of range, otherwise None."""
         if self.low <= value <= self.high:
             return None
-        given, high = (format_quantity(number, self.unit, ".10g").rstrip() for number in (value, self.high))
+        given = format_quantity(value, self.unit, ".10g").rstrip()
+        high = format_quantity(self.high, self.unit, ".10g").rstrip()
         return f"{self.name} = {given} is outside {self.low:.10g} to {high}"
 
 
@@ -87,12 +88,18 @@ class Fault(Struct, frozen=True):
     @property
     def target_words(self) -> list[str]:
         """The target role names, with the less common server roles grouped as `other server`."""
-        return list(dict.fromkeys("other server" if role in PLAIN_ROLES else role.value for role in self.targets))
+        words = []
+        for role in self.targets:
+            word = "other server" if role in PLAIN_ROLES else role.value
+            if word not in words:
+                words.append(word)
+        return words
 
     @property
     def summary(self) -> str:
         """The first clause of the help, which says what the fault does."""
-        return self.help.partition(". ")[0].partition("; ")[0].removesuffix(".")
+        first_sentence = self.help.partition(". ")[0]
+        return first_sentence.partition("; ")[0].removesuffix(".")
 
     def with_mechanism(self, mechanism: str, *, signs: str = "", about: str = "") -> Fault:
         """Return a platform-specific copy. `signs` and `about` override the catalog's signature and help text."""
@@ -297,12 +304,17 @@ def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:
     """Group injections by request, oldest first. Injections of one type that were planned together form a request."""
     requests = list[list[Injection]]()
     for injection in sorted(injections, key=lambda each: each.began_wall):
-        first = requests[-1][0] if requests and injection.began_wall else None
-        if first and first.kind == injection.kind and injection.began_wall - first.began_wall < SAME_REQUEST_S:
+        if requests and _is_same_request(requests[-1][0], injection):
             requests[-1].append(injection)
         else:
             requests.append([injection])
     return requests
+
+
+def _is_same_request(first: Injection, later: Injection) -> bool:
+    if not later.began_wall or later.kind != first.kind:
+        return False
+    return later.began_wall - first.began_wall < SAME_REQUEST_S
 
 
 def select_fault(injections: Iterable[Injection], name: str) -> list[Injection]:
@@ -312,7 +324,9 @@ def select_fault(injections: Iterable[Injection], name: str) -> list[Injection]:
     """
     selected = []
     for request in group_by_request(injections):
-        domains = {normalize_selector(name), *(each.domain for each in request if each.id == name)} - {""}
+        domains = {each.domain for each in request if each.id == name}
+        domains.add(normalize_selector(name))
+        domains.discard("")
         selected += [each for each in request if each.id == name or each.domain in domains]
     return selected
 
@@ -372,7 +386,8 @@ class Preview(Struct, frozen=True):
         """Return a warning about the servers that a host or zone fault may miss; empty if there are none."""
         if not self.unlocated:
             return ""
-        return f"{format_names(self.unlocated)}: {self.domain.partition(':')[0]} unknown"
+        domain_type = self.domain.partition(":")[0]
+        return f"{format_names(self.unlocated)}: {domain_type} unknown"
 
 
 def suggest_parameter(fault: Fault, word: str) -> str:

@@ -43,11 +43,10 @@ class FaultOutcome(Struct, frozen=True):
 
 def build_outcome(record: FaultRecord) -> FaultOutcome:
     """Build an outcome from the data recorded so far."""
-    is_timed = bool(record.injections) and not record.before
     return FaultOutcome(
         title=record.title,
-        detected_s=None if record.detected is None or not is_timed else record.detected - record.began,
-        pd_noticed_s=None if record.pd_noticed is None or not is_timed else record.pd_noticed - record.began,
+        detected_s=_measure_since_injection(record, record.detected),
+        pd_noticed_s=_measure_since_injection(record, record.pd_noticed),
         clients=_summarize_clients(record),
         client_effect=_summarize_clients(record, names_clients=False),
         is_injected=bool(record.injections),
@@ -58,8 +57,17 @@ def build_outcome(record: FaultRecord) -> FaultOutcome:
     )
 
 
+def _measure_since_injection(record: FaultRecord, event_time: float | None) -> float | None:
+    """Return the seconds from the injection to an event, or None if either time is unknown."""
+    if event_time is None or not record.injections or record.before:
+        return None
+    return event_time - record.began
+
+
 def _describe_diagnosis(record: FaultRecord) -> str:
-    if not record.is_unnamed or record.diagnosis is None or record.detected is None or record.before:
+    if not record.is_unnamed or record.diagnosis is None:
+        return ""
+    if record.detected is None or record.before:
         return ""
     is_wrong = record.diagnosis.fault != FaultWord.UNKNOWN and not record.incidents[0].incident.flicker
     return "misdiagnosed" if is_wrong else "undiagnosed"
@@ -69,7 +77,8 @@ def name_side_effect(side_effect: RecordedIncident) -> str:
     """Return a side effect in a few words. An uncertain diagnosis is not named."""
     incident = side_effect.incident
     names = [fact.symptom.side_effect_name for fact in incident.facts if fact.symptom.has(Trait.SIDE_EFFECT)]
-    return f"{next(iter(names), 'degradation')} on {incident.component}"
+    name = names[0] if names else "degradation"
+    return f"{name} on {incident.component}"
 
 
 def _summarize_clients(record: FaultRecord, *, names_clients: bool = True) -> str:

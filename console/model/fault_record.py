@@ -111,5 +111,9 @@ class FaultRecord(Struct, frozen=True):
 
 def list_injected_spans(records: Iterable[FaultRecord]) -> list[Period]:
     """Return the active period of each injected fault. A fault that is still active ends at infinity."""
-    injected = (record for record in records if record.injections)
-    return [Period(record.began, math.inf if record.ended is None else record.ended) for record in injected]
+    spans = []
+    for record in records:
+        if record.injections:
+            ended = math.inf if record.ended is None else record.ended
+            spans.append(Period(record.began, ended))
+    return spans

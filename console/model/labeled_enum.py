@@ -31,4 +31,7 @@ class LabeledEnum(StrEnum):
     @classmethod
     def find_label(cls, value: str) -> str:
         """Return the label for a stored value. An unknown value, as from another version, is returned unchanged."""
-        return next((member.label for member in cls if member == value), value)
+        for member in cls:
+            if member == value:
+                return member.label
+        return value

@@ -123,7 +123,8 @@ class Bound(Struct, frozen=True):
         return value <= self.value if self.at_most else value >= self.value
 
     def __str__(self) -> str:
-        return f"{'<=' if self.at_most else '>='} {self.value:g}"
+        comparison = "<=" if self.at_most else ">="
+        return f"{comparison} {self.value:g}"
 
 
 class Measure(Struct, frozen=True):

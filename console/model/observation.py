@@ -54,11 +54,17 @@ def is_urgent(obs: Observation) -> bool:
     if obs.src == CHECK:
         return False
     if obs.src == READER:
-        return isinstance(obs.data, dict) and bool(obs.data.get("waited_s") or obs.data.get("timestamp_waited_s"))
-    if obs.src in (OWN_LOAD, APPLICATION) or (obs.src == LOAD_TOOL and obs.kind == "state"):
+        if not isinstance(obs.data, dict):
+            return False
+        return bool(obs.data.get("waited_s") or obs.data.get("timestamp_waited_s"))
+    if obs.src in (OWN_LOAD, APPLICATION):
+        return True
+    if obs.src == LOAD_TOOL and obs.kind == "state":
         return True
     if obs.src in (YCSB, LOAD_TOOL):
-        return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
+        if not isinstance(obs.data, str):
+            return False
+        return "TOTAL" in obs.data or "error" in obs.data
     if obs.src in PLATFORM_SOURCES:
         return obs.kind in ("event", "containers", CRASH_LOG_KIND)
     is_response = obs.src != CONSOLE and not obs.kind.endswith("metrics") and isinstance(obs.data, dict)
@@ -92,7 +98,9 @@ class UrgencyFilter:
     def _count_failures(self, obs: Observation) -> int:
         """Return the number of consecutive identical failures of this request, or 0 if it did not fail."""
         last_failure, count = self._failures.pop((obs.src, obs.kind), (None, 0))
-        failure = (obs.data.get("error") or obs.data.get("status")) if isinstance(obs.data, dict) else None
+        if not isinstance(obs.data, dict):
+            return 0
+        failure = obs.data.get("error") or obs.data.get("status")
         if failure is None:
             return 0
         count = count + 1 if failure == last_failure else 1
@@ -136,6 +144,7 @@ _REACH_BY_ERROR = {
     "SpeaksTls": Reach.ERROR,  # the process responds, but requires another protocol or certificate
     "BadTls": Reach.ERROR,
 }
+_NO_ROUTE_PHRASES = ("No route", "unreachable", "Errno 113", "Errno 101")  # EHOSTUNREACH and ENETUNREACH
 
 
 class HttpResponse(Struct, frozen=True):
@@ -161,7 +170,7 @@ class HttpResponse(Struct, frozen=True):
             name = str(data["error"])
             msg = str(data.get("msg", ""))
             reach = _REACH_BY_ERROR.get(name, Reach.UNKNOWN)
-            if name == "ConnectError" and any(s in msg for s in ("No route", "unreachable", "Errno 113", "Errno 101")):
+            if name == "ConnectError" and any(phrase in msg for phrase in _NO_ROUTE_PHRASES):
                 reach = Reach.UNREACHABLE
             return HttpResponse(reach, detail=f"{name} {msg}".strip(), rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
         status = data.get("status")
@@ -184,15 +193,19 @@ def name_engine_source(host: str) -> str:
 
 def build_instance_event(action: str, container_id: str, name: str, exit_code: int | None = None) -> dict[str, Any]:
     """Build a Docker-style `event` payload for `start`, `shutdown`, `die`, `pause` or `unpause`."""
-    attributes = {"name": name} | ({} if exit_code is None else {"exitCode": str(exit_code)})
+    attributes = {"name": name}
+    if exit_code is not None:
+        attributes["exitCode"] = str(exit_code)
     return {"Type": "container", "Action": action, "Actor": {"ID": container_id, "Attributes": attributes}}
 
 
 def read_network_event(event: Mapping[str, Any]) -> tuple[str, str]:
     """Return the container ID and network name. The event's actor is the network in Docker, the container in Podman."""
     actor = event.get("Actor")
-    attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
-    if not isinstance(actor, Mapping) or not isinstance(attributes, Mapping):
+    if not isinstance(actor, Mapping):
+        return "", ""
+    attributes = actor.get("Attributes")
+    if not isinstance(attributes, Mapping):
         return "", ""
     if "container" in attributes:
         return str(attributes["container"]), str(attributes.get("name", ""))

@@ -65,14 +65,19 @@ class Placement(Struct, frozen=True):
     @staticmethod
     def from_count(replicas: int, doubt: str = "") -> Placement:
         """Return a placement of `replicas` voters on any stores."""
-        return Placement(((VoterRule(replicas),),), doubt=doubt)
+        layout = (VoterRule(replicas),)
+        return Placement(layouts=(layout,), doubt=doubt)
 
     @property
     def fewest_voters(self) -> int:
         """The smallest number of voters that the rules request for a region."""
-        return min(sum(rule.count for rule in layout) for layout in self.layouts)
+        return min(_count_voters(layout) for layout in self.layouts)
 
     @property
     def most_voters(self) -> int:
         """The largest number of voters that the rules request for a region."""
-        return max(sum(rule.count for rule in layout) for layout in self.layouts)
+        return max(_count_voters(layout) for layout in self.layouts)
+
+
+def _count_voters(layout: VoterLayout) -> int:
+    return sum(rule.count for rule in layout)

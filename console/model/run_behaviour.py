@@ -28,9 +28,11 @@ class MeasureBehaviour(Struct, frozen=True):
 def summarize_behaviour(samples: Sequence[Sample]) -> tuple[MeasureBehaviour, ...]:
     """Return one row for each measure, in the order of `SAMPLED_MEASURES`."""
     phases = ("baseline", "fault", "recovery")
-    return tuple(
-        MeasureBehaviour(m, *(find_phase_median(samples, phase, m) for phase in phases)) for m in SAMPLED_MEASURES
-    )
+    rows = []
+    for measure in SAMPLED_MEASURES:
+        medians = [find_phase_median(samples, phase, measure) for phase in phases]
+        rows.append(MeasureBehaviour(measure, *medians))
+    return tuple(rows)
 
 
 def find_phase_median(samples: Sequence[Sample], phase: str, measure: Measure) -> float | None:

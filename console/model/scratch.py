@@ -41,6 +41,7 @@ _LABEL_KEY_PATTERN = re.compile(r"(?:server\.)?labels\.[^.]+|replication\.(?:loc
 _ZONE_KEY_BY_KIND = {"pd": "labels.zone", "tikv": "server.labels.zone", "tidb": "labels.zone"}
 _BARE_KEY_PATTERN = re.compile(r"[\w-]+", re.ASCII)
 CONFIG_OPTIONS = {"tikv": "--config", "pd": "--pd-config"}
+# Top-level keys that identify which type of server a config file is for.
 _OWN_TOP_KEYS = {
     "tikv": {"storage", "raftstore", "rocksdb", "raftdb", "raft-engine", "readpool", "server", "coprocessor"},
     "pd": {"schedule", "replication", "pd-server", "dashboard", "client-urls", "peer-urls", "initial-cluster", "lease"},
@@ -186,7 +187,8 @@ class ScratchSpec(Struct, frozen=True):
         if not self.zones:
             return {}
         kind = get_kind(server)
-        zone = string.ascii_lowercase[int(server.removeprefix(kind)) % self.zones]
+        number = int(server.removeprefix(kind))
+        zone = string.ascii_lowercase[number % self.zones]
         defaults: dict[str, object] = {_ZONE_KEY_BY_KIND[kind]: zone}
         if kind == "pd":
             defaults["replication.location-labels"] = ["zone"]
@@ -227,7 +229,13 @@ def parse_lab_block(block: object) -> ScratchSpec:
     settings = block.get("set", [])
     if not isinstance(settings, list) or not all(isinstance(setting, str) for setting in settings):
         raise ScratchSpecError(f"set must be a list of {SETTING_FORM} strings")
-    spec = ScratchSpec(stores, str(block.get("version", "")), tuple(settings), _read_count(block, "tidb", 0), zones)
+    spec = ScratchSpec(
+        stores=stores,
+        version=str(block.get("version", "")),
+        settings=tuple(settings),
+        tidb=_read_count(block, "tidb", 0),
+        zones=zones,
+    )
     spec.check()
     return spec
 
@@ -258,9 +266,9 @@ def convert_config(tables: Mapping[str, object], kind: str) -> ConvertedConfig:
         raise ScratchSpecError(
             f"{foreign[0]} is a {other_kind}-server key; pass that config file with {CONFIG_OPTIONS[other_kind]}"
         )
-    converted_config = ConvertedConfig([], [], [])
+    converted_config = ConvertedConfig(settings=[], outward_keys=[], unsupported_keys=[])
     for path, value in _flatten_tables(tables):
-        key = ".".join(part if _BARE_KEY_PATTERN.fullmatch(part) else json.dumps(part) for part in path)
+        key = ".".join(_quote_key(part) for part in path)
         text = f"{kind}:{key}={json.dumps(value, default=str)}"
         if ServerSetting(kind, key, value).leads_outside:
             converted_config.outward_keys.append(key)
@@ -271,17 +279,24 @@ def convert_config(tables: Mapping[str, object], kind: str) -> ConvertedConfig:
     return converted_config
 
 
+def _quote_key(name: str) -> str:
+    """Quote one part of a dotted key if TOML requires it."""
+    return name if _BARE_KEY_PATTERN.fullmatch(name) else json.dumps(name)
+
+
 def _flatten_tables(
-    table: Mapping[str, object], above: tuple[str, ...] = ()
+    table: Mapping[str, object], parent_path: tuple[str, ...] = ()
 ) -> Iterator[tuple[tuple[str, ...], object]]:
+    """Yield the key path and value of each entry in nested tables."""
     for name, value in table.items():
         if isinstance(value, Mapping):
-            yield from _flatten_tables(value, (*above, name))
+            yield from _flatten_tables(value, (*parent_path, name))
         else:
-            yield (*above, name), value
+            yield (*parent_path, name), value
 
 
 def _is_read_back(text: str, value: object) -> bool:
+    """Return whether the setting's text parses to the value that it was built from."""
     try:
         return parse_setting(text).value == value
     except ScratchSpecError:
@@ -291,7 +306,8 @@ def _is_read_back(text: str, value: object) -> bool:
 def parse_setting(text: str) -> ServerSetting:
     """Parse `[SERVER:]KEY=VALUE`. The default server is all stores. Raises ScratchSpecError if it is invalid."""
     match = _SETTING_PATTERN.fullmatch(text)
-    if match is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
+    is_plain_text = len(text) <= MAX_SETTING_LENGTH and text.isascii() and text.isprintable()
+    if match is None or not is_plain_text:
         example = "tikv0:raftstore.raft-log-gc-count-limit=100"
         hint = "; --config takes a file" if text.endswith(".toml") else ""
         raise ScratchSpecError(
@@ -309,7 +325,7 @@ def _parse_value(key: str, text: str) -> object:
         return text
     items = value if isinstance(value, list) else [value]
     for item in items:
-        is_number = isinstance(item, int) or (isinstance(item, float) and math.isfinite(item))
-        if not is_number and not isinstance(item, str):
+        is_finite_float = isinstance(item, float) and math.isfinite(item)
+        if not is_finite_float and not isinstance(item, int | str):  # a boolean is an int
             raise ScratchSpecError(f"{key} must be a number, string, boolean or a list of those")
     return value

@@ -253,7 +253,10 @@ class View(Struct, frozen=True):
 
     def find_record(self, incident: str) -> FaultRecord | None:
         """Return the latest fault record that contains an incident."""
-        return next((record for record in reversed(self.fault_records) if record.has_incident(incident)), None)
+        for record in reversed(self.fault_records):
+            if record.has_incident(incident):
+                return record
+        return None
 
     def find_cause(self, incident: str) -> Injection | None:
         """Return the active injection that caused an incident, unless it is hidden."""

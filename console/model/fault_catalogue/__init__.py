@@ -5,6 +5,8 @@ Each platform provides the implementation.
 
 from __future__ import annotations
 
+from itertools import chain
+
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 
@@ -24,7 +26,7 @@ _FAMILIES = (
     DATA_FAULTS,
     COMPOSITE_FAULTS,
 )
-FAULTS: dict[str, Fault] = {fault.kind: fault for family in _FAMILIES for fault in family}
+FAULTS: dict[str, Fault] = {fault.kind: fault for fault in chain.from_iterable(_FAMILIES)}
 BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_background)
 PD_WIDE_FAULTS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_pd_wide)
 LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # these target the client, but symptoms can appear on any store

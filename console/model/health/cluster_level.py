@@ -47,7 +47,8 @@ MAX_INTERVAL_DELAY_S = 4.0  # how late the next interval may be
 MIN_HEARD_S = 5.0  # grace period at session start for components to report
 STARVED_DELAY_MS = 1000.0  # a single console lag this large counts as CPU starvation
 STARVED_S = 5.0  # so does continuous lag for this long
-FRESH_S = 5.0
+FRESH_S = 5.0  # maximum age of a response that counts as recent
+_HIGH_LOAD_PER_CORE = 2
 # Values of `HealthProblem.kind`.
 UNKNOWN_STATE = "unobservable"
 LOST_MAJORITY = "lost-majority"
@@ -58,8 +59,10 @@ def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
     if is_unobservable(cluster):
         return Level.BLIND
     confirmed_incidents = list_open(incidents)
-    if find_lost_majority(cluster) is not None or any(CHECKED_COMPONENT in i.components for i in confirmed_incidents):
+    if find_lost_majority(cluster) is not None:
         return Level.RED
+    if any(CHECKED_COMPONENT in incident.components for incident in confirmed_incidents):
+        return Level.RED  # a consistency violation
     if not confirmed_incidents:
         if is_load_stalled(cluster):
             return Level.ORANGE
@@ -77,14 +80,16 @@ def _has_client_impact(incident: Incident) -> bool:
 
 def list_open(incidents: Sequence[Incident]) -> list[Incident]:
     """Return the open, confirmed incidents. Only these affect the health level."""
-    return [i for i in incidents if i.ended is None and i.sure]
+    return [incident for incident in incidents if incident.ended is None and incident.sure]
 
 
 def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[HealthProblem]:
     """Return the reasons, other than open incidents, why the level is not GREEN."""
     if is_unobservable(cluster):
         return [HealthProblem(UNKNOWN_STATE, "", f"cluster state unknown: {explain_unknown_state(cluster).text}")]
-    named_components = {component for i in list_open(incidents) for component in i.components}
+    named_components: set[str] = set()
+    for incident in list_open(incidents):
+        named_components.update(incident.components)
     lost_majority = find_lost_majority(cluster)
     reasons = list[HealthProblem]()
     if lost_majority is not None:
@@ -142,7 +147,8 @@ def _is_every_store_gone(cluster: Cluster, names: Sequence[str]) -> bool:
     for name in names:
         pd = cluster.stores[name].pd if name in cluster.stores else None
         # Disconnected is not conclusive: some clusters send only one heartbeat a minute.
-        if (pd is not None and pd.state == "Disconnected") or cluster.get_port_probe(name).reach.answered:
+        is_disconnected = pd is not None and pd.state == "Disconnected"
+        if is_disconnected or cluster.get_port_probe(name).reach.answered:
             return False
     return True
 
@@ -171,7 +177,9 @@ def count_well(cluster: Cluster, role: Role) -> int | None:
     if is_console_delayed(cluster):
         return None
     components = evaluate_components(cluster, role)
-    return sum(h.well for h in components) if components else None
+    if not components:
+        return None
+    return sum(health.well for health in components)
 
 
 def is_unobservable(cluster: Cluster) -> bool:
@@ -183,11 +191,12 @@ def is_unobservable(cluster: Cluster) -> bool:
     """
     if is_console_starved(cluster) and not has_fresh_answers(cluster):
         return True
-    sources = [s for s in cluster.sources.values() if s.name != "ycsb"]
-    if len(sources) >= 2 and not any(s.ok for s in sources):
+    sources = [source for source in cluster.sources.values() if source.name != "ycsb"]
+    working_sources = [source.name for source in sources if source.ok]
+    if len(sources) >= 2 and not working_sources:
         return True
     traits = cluster.traits
-    if traits.is_proxied and not any(s.ok for s in sources if s.name == traits.source or s.name in cluster.members):
+    if traits.is_proxied and not any(name == traits.source or name in cluster.members for name in working_sources):
         return True  # all requests go through one proxy, which is failing
     if _is_majority_only_unheard(cluster):
         return True
@@ -211,7 +220,9 @@ def _has_heartbeat_since_silence(cluster: Cluster, name: str) -> bool:
     """Return whether an Up store has sent PD a heartbeat since its port stopped responding."""
     pd = cluster.stores[name].pd if name in cluster.stores else None
     silent_since = cluster.get_port_probe(name).down_since
-    if pd is None or pd.state != "Up" or pd.beat_at is None or silent_since is None:
+    if pd is None or pd.state != "Up":
+        return False
+    if pd.beat_at is None or silent_since is None:
         return False
     return pd.beat_at > silent_since + MAX_EVENT_DELAY_S
 
@@ -221,13 +232,14 @@ def has_fresh_answers(cluster: Cluster) -> bool:
 
     If so, the cluster's state is known even when the host is overloaded.
     """
-    stores = [_find_last_response(cluster, s) for s in cluster.stores.values() if not is_down(cluster, s.name)]
-    members = [_find_last_member_response(cluster, name) for name in cluster.members]
-    oldest = cluster.t - FRESH_S
-    if not stores or min(stores) < oldest:
+    running_stores = [store for store in cluster.stores.values() if not is_down(cluster, store.name)]
+    store_times = [_find_last_response(cluster, store) for store in running_stores]
+    member_times = [_find_last_member_response(cluster, name) for name in cluster.members]
+    fresh_since = cluster.t - FRESH_S
+    if not store_times or min(store_times) < fresh_since:
         return False
-    fresh_members = [t for t in members if t >= oldest]
-    return not members or len(fresh_members) * 2 > len(members)
+    fresh_member_count = sum(t >= fresh_since for t in member_times)
+    return not member_times or fresh_member_count * 2 > len(member_times)
 
 
 def _find_last_member_response(cluster: Cluster, name: str) -> float:
@@ -262,7 +274,8 @@ def is_console_starved(cluster: Cluster) -> bool:
     """
     observer = cluster.observer
     is_long = cluster.t - observer.sick_since >= STARVED_S
-    return is_console_delayed(cluster) and (is_long or observer.late_ms >= STARVED_DELAY_MS)
+    is_severe = is_long or observer.late_ms >= STARVED_DELAY_MS
+    return is_console_delayed(cluster) and is_severe
 
 
 def describe_console_delay(cluster: Cluster) -> str:
@@ -271,6 +284,6 @@ def describe_console_delay(cluster: Cluster) -> str:
         return ""
     observer = cluster.observer
     text = f"host overloaded: console lag {observer.late_ms / 1000:.1f}s"
-    if observer.load is not None and observer.load > 2:
+    if observer.load is not None and observer.load > _HIGH_LOAD_PER_CORE:
         text += f", load {observer.load:.0f} per core"
     return text

@@ -10,9 +10,7 @@ from enum import IntEnum, auto
 
 from msgspec import Struct
 
-from console.impact.lag import (
-    describe_lag,
-)
+from console.impact.lag import describe_lag
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
 from console.impact.periods import ImpactType, Source
 from console.impact.sources import has_tidb
@@ -44,7 +42,7 @@ from .component_status import (
 from .region_health import RegionHealth, evaluate_regions
 from .state_value import StateValue
 
-_ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART)
+_GRACEFUL_SHUTDOWNS = (FaultWord.STOP, FaultWord.RESTART)
 _STATUS_BY_DIAGNOSIS = {
     **{kind: fault.status for kind, fault in FAULTS.items()},
     FaultWord.CRASH: build_down_status("crashed"),
@@ -64,7 +62,7 @@ class Impact(IntEnum):
     VIOLATED = auto()
 
 
-# The first type with an ongoing period decides the state.
+# The severity, JSON value and effect text of each impact type. The first type with an ongoing period decides the state.
 _STATE_BY_IMPACT_TYPE = {
     ImpactType.STALLED: (Impact.STALLED, StateValue.STALLED, "stalled for {duration}"),
     ImpactType.DEGRADED: (Impact.SLOWED, StateValue.SLOWED, "slowed"),
@@ -127,27 +125,33 @@ class _LastStatus:
 
 def build_cluster_status(view: View) -> ClusterStatus:
     """Return the status of the cluster in a view."""
-    if _LastStatus.built is not None and _LastStatus.built[0] is view:
-        return _LastStatus.built[1]
+    if _LastStatus.built is not None:
+        cached_view, cached_status = _LastStatus.built
+        if cached_view is view:
+            return cached_status
+
     is_unknown = view.level is Level.BLIND
     causes = () if is_unknown else _list_open_causes(view)
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
-    impact = measure_impact(view.cluster, list_fault_times(view.incidents, list_injected_spans(view.fault_records)))
+    fault_times = list_fault_times(view.incidents, list_injected_spans(view.fault_records))
+    impact = measure_impact(view.cluster, fault_times)
     client_state = None if is_unknown else _evaluate_clients(view.cluster, impact)
     transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, impact, client_state)
     state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
-    lost_components = frozenset(
-        name
-        for name, component_status in unhealthy_components.items()
-        if (component_status.is_lost and component_status.is_sure) or is_unable_to_lead(view.cluster, name)
-    )
+
+    lost_components = set()
+    for name, component_status in unhealthy_components.items():
+        is_confirmed_lost = component_status.is_lost and component_status.is_sure
+        if is_confirmed_lost or is_unable_to_lead(view.cluster, name):
+            lost_components.add(name)
+
     status = ClusterStatus(
         causes=causes,
         unhealthy_components=unhealthy_components,
         client_impact=impact,
         client_state=client_state,
         state=state,
-        lost=lost_components,
+        lost=frozenset(lost_components),
         is_unknown=is_unknown,
         transaction_state=transaction_state,
     )
@@ -190,7 +194,7 @@ def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) ->
             if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
                 continue  # not a server: the data, the host, or PD as a whole
             component_status = _choose_status(cause, name, statuses.get(name))
-            if diagnosis.fault in _ORDERLY_ENDS and component_status.is_lost and _is_running(cluster, name):
+            if diagnosis.fault in _GRACEFUL_SHUTDOWNS and component_status.is_lost and _is_running(cluster, name):
                 component_status = STOPPING
             if not cause.incident.sure:
                 component_status = replace(component_status, is_sure=False)
@@ -202,7 +206,7 @@ def _is_running(cluster: Cluster, name: str) -> bool:
     return name in cluster.instances and cluster.instances[name].state == "running"
 
 
-def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | None) -> ComponentStatus:
+def _choose_status(cause: OpenCause, name: str, observed_status: ComponentStatus | None) -> ComponentStatus:
     if cause.is_over:
         return UNSEEN if cause.is_in_force else RECOVERING
     fault = cause.diagnosis.fault
@@ -212,31 +216,32 @@ def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | 
                 fault = hypothesis.fault
                 break
     component_status = _STATUS_BY_DIAGNOSIS.get(fault, IMPAIRED)
-    if shown_status is None:
+    if observed_status is None:
         return component_status
     if fault in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS):
-        return shown_status
-    if shown_status is DEAD and not component_status.is_lost:
-        return shown_status
+        return observed_status
+    if observed_status is DEAD and not component_status.is_lost:
+        return observed_status
     return component_status
 
 
 def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
     """Return the state for the worst ongoing period of client impact."""
-    if cluster.application is not None and (cluster.workload.by_application or cluster.application.end):
-        return _evaluate_application(cluster, cluster.application, impact)
-    for impact_type, (level, template, effect) in _STATE_BY_IMPACT_TYPE.items():
+    application = cluster.application
+    if application is not None and (cluster.workload.by_application or application.end):
+        return _evaluate_application(cluster, application, impact)
+    for impact_type, (level, value_template, effect_template) in _STATE_BY_IMPACT_TYPE.items():
         period = impact.find_ongoing(impact_type)
         if period is None:
             continue
         is_by_reads = period.source is Source.PROBES
-        value = template.fill_impact(period.seconds, is_by_reads=is_by_reads)
-        words = effect.format(duration=format_duration(period.seconds))
+        value = value_template.fill_impact(period.seconds, is_by_reads=is_by_reads)
+        effect = effect_template.format(duration=format_duration(period.seconds))
         if period.tool_failure is not None:
             return State(level, value, f"load tool down for {format_duration(period.seconds)}", effect="tool down")
         if is_by_reads:
-            return State(level, value, f"reads {words}")
-        return State(level, value, f"clients {words}", effect=words)
+            return State(level, value, f"reads {effect}")
+        return State(level, value, f"clients {effect}", effect=effect)
     return None
 
 
@@ -268,8 +273,10 @@ def _evaluate_transactions(cluster: Cluster, impact: ClientImpact, client_state:
     value = StateValue.TRANSACTIONS_BLOCKED.fill_impact(stalled_s)
     # Read probes are RawKV requests, so they measure this even without a workload.
     reads = cluster.reads.find_present_round(cluster.t)
-    is_raw_served = client_state is None and reads is not None and bool(reads.served) and not reads.is_stall
-    details = ("RawKV unaffected", "RawKV OK") if is_raw_served and not has_tidb(cluster) else ()
+    are_reads_served = reads is not None and bool(reads.served) and not reads.is_stall
+    details: tuple[str, ...] = ()
+    if are_reads_served and client_state is None and not has_tidb(cluster):
+        details = ("RawKV unaffected", "RawKV OK")
     return State(Impact.STALLED, value, f"transactions blocked {format_duration(stalled_s)}", details=details)
 
 
@@ -319,23 +326,24 @@ def _name_domain(state: State, causes: Sequence[OpenCause], unhealthy: Mapping[s
 
 def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> State | None:
     """Return the state for the worst server status, such as `2 stores down`, or None if all servers are healthy."""
-    present = {
-        name: component_status
-        for name, component_status in unhealthy_components.items()
-        if not component_status.is_over
-    }
-    confirmed_names = {name for name, component_status in present.items() if component_status.is_sure}
-    groups = (
-        (StateValue.SERVERS_LOST, "down", {name for name in confirmed_names if present[name].is_lost}),
-        (StateValue.SERVERS_IMPAIRED, "impaired", confirmed_names),
-        (StateValue.SERVERS_SUSPECT, "suspect", set(present)),
+    present = {name: status for name, status in unhealthy_components.items() if not status.is_over}
+    confirmed_names = {name for name, status in present.items() if status.is_sure}
+    lost_names = {name for name in confirmed_names if present[name].is_lost}
+    return (
+        _summarize_servers(cluster, lost_names, StateValue.SERVERS_LOST, "down")
+        or _summarize_servers(cluster, confirmed_names, StateValue.SERVERS_IMPAIRED, "impaired")
+        or _summarize_servers(cluster, set(present), StateValue.SERVERS_SUSPECT, "suspect")
     )
-    roles = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
-    for template, word, names in groups:
-        if names:
-            for role in roles:
-                count = sum(health.name in names for health in evaluate_components(cluster, role, voters=False))
-                if count:
-                    summary = f"1 {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
-                    return State(Impact.DEGRADED, template.fill_servers(role, count), summary)
+
+
+def _summarize_servers(cluster: Cluster, names: set[str], template: StateValue, condition: str) -> State | None:
+    """Return a state that counts the named servers of one role, preferably stores, or None if there are none."""
+    if not names:
+        return None
+    stores_first = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
+    for role in stores_first:
+        count = sum(health.name in names for health in evaluate_components(cluster, role, voters=False))
+        if count:
+            noun = role.traits.title if count == 1 else role.plural
+            return State(Impact.DEGRADED, template.fill_servers(role, count), f"{count} {noun} {condition}")
     return None

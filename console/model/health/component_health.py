@@ -64,7 +64,14 @@ class ComponentHealth(Struct, frozen=True):
         return self.condition in (Condition.LOST, Condition.ILL)
 
 
-_NEVER_HEARD = (Condition.UNKNOWN, "no data received")
+class _Assessment(NamedTuple):
+    """The condition that one source of evidence indicates, with the reason."""
+
+    condition: Condition
+    why: str
+
+
+_NO_DATA = _Assessment(Condition.UNKNOWN, "no data received")
 
 
 def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
@@ -79,9 +86,7 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
     port = _evaluate_store_port(cluster, store)
     if port is None and name not in cluster.instances:
         port = _evaluate_by_heartbeats(store.pd)
-    condition, why = (
-        _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port or _NEVER_HEARD
-    )
+    condition, why = _combine_with_instance(cluster, name, port) or _NO_DATA
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
     pd = store.pd
@@ -121,14 +126,13 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     if name in cluster.unstarted_members:
         return ComponentHealth(name, Role.PD, Condition.LOST, "it was added to PD but never started")
     port = _evaluate_port(_choose_probe(cluster, name))
-    instance = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port)
-    condition, why = instance or port or _evaluate_by_others(cluster, name) or _NEVER_HEARD
+    condition, why = _combine_with_instance(cluster, name, port) or _evaluate_by_others(cluster, name) or _NO_DATA
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port responds, but not as PD")
     if condition is not Condition.LOST:
-        doubting_members = _list_members_reporting_unhealthy(cluster, name)
-        if doubting_members:
-            return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting_members, "unhealthy"))
+        reporters = _list_members_reporting_unhealthy(cluster, name)
+        if reporters:
+            return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(reporters, "unhealthy"))
     return ComponentHealth(name, Role.PD, condition, why)
 
 
@@ -142,82 +146,84 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
     if role is Role.PD:
         return evaluate_member(cluster, name)
     port = _evaluate_port(_choose_probe(cluster, name))
-    health = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
+    assessment = _combine_with_instance(cluster, name, port)
     pd = cluster.stores[name].pd if name in cluster.stores else None  # set for TiFlash
-    has_own_problem = health is not None and health[0] is not Condition.WELL
+    has_own_problem = assessment is not None and assessment.condition is not Condition.WELL
     if not has_own_problem and pd is not None and pd.state in ("Disconnected", "Down"):
         return ComponentHealth(name, role, Condition.ILL, f"PD reports it as {pd.state}")
-    condition, why = health or _evaluate_unprobed(cluster, name, role)
+    condition, why = assessment or _evaluate_unprobed(cluster, name, role)
     return ComponentHealth(name, role, condition, why)
 
 
-def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
+def _combine_with_instance(cluster: Cluster, name: str, port: _Assessment | None) -> _Assessment | None:
+    """Return the assessment of the port, unless the instance state overrides it."""
+    return _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
+
+
+def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> _Assessment:
     """Evaluate a server other than PD or TiKV whose port is not reachable from the console."""
     instance = cluster.instances.get(name)
     server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
         if server.has_lease:
-            return Condition.WELL, "its PD lease is active"
-        return Condition.LOST, "its PD lease expired"
+            return _Assessment(Condition.WELL, "its PD lease is active")
+        return _Assessment(Condition.LOST, "its PD lease expired")
     if instance is not None and instance.state == "restarting":
-        return Condition.LOST, "its container is restarting"
+        return _Assessment(Condition.LOST, "its container is restarting")
     is_settled = role.traits.is_port_guessed or cluster.t >= FIRST_PROBE_S
     if instance is not None and instance.state == "running" and is_settled:
-        return Condition.WELL, "running, but its port is unreachable from this host"
-    return _NEVER_HEARD
+        return _Assessment(Condition.WELL, "running, but its port is unreachable from this host")
+    return _NO_DATA
 
 
-def _evaluate_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
+def _evaluate_instance(cluster: Cluster, name: str) -> _Assessment | None:
     instance = cluster.instances.get(name)
     if instance is not None and instance.reason:
-        return Condition.LOST, f"it {EndReason.find_label(instance.reason)}"
+        return _Assessment(Condition.LOST, f"it {EndReason.find_label(instance.reason)}")
     if instance is None or instance.state not in _DOWN_STATES:
         return None
-    return Condition.LOST, f"its {cluster.traits.noun} is {instance.state}"
+    return _Assessment(Condition.LOST, f"its {cluster.traits.noun} is {instance.state}")
 
 
-def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
+def _evaluate_by_heartbeats(store: PdStore | None) -> _Assessment | None:
     """Evaluate a store that only PD can observe. Return LOST if it has stopped sending heartbeats, else None."""
     if store is None or store.state in SERVING_STATES:
         return None
     if store.state == "Down":
-        return Condition.LOST, "PD reports it as Down"
+        return _Assessment(Condition.LOST, "PD reports it as Down")
     if is_leaving(store) and store.beat_at is None:  # PD reports Offline whether the store runs or not
-        return Condition.LOST, "PD has no heartbeat from it"
+        return _Assessment(Condition.LOST, "PD has no heartbeat from it")
     if store.beat_at is None:
         return None
     age_s = store.at - store.beat_at
     if age_s > MAX_HEARTBEAT_AGE_S:
-        return Condition.LOST, f"no heartbeat to PD for {age_s:.0f}s"
+        return _Assessment(Condition.LOST, f"no heartbeat to PD for {age_s:.0f}s")
     return None
 
 
-def _evaluate_unobservable(
-    cluster: Cluster, name: str, port: tuple[Condition, str] | None
-) -> tuple[Condition, str] | None:
+def _evaluate_unobservable(cluster: Cluster, name: str, port: _Assessment | None) -> _Assessment | None:
     """Return UNKNOWN for an unreachable component on an unobservable host, because it may still be running."""
     instance = cluster.instances.get(name)
     if instance is None or instance.state != "unobservable" or port is None:
         return None
-    condition, why = port
-    if condition is not Condition.LOST:
+    if port.condition is not Condition.LOST:
         return None
-    return Condition.UNKNOWN, f"{why}, and its host {instance.host} cannot be observed"
+    return _Assessment(Condition.UNKNOWN, f"{port.why}, and its host {instance.host} cannot be observed")
 
 
 def _describe_port(reach: Reach) -> str:
     return f"its port is {reach.label}"
 
 
-def _evaluate_port(probe: Probe) -> tuple[Condition, str] | None:
+def _evaluate_port(probe: Probe) -> _Assessment | None:
     """Evaluate a port probe. One refused connection is conclusive, but a timeout must occur twice in a row."""
     if probe.reach is Reach.UNKNOWN:
         return None
     if probe.lost or probe.reach is Reach.REFUSED:
-        return Condition.LOST, _describe_port(probe.reach)
+        return _Assessment(Condition.LOST, _describe_port(probe.reach))
     if any(word in probe.detail for word in _TLS_ERRORS):
-        return Condition.UNKNOWN, probe.detail.partition(" ")[2] or probe.detail
-    return Condition.WELL, _describe_port(probe.reach)
+        return _Assessment(Condition.UNKNOWN, probe.detail.partition(" ")[2] or probe.detail)
+    return _Assessment(Condition.WELL, _describe_port(probe.reach))
 
 
 def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
@@ -256,18 +262,22 @@ def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
     return beat_at is not None and beat_at > max(t + MAX_EVENT_DELAY_S, cluster.t - MAX_BUSY_HEARTBEAT_AGE_S)
 
 
-def _evaluate_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:
+def _evaluate_store_port(cluster: Cluster, store: Store) -> _Assessment | None:
     probe = _choose_probe(cluster, store.name)
     if probe.reach is Reach.SILENT and is_waiting_for_scrape(store.name, probe, cluster):
-        return Condition.WELL, "its port responds slowly"
+        return _Assessment(Condition.WELL, "its port responds slowly")
     return _evaluate_port(probe)
 
 
 def list_silent(cluster: Cluster) -> list[str]:
     """List components that count as down only because of timeouts, which a CPU-starved console can also cause."""
-    components = (h for role in SERVER_ROLES for h in evaluate_components(cluster, role))
-    reasons = {_describe_port(reach) for reach in (Reach.SILENT, Reach.UNREACHABLE)}
-    return [h.name for h in components if h.condition is Condition.LOST and h.why in reasons]
+    timeout_reasons = {_describe_port(Reach.SILENT), _describe_port(Reach.UNREACHABLE)}
+    names = []
+    for role in SERVER_ROLES:
+        for health in evaluate_components(cluster, role):
+            if health.condition is Condition.LOST and health.why in timeout_reasons:
+                names.append(health.name)
+    return names
 
 
 def answers_directly(published_probe: Probe, direct: Probe) -> bool:
@@ -295,10 +305,13 @@ def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
     return bool(member_probes) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in member_probes)
 
 
-def _evaluate_by_others(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
+def _evaluate_by_others(cluster: Cluster, name: str) -> _Assessment | None:
     """Evaluate an unreachable PD member from the other members' health reports."""
-    trusting_members = sorted(o.name for o in cluster.members.values() if o.name != name and o.health.get(name))
-    return (Condition.WELL, _format_views(trusting_members, "healthy")) if trusting_members else None
+    other_members = [member for member in cluster.members.values() if member.name != name]
+    reporters = sorted(member.name for member in other_members if member.health.get(name))
+    if not reporters:
+        return None
+    return _Assessment(Condition.WELL, _format_views(reporters, "healthy"))
 
 
 def _format_views(members: list[str], view: str) -> str:
@@ -317,8 +330,8 @@ def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
             continue
         if not cluster.get_port_probe(reporter.name).lost:
             views[reporter.name] = reporter.health[name]
-    doubting_members = sorted(n for n, healthy in views.items() if not healthy)
-    return doubting_members if len(doubting_members) * 2 > len(views) else []
+    reporters = sorted(n for n, healthy in views.items() if not healthy)
+    return reporters if len(reporters) * 2 > len(views) else []
 
 
 def has_votes(store: PdStore | None) -> bool:
@@ -359,11 +372,15 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
 
     Tombstones are excluded. If `voters` is true, non-voting stores are also excluded.
     """
-    names = {s for s, c in cluster.instances.items() if c.role is role}
+    names = {name for name, instance in cluster.instances.items() if instance.role is role}
     if role is Role.STORE:
         names |= cluster.stores.keys() - set(list_plain_servers(cluster))  # PD lists TiFlash as a store
-        names -= {n for n, s in cluster.stores.items() if (voters and not has_votes(s.pd)) or is_tombstone(s.pd)}
-        names -= {n for n, c in cluster.instances.items() if c.state != "running" and is_leftover(cluster, n)}
+        for name, store in cluster.stores.items():
+            if is_tombstone(store.pd) or (voters and not has_votes(store.pd)):
+                names.discard(name)
+        for name, instance in cluster.instances.items():
+            if instance.state != "running" and is_leftover(cluster, name):
+                names.discard(name)
     elif role is Role.PD:
         names = {name for name in names | set(cluster.members) if not is_stranger(cluster, name)}
     elif role is Role.TIDB:
@@ -373,7 +390,10 @@ def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> lis
 
 def list_plain_servers(cluster: Cluster) -> list[str]:
     """List the servers other than PD members and stores, such as TiDB and TiFlash."""
-    return [name for role in PLAIN_ROLES for name in list_components(cluster, role)]
+    names = []
+    for role in PLAIN_ROLES:
+        names += list_components(cluster, role)
+    return names
 
 
 @lru_cache(maxsize=8)
@@ -399,6 +419,7 @@ class _HealthCache:
     Snapshots are immutable, and the health level, guard and panes evaluate the same one many times.
     """
 
+    # The snapshot, and its evaluations by the `role` and `voters` arguments.
     last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
     by_store: Mapping[str, _CachedStore] = {}
 
@@ -423,14 +444,14 @@ def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth
 
     Unresponsive stores are always reevaluated, because their health also depends on host load.
     """
-    before = _HealthCache.by_store
+    previous_results = _HealthCache.by_store
     healths = {}
     for name in names:
         store = cluster.stores.get(name)
         instance = cluster.instances.get(name)
         probes = cluster.get_probes(name)
         is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
-        cached = before.get(name)
+        cached = previous_results.get(name)
         if is_silent or cached is None or not cached.has_inputs(store, instance, probes):
             cached = _CachedStore(store, instance, probes, evaluate_store(cluster, name))
         healths[name] = cached
@@ -445,7 +466,10 @@ def list_serving_stores(cluster: Cluster) -> list[str]:
 
 def list_failing(cluster: Cluster) -> list[ComponentHealth]:
     """List the servers that are down or unhealthy, whether or not they are part of an incident."""
-    return [h for role in SERVER_ROLES for h in evaluate_components(cluster, role, voters=False) if h.failing]
+    failing = []
+    for role in SERVER_ROLES:
+        failing += [health for health in evaluate_components(cluster, role, voters=False) if health.failing]
+    return failing
 
 
 def is_load_running(cluster: Cluster) -> bool | None:

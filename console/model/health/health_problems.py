@@ -26,6 +26,7 @@ MAX_NEW_STORE_AGE_S = 300.0  # since startup; generous to allow for clock skew b
 RESTARTS_WINDOW_S = 600.0  # the kubelet's restart backoff is up to five minutes
 LEAVING_STATES = ("Offline", "Removing")
 TOMBSTONE_STATE = "Tombstone"
+_GRACEFUL_EXIT_CODES = (None, 0, 143)  # 143 is SIGTERM
 # The PD region checks that indicate a lost replica. The other checks report replicas that are being moved.
 _REPLICA_CHECKS = (
     ("miss-peer", "is missing a replica", "are missing a replica"),
@@ -79,13 +80,13 @@ def _find_region_problems(cluster: Cluster, stores: Mapping[str, PdStore]) -> li
     """Find regions with a lost replica or without a leader."""
     problems = []
     total = cluster.regions.total
-    for check, singular, several in _REPLICA_CHECKS:
+    for check, singular, plural in _REPLICA_CHECKS:
         is_explained = check == "down-peer" and any(pd.state not in SERVING_STATES for pd in stores.values())
         count = cluster.regions.counts.get(check)
         if not count or is_explained:
             continue
         total_text = "the" if total is None else total
-        predicate = singular if count == 1 else several
+        predicate = singular if count == 1 else plural
         problems.append(HealthProblem(check, "", f"{count} of {total_text} regions {predicate}"))
     leaderless = cluster.regions.leaderless
     if leaderless:
@@ -127,13 +128,15 @@ def _find_instance_problems(cluster: Cluster) -> list[HealthProblem]:
 
 
 def _has_died(instance: Instance) -> bool:
-    is_orderly = instance.exit_code in (None, 0, 143) and not instance.oom
-    return instance.state in ("restarting", "dead") or (instance.state == "exited" and not is_orderly)
+    if instance.state == "exited":
+        return instance.oom or instance.exit_code not in _GRACEFUL_EXIT_CODES
+    return instance.state in ("restarting", "dead")
 
 
 def _name_server(instance: Instance) -> str:
     """Return the role title of a server that an old recording lists without a role, or an empty string."""
-    program = instance.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
+    tagged_name = instance.image.rpartition("/")[2].partition("@")[0]  # without the registry and the digest
+    program = tagged_name.partition(":")[0]
     names = (program, instance.service.rstrip("-_0123456789"))
     for name in names:
         for role in PLAIN_ROLES:
@@ -145,7 +148,8 @@ def _name_server(instance: Instance) -> str:
 def _describe_death(instance: Instance) -> str:
     if instance.state != "exited":
         return f"is {instance.state}"
-    return f"exited with code {instance.exit_code}{', out of memory' if instance.oom else ''}"
+    text = f"exited with code {instance.exit_code}"
+    return f"{text}, out of memory" if instance.oom else text
 
 
 @lru_cache(maxsize=4096)
@@ -175,7 +179,9 @@ def find_reserve(capacity: float) -> float:
 def may_be_held(slow_score: int | None, leaders: int | None) -> bool:
     """Return whether PD is probably evicting leaders from a slow store. PD before 8.5.5 does not report this."""
     score = slow_score or 0
-    return score >= SLOW_SCORE or (score > 1 and leaders == 0)
+    if score >= SLOW_SCORE:
+        return True
+    return score > 1 and leaders == 0  # a healthy store has a score of 1
 
 
 def is_leaving(store: PdStore | None) -> bool:
@@ -185,7 +191,9 @@ def is_leaving(store: PdStore | None) -> bool:
 
 def is_joining(store: PdStore | None) -> bool:
     """Return whether a store was just added. PD reports it as Down until its first heartbeat."""
-    if store is None or store.state != "Down" or store.last_heartbeat_ns or store.regions != 0:
+    if store is None or store.state != "Down":
+        return False
+    if store.last_heartbeat_ns or store.regions != 0:
         return False
     if store.started_at is not None and store.at - store.started_at > MAX_NEW_STORE_AGE_S:
         return False

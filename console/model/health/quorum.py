@@ -70,7 +70,8 @@ class QuorumLoss(Struct, frozen=True):
 
     def describe(self, what: str) -> str:
         """Return the reason as one clause about `what`, such as `zone a holds 2 of 3 PD members`."""
-        reason = f"{what} {'may hold' if self.is_worst_case else 'holds'} {self.describe_votes()}"
+        verb = "may hold" if self.is_worst_case else "holds"
+        reason = f"{what} {verb} {self.describe_votes()}"
         return "; ".join((reason, *self.describe_unavailable()))
 
     def describe_votes(self) -> str:
@@ -85,7 +86,8 @@ class QuorumLoss(Struct, frozen=True):
         clauses = []
         for reason in sorted(set(self.unavailable.values())):
             names = [name for name, own_reason in self.unavailable.items() if own_reason == reason]
-            clauses.append(f"{format_names(names)} {'is' if len(names) == 1 else 'are'} {reason}")
+            verb = "is" if len(names) == 1 else "are"
+            clauses.append(f"{format_names(names)} {verb} {reason}")
         return clauses
 
 
@@ -179,6 +181,7 @@ class Quorums:
         if _count_votes(group, roster, servers | unavailable.keys()) <= group.tolerance:
             return None
         relevant = group.servers | roster.unidentified
+        other_unavailable = (relevant - servers) & unavailable.keys()
         return QuorumLoss(
             role=group.role,
             subject=group.subject,
@@ -186,7 +189,7 @@ class Quorums:
             tolerance=group.tolerance,
             held_count=_count_votes(group, roster, servers),
             holders=tuple(_sort(relevant & servers)),
-            unavailable={name: unavailable[name] for name in _sort((relevant - servers) & unavailable.keys())},
+            unavailable={name: unavailable[name] for name in _sort(other_unavailable)},
             is_worst_case=group.allowed is not None,
             is_data_only=group.is_data_only,
         )
@@ -231,7 +234,7 @@ def build_planned_quorums(placement: Placement) -> Quorums:
     groups: list[_Group] = []
     for layout in placement.layouts:
         groups += _build_rule_groups(layout, stores, is_spread=True)
-    roster = _Roster(frozenset(stores), EMPTY_MAPPING, frozenset(), frozenset())
+    roster = _Roster(frozenset(stores), unavailable=EMPTY_MAPPING, unidentified=frozenset(), unmatched=frozenset())
     return Quorums(groups, {Role.STORE: roster}, placement.doubt)
 
 
@@ -243,13 +246,16 @@ def keeps_pd_quorum(cluster: Cluster, lost: Set[str]) -> bool:
 
 
 def _count_votes(group: _Group, roster: _Roster, servers: Set[str]) -> int:
+    """Return the group's votes on these servers. Each unidentified server counts as one of its unmatched voters."""
     votes = group.count_votes_on(servers)
     if unidentified := roster.unidentified & servers:
-        votes += min(len(unidentified), len((group.servers & roster.unmatched) - servers))
+        uncounted_voters = (group.servers & roster.unmatched) - servers
+        votes += min(len(unidentified), len(uncounted_voters))
     return min(votes, group.voter_count)
 
 
 def _rank(loss: QuorumLoss) -> tuple[bool, float]:
+    """Rank observed losses above worst-case ones, and then by the share of votes lost."""
     return not loss.is_worst_case, loss.held_count / loss.voter_count
 
 

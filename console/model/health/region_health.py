@@ -160,7 +160,10 @@ def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = Non
     healths = [_evaluate_region(region, names, lost_ids, replicas) for region in region_list.regions]
     if region_list.is_whole:
         return healths
-    notable = (h for h in healths if h.state is not RegionState.OK or h.region.is_hot or h.region.operator)
+    notable = []
+    for health in healths:
+        if health.state is not RegionState.OK or health.region.is_hot or health.region.operator:
+            notable.append(health)
     return sorted(notable, key=lambda h: (list(RegionState).index(h.state), h.region.id))
 
 

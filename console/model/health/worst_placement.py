@@ -7,6 +7,7 @@ of a region, and each rule spreads its peers as evenly as possible, starting wit
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence, Set
+from itertools import chain
 
 from console.model.placement import PlacedStore, VoterLayout, VoterRule
 
@@ -24,7 +25,7 @@ class AllowedPlacements:
 
     def __init__(self, layout: VoterLayout, stores: Mapping[str, PlacedStore], *, is_spread: bool) -> None:
         self._rules = [_RulePlacements(rule, stores, is_spread=is_spread) for rule in layout]
-        self.stores = frozenset(store for rule in self._rules for store in rule.stores)
+        self.stores = frozenset(chain.from_iterable(rule.stores for rule in self._rules))
         # Fewer than the rules request if stores or isolation domains are missing.
         self.voter_count = _count_assignable([(rule.voter_count, rule.stores) for rule in self._rules])
 
