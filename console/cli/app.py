@@ -36,10 +36,10 @@ from .application_options import (
 )
 from .common import (
     CommandError,
-    build_not_found_failure,
     build_options,
     cluster_options,
     emit_json,
+    parse_name_list,
     run_async,
     run_session,
 )
@@ -139,9 +139,7 @@ def _test_and_print(
 
 def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
     """Return the faults selected by `--only` in their standard order, or all by default. Raises CommandError."""
-    names = {name.strip() for value in only for name in value.split(",")}
-    for name in sorted(names.difference(_FAULT_NAMES)):
-        raise build_not_found_failure("`app test` fault", name, _FAULT_NAMES)
+    names = parse_name_list(only, "`app test` fault", _FAULT_NAMES)
     return [fault for fault in APPLICATION_FAULTS if fault.name in names or not names]
 
 
@@ -156,14 +154,17 @@ def _request_lab(options: Options, lab_args: LabArgs, *, needs_sql: bool, has_en
     """
     assert options.application is not None
     needs_sql = needs_sql or asks_for_sql(options.application)
-    is_wanted = lab_args.is_given
-    is_named = options.sim is not None or has_endpoint or bool(options.project or options.wanted_address)
-    if is_wanted and (options.sim is not None or has_endpoint or options.project or options.address):
+    is_lab_requested = lab_args.is_given
+    has_cluster_option = options.sim is not None or has_endpoint or bool(options.project)
+    if is_lab_requested and (has_cluster_option or options.address):
         raise CommandError("cannot specify a cluster: the test starts its own scratch lab", ExitCode.USAGE)
-    kept_lab = find_running_record()
-    can_use_kept_lab = kept_lab is not None and (kept_lab.spec.tidb > 0 or not needs_sql)
-    if not is_wanted and (is_named or can_use_kept_lab):
+
+    has_cluster = has_cluster_option or bool(options.wanted_address)
+    running_lab = find_running_record()
+    can_use_running_lab = running_lab is not None and (running_lab.spec.tidb > 0 or not needs_sql)
+    if not is_lab_requested and (has_cluster or can_use_running_lab):
         return None
+
     if not options.application.command and not asks_for_sql(options.application):
         remedy = "specify its cluster (--live, --project, --local, --tiup, --kube), or pass its command after `--`"
         raise CommandError(f"a running app cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
@@ -220,7 +221,7 @@ async def _run_test(
                 if trial.run and (stored_run := await find_run(harness.db, trial.run)):
                     results.add_run(stored_run, trial.fault)
                 else:
-                    _add_unplayed(results, trial)
+                    _add_skipped_trial(results, trial)
         except NotReadyError as error:
             if lab is not None and not lab.spec.tidb:
                 click.echo("this lab has no TiDB; for a SQL app, use {sql} in its command, or pass --tidb 2", err=True)
@@ -239,7 +240,7 @@ async def _run_test(
         )
 
 
-def _add_unplayed(results: Results, trial: FaultTrial) -> None:
+def _add_skipped_trial(results: Results, trial: FaultTrial) -> None:
     results.left_out.append((trial.fault, trial.reason))
     if trial.exit_code != ExitCode.OK:
         results.problem = f"{trial.fault}: {trial.reason}"

@@ -158,6 +158,11 @@ def _describe_data(result: ApplicationResult) -> str:
     return f"verify {outcome} after {trial.fault}: {elide_middle(trial.data.describe(), MAX_FACT_LENGTH)}"
 
 
+def _print_output(title: str, lines: Sequence[str]) -> None:
+    if lines:
+        click.echo("\n  | ".join((f"  {title}:", *lines)))
+
+
 def _print_details(trial: FaultTrial) -> None:
     """Print the details that do not fit in the trial's table row."""
     if trial.verdict is Survival.SURVIVED and not trial.panics:
@@ -169,14 +174,11 @@ def _print_details(trial: FaultTrial) -> None:
         _print_wrapped(f"last failed probe: {elide_middle(trial.error, MAX_QUOTED_ERROR_LENGTH)}", "  ")
     for panic in trial.panics:
         _print_wrapped(f"output: {panic}", "  ")
-    is_verify_relevant = trial.data.status in (DataStatus.FAILED, DataStatus.INCONCLUSIVE)
-    for title, lines in (
-        ("last app output", trial.output if trial.verdict is Survival.CRASHED else trial.output[-BRIEF_OUTPUT_LINES:]),
-        ("output of the restarted process", trial.control_output[-BRIEF_OUTPUT_LINES:]),
-        ("verify output", trial.data.output if is_verify_relevant else ()),
-    ):
-        if lines:
-            click.echo("\n  | ".join((f"  {title}:", *lines)))
+    app_output = trial.output if trial.verdict is Survival.CRASHED else trial.output[-BRIEF_OUTPUT_LINES:]
+    _print_output("last app output", app_output)
+    _print_output("output of the restarted process", trial.control_output[-BRIEF_OUTPUT_LINES:])
+    if trial.data.status in (DataStatus.FAILED, DataStatus.INCONCLUSIVE):
+        _print_output("verify output", trial.data.output)
     for path in trial.logs:
         click.echo(f"  log: {path}")
     if trial.run:

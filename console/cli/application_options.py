@@ -48,12 +48,12 @@ class ApplicationCommand(ClusterCommand):
         If no probe option precedes it and the command takes arguments, `--` keeps its usual meaning of ending the
         options.
         """
-        end = args.index("--") if "--" in args else len(args)
-        has_probe = any(word.partition("=")[0] in _PROBE_OPTIONS for word in args[:end])
+        options_end = args.index("--") if "--" in args else len(args)
+        has_probe = any(word.partition("=")[0] in _PROBE_OPTIONS for word in args[:options_end])
         if not has_probe and any(isinstance(param, click.Argument) for param in self.params):
-            end = len(args)
-        remaining = super().parse_args(ctx, args[:end])
-        ctx.params["program"] = tuple(args[end + 1 :])
+            options_end = len(args)
+        remaining = super().parse_args(ctx, args[:options_end])
+        ctx.params["program"] = tuple(args[options_end + 1 :])
         return remaining
 
     def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
@@ -104,29 +104,46 @@ def add_application(
         fallback_url: The simulated app to use on a simulated cluster, or if no other app is configured.
     """
     application = options.settings.app
-    is_named = args.url is not None or args.check is not None
-    if is_named:  # A different app, so keep only the time limits from the config file.
+    has_probe_option = args.url is not None or args.check is not None
+    may_use_fallback = options.sim or not _has_probe(application)
+    if has_probe_option:  # A different app, so keep only the time limits from the config file.
         application = _replace_probe(application, args.url or "", args.check or "")
-    elif fallback_url and not args.program and (options.sim or not (application.url or application.check)):
+    elif fallback_url and may_use_fallback and not args.program:
         application = _replace_probe(application, fallback_url, "")
     application = _apply_args(application, args)
-    is_default = not (is_required or is_named or args.program or args.verify)
+
+    is_on_command_line = has_probe_option or args.program or args.verify
+    is_default = not is_required and not is_on_command_line
+    mistake = application.find_mistake()
     # A session may ignore the config file's app. If it does use the app, launch errors are reported at startup.
-    if mistake := application.find_mistake() or ("" if is_default else _find_launch_mistake(application)):
+    if not mistake and not is_default:
+        mistake = _find_launch_mistake(application)
+    if mistake:
         raise CommandError(f"--{mistake}", ExitCode.USAGE)
-    if not (application.url or application.check):
+
+    if not _has_probe(application):
         if is_required or args != ApplicationArgs():
             remedy = "pass --url URL or --check COMMAND (--url sim:stuck simulates an app)"
             raise CommandError(f"no app probe specified: {remedy}", ExitCode.USAGE)
         return options
     if application.is_simulated:
-        if options.sim is False or options.pd or options.project or (options.address and not options.sim):
+        if _selects_real_cluster(options):
             remedy = "for other clusters, specify your app with --url or --check"
             raise CommandError(f"{application.url} runs only on the simulated cluster; {remedy}", ExitCode.USAGE)
         options = replace(options, sim=True)
     elif options.speed != 1 and not is_default:
         raise CommandError("--speed: a real application cannot keep up with a faster simulation", ExitCode.USAGE)
     return replace(options, application=application, is_application_default=is_default)
+
+
+def _has_probe(application: ApplicationSettings) -> bool:
+    return bool(application.url or application.check)
+
+
+def _selects_real_cluster(options: Options) -> bool:
+    if options.sim is False or options.pd or options.project:
+        return True
+    return bool(options.address) and not options.sim
 
 
 def _replace_probe(application: ApplicationSettings, url: str, check: str) -> ApplicationSettings:
@@ -157,7 +174,7 @@ def _find_launch_mistake(application: ApplicationSettings) -> str:
 
     These errors matter only when the app is used. They are checked separately so that they cannot block `revert`.
     """
-    if not (application.url or application.check):
+    if not _has_probe(application):
         return ""
     from console.application.command_line import find_command_mistake
     from console.application.http_probe import HttpProbe

@@ -36,10 +36,10 @@ def correct_order(
         case ["version"]:
             return ["--version"]
         case [first, *_] if first.startswith("-") and first not in _OWN_OPTIONS:
-            at = _find_command(arguments, commands, load_default)
-            if at is None:
+            command_index = _find_command(arguments, commands, load_default)
+            if command_index is None:
                 return ["run", *arguments]
-            return _insert_options(arguments[at:], arguments[:at])
+            return _insert_options(arguments[command_index:], arguments[:command_index])
     return list(arguments)
 
 
@@ -61,20 +61,29 @@ def _find_command(
 ) -> int | None:
     """Return the index of the first argument that is a command name and not an option value."""
     own_words = takewhile(lambda word: word != "--", arguments)  # The rest is the user's program.
-    candidates = [at for at, word in enumerate(own_words) if word in commands]
+    candidates = [index for index, word in enumerate(own_words) if word in commands]
     if not candidates:
         return None
-    options = [option for option in load_default().params if isinstance(option, click.Option) and not option.is_flag]
-    with_value = {name for option in options for name in option.opts}
-    for at in candidates:
+
+    options_with_value: set[str] = set()
+    for param in load_default().params:
+        if isinstance(param, click.Option) and not param.is_flag:
+            options_with_value.update(param.opts)
+
+    for index in candidates:
+        if arguments[index - 1] not in options_with_value:
+            return index
         # The default command takes no positional arguments, so if one follows, this word must be a command.
-        is_followed = any(not word.startswith("-") and word not in commands for word in arguments[at + 1 : at + 2])
-        if arguments[at - 1] not in with_value or is_followed:
-            return at
+        if index + 1 < len(arguments):
+            next_word = arguments[index + 1]
+            if not next_word.startswith("-") and next_word not in commands:
+                return index
     return None
 
 
 def _insert_options(words: Sequence[str], options: Sequence[str]) -> list[str]:
     """Insert options after the command and its positional arguments, so that a group's subcommand receives them."""
-    plain_count = next((at for at, word in enumerate(words) if word.startswith("-")), len(words))
-    return [*words[:plain_count], *options, *words[plain_count:]]
+    for index, word in enumerate(words):
+        if word.startswith("-"):
+            return [*words[:index], *options, *words[index:]]
+    return [*words, *options]

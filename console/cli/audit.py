@@ -38,10 +38,14 @@ def verify_log(as_json: bool) -> int:
     if as_json:
         emit_json({"rows": check.rows, "intact": check.fault is None, "fault": check.fault, "unsealed": check.unsealed})
     else:
-        older = f" ({check.unsealed} older than the key)" if check.unsealed and check.fault is None else ""
-        word = "row" if check.rows == 1 else "rows"
-        result = f"verified: none changed or removed{older}" if check.fault is None else f"BROKEN: {check.fault}"
-        click.echo(f"{check.rows} {word}, {result}")
+        if check.fault is not None:
+            result = f"BROKEN: {check.fault}"
+        elif check.unsealed:
+            result = f"verified: none changed or removed ({check.unsealed} older than the key)"
+        else:
+            result = "verified: none changed or removed"
+        noun = "row" if check.rows == 1 else "rows"
+        click.echo(f"{check.rows} {noun}, {result}")
     return ExitCode.OK if check.fault is None else ExitCode.CHECK_FAILED
 
 
@@ -51,8 +55,11 @@ def verify_log(as_json: bool) -> int:
 @_json
 def list_rows(last: int, action: str | None, as_json: bool) -> int:
     """List the newest rows."""
-    rows = run_async(_read_rows(last if action is None else None))
-    return _print_rows([r for r in rows if action in (None, r.action)][-last:], as_json)
+    if action is None:
+        rows = run_async(_read_rows(last))
+    else:
+        rows = [row for row in run_async(_read_rows()) if row.action == action]
+    return _print_rows(rows[-last:], as_json)
 
 
 @audit.command("show")
@@ -64,10 +71,7 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     if row is None:
         return _print_rows(run_async(_read_rows(last)), as_json)
     rows = run_async(_read_rows())
-    selected = next((r for r in rows if r.seq == row), None)
-    if selected is None:
-        raise CommandError(f"row {row} not found (the log has {len(rows)})", ExitCode.USAGE)
-
+    selected = _find_row(rows, row)
     related_rows = find_related(selected, rows)
     if as_json:
         emit_json({**_to_data(selected), "with_it": [_to_data(r) for r in related_rows]})
@@ -80,15 +84,25 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     return ExitCode.OK
 
 
+def _find_row(rows: Sequence[AuditRow], seq: int) -> AuditRow:
+    for row in rows:
+        if row.seq == seq:
+            return row
+    raise CommandError(f"row {seq} not found (the log has {len(rows)})", ExitCode.USAGE)
+
+
 @audit.command("search")
 @click.argument("words", nargs=-1, required=True)
 @_last
 @_json
 def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
     """List the newest rows that contain all WORDS, such as a name, ID, correlation ID or action."""
-    lowercase_words = [w.lower() for w in words]
-    rows = run_async(_read_rows())
-    matching_rows = [r for r in rows if all(w in f"{r.actor} {r.action} {r.data}".lower() for w in lowercase_words)]
+    lowercase_words = [word.lower() for word in words]
+    matching_rows = []
+    for row in run_async(_read_rows()):
+        text = f"{row.actor} {row.action} {row.data}".lower()
+        if all(word in text for word in lowercase_words):
+            matching_rows.append(row)
     return _print_rows(matching_rows[-last:], as_json)
 
 

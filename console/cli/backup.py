@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import time
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -44,8 +43,12 @@ def backup(file: Path | None) -> int:
 
 def _choose_free_name(name: Path) -> Path:
     """Return the path, with a numeric suffix if another backup was made in the same second."""
-    alternative_names = (name.with_stem(f"{name.stem}-{n}") for n in count(2))
-    return name if not name.exists() else next(p for p in alternative_names if not p.exists())
+    path = name
+    number = 2
+    while path.exists():
+        path = name.with_stem(f"{name.stem}-{number}")
+        number += 1
+    return path
 
 
 @click.command()

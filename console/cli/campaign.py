@@ -6,7 +6,7 @@ import asyncio
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -25,7 +25,6 @@ from console.reports.campaign_report import (
     load_campaign_record,
     to_data,
 )
-from console.reports.campaign_report import build_report as text
 from console.reports.results import Results
 from console.session.options import Options
 from console.storage import Database, StorageError, campaigns
@@ -49,11 +48,11 @@ from .common import (
     query_database,
     run_async,
     start_session,
-    wait_until_observed,
 )
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
 from .help_text import CommandGroup, WholeNumber
 from .load_option import add_load_command, load_option
+from .observation import wait_until_observed
 from .option_groups import ClusterArgs
 from .result_output import collect_results, result_options, send_to_run_routes
 from .run_harness import require_harness
@@ -91,14 +90,10 @@ async def _run_campaign(
         await require_ready(session, options.home)
         if planned is not None:
             campaign_id = await store_campaign(harness, planned, options)
-        stored_campaign = await campaigns.find_campaign(db, campaign_id)
-        if (
-            stored_campaign is not None
-            and stored_campaign.mode == "LIVE"
-            and stored_campaign.lab != harness.actor.lab.id
-        ):
+        stored = await campaigns.find_campaign(db, campaign_id)
+        if stored is not None and stored.mode == "LIVE" and stored.lab != harness.actor.lab.id:
             raise CommandError(
-                f"campaign {stored_campaign.id} belongs to a different cluster ({stored_campaign.lab})",
+                f"campaign {stored.id} belongs to a different cluster ({stored.lab})",
                 ExitCode.REFUSED,
             )
         if not quiet:
@@ -155,9 +150,12 @@ def print_summary(record: CampaignRecord) -> None:
     click.echo(f"{state}: {clean_line(record.campaign.reason, 400)}" if record.campaign.reason else state)
     if record.outage:
         click.echo(f"{clean_line(record.outage, 400)}.")
-    for s in list_spending(record):
-        limit = "no limit" if s.allowed is None else f"{format_quantity(s.allowed, s.unit)} allowed, {s.share}"
-        click.echo(f"  {s.what.label:<13} {format_quantity(s.spent, s.unit)}, {limit}")
+    for spending in list_spending(record):
+        if spending.allowed is None:
+            limit = "no limit"
+        else:
+            limit = f"{format_quantity(spending.allowed, spending.unit)} allowed, {spending.share}"
+        click.echo(f"  {spending.what.label:<13} {format_quantity(spending.spent, spending.unit)}, {limit}")
     click.echo(f"report: chaos-console experiment campaign report {record.campaign.id}")
 
 
@@ -168,10 +166,11 @@ def campaign() -> None:
 
 def load_named_campaign(name: str) -> Campaign:
     """Load a campaign by path or library name. Raises CommandError listing all problems in the file."""
-    campaign_plan = read_or_fail(
-        load_campaign, find_file(name, library.find_campaign, "campaign", "experiment campaign list")
-    )
-    return campaign_plan if isinstance(campaign_plan, Campaign) else raise_problems(campaign_plan)
+    path = find_file(name, library.find_campaign, "campaign", "experiment campaign list")
+    result = read_or_fail(load_campaign, path)
+    if not isinstance(result, Campaign):
+        raise_problems(result)
+    return result
 
 
 @campaign.command("validate")
@@ -180,49 +179,52 @@ def load_named_campaign(name: str) -> Campaign:
 def validate_campaign(file: str, as_json: bool) -> int:
     """Validate FILE and print its runs in order. Exit 0 valid, 2 invalid, 3 refused by a safety rule."""
     campaign_plan = load_named_campaign(file)
-    rows = [
-        (
-            n,
-            i.name,
-            format_item_name("", i.axes).strip(),
-            i.experiment.max_targets,
-            calculate_min_seconds(i.experiment),
-            calculate_max_seconds(i.experiment),
-        )
-        for n, i in enumerate(campaign_plan.items, 1)
+    items: list[dict[str, Any]] = [
+        {
+            "n": number,
+            "name": item.name,
+            "axes": format_item_name("", item.axes).strip(),
+            "targets": item.experiment.max_targets,
+            "least_s": calculate_min_seconds(item.experiment),
+            "most_s": calculate_max_seconds(item.experiment),
+        }
+        for number, item in enumerate(campaign_plan.items, 1)
     ]
     if as_json:
-        head = ("n", "name", "axes", "targets", "least_s", "most_s")
-        emit_json({"title": campaign_plan.title, "items": [dict(zip(head, r, strict=True)) for r in rows]})
+        emit_json({"title": campaign_plan.title, "items": items})
         return ExitCode.OK
-    print_table(
-        [
-            (n, name, axes or "-", targets, f"{least:.0f}s", f"{most:.0f}s")
-            for n, name, axes, targets, least, most in rows
-        ],
-        ("n", "experiment", "axes", "targets", "min time", "max time"),
-    )
+    rows = []
+    for item in items:
+        times = (f"{item['least_s']:.0f}s", f"{item['most_s']:.0f}s")
+        rows.append((item["n"], item["name"], item["axes"] or "-", item["targets"], *times))
+    print_table(rows, ("n", "experiment", "axes", "targets", "min time", "max time"))
     _print_plan(campaign_plan)
     return ExitCode.OK
 
 
 def _print_plan(planned: Campaign) -> None:
     budget = planned.budget
-    least, most = (sum(f(i.experiment) for i in planned.items) for f in (calculate_min_seconds, calculate_max_seconds))
+    experiments = [item.experiment for item in planned.items]
+    min_s = sum(map(calculate_min_seconds, experiments))
+    max_s = sum(map(calculate_max_seconds, experiments))
     limit_text = "no limit" if budget.time_s is None else f"budget {budget.time_s:g}s"
-    click.echo(f"{planned.title}: {len(planned.items)} run(s), {least:.0f} to {most:.0f}s ({limit_text})")
-    if budget.time_s is not None and least > budget.time_s:
+    click.echo(f"{planned.title}: {len(planned.items)} run(s), {min_s:.0f} to {max_s:.0f}s ({limit_text})")
+
+    if budget.time_s is not None and min_s > budget.time_s:
         click.echo("  runs that exceed the time budget will be skipped")
-    targets = sum(calculate_max_target_seconds(i.experiment) for i in planned.items)
-    if budget.target_s is not None and targets > budget.target_s:
-        click.echo(f"  up to {targets:g} target-seconds, budget {budget.target_s:g}; the rest will be skipped")
+    target_s = sum(map(calculate_max_target_seconds, experiments))
+    if budget.target_s is not None and target_s > budget.target_s:
+        click.echo(f"  up to {target_s:g} target-seconds, budget {budget.target_s:g}; the rest will be skipped")
     if budget.slo is not None and budget.bad_s is not None:
         click.echo(f"  error budget: {budget.bad_s:g}s outside {budget.slo.availability_percent:g}%")
-    titles = [i.experiment.title for i in planned.items]
-    for i in {i.name: i for i in planned.items if i.experiment.max_targets > 1}.values():
-        required_title = i.experiment.widens or i.experiment.title
-        if required_title not in titles[: titles.index(i.experiment.title)]:
-            click.echo(f"  {i.name} requires a confirmed run of {required_title!r}")
+
+    titles = [experiment.title for experiment in experiments]
+    multi_target_experiments = {item.name: item.experiment for item in planned.items if item.experiment.max_targets > 1}
+    for name, experiment in multi_target_experiments.items():
+        required_title = experiment.widens or experiment.title
+        earlier_titles = titles[: titles.index(experiment.title)]
+        if required_title not in earlier_titles:
+            click.echo(f"  {name} requires a confirmed run of {required_title!r}")
 
 
 @campaign.command("run", cls=ApplicationCommand)
@@ -289,16 +291,16 @@ def _start_campaign(
         options.settings.safety.limit = limit
     _check_blast_radius(campaign_plan, options.settings.safety.limit)
     _confirm_run(campaign_plan, yes)
-    experiments = [i.experiment for i in campaign_plan.items]
+    experiments = [item.experiment for item in campaign_plan.items]
     approver = ask_for_approval(experiments, required=True) if options.settings.safety.ask_person else ""
     return carry_out_campaign(options, campaign_plan, campaign_id="", quiet=as_json, approver=approver, results=results)
 
 
 def _check_blast_radius(planned: Campaign, limit: int) -> None:
-    too_wide = next((i for i in planned.items if i.experiment.max_targets > limit), None)
-    if too_wide is not None:
-        excess = f"{too_wide.name} requires {too_wide.experiment.max_targets} targets; the limit is {limit} (--limit)"
-        raise CommandError(f"BLAST_RADIUS: {excess}", ExitCode.REFUSED)
+    for item in planned.items:
+        if item.experiment.max_targets > limit:
+            excess = f"{item.name} requires {item.experiment.max_targets} targets; the limit is {limit} (--limit)"
+            raise CommandError(f"BLAST_RADIUS: {excess}", ExitCode.REFUSED)
 
 
 def _confirm_run(planned: Campaign, yes: bool) -> None:
@@ -373,7 +375,7 @@ def _ask_about_remaining_runs(record: CampaignRecord) -> str:
     from console.experiments.runs.campaign import CampaignError, restore_experiment
 
     try:
-        remaining = [restore_experiment(i) for i in record.latest if i.state is not ItemState.DONE]
+        remaining = [restore_experiment(item) for item in record.latest if item.state is not ItemState.DONE]
     except CampaignError as error:
         raise CommandError(str(error), ExitCode.REFUSED) from error
     return ask_for_approval(remaining, required=True)
@@ -390,29 +392,22 @@ def list_campaigns(as_json: bool) -> int:
     if as_json:
         emit_json([to_data(record) for record in recorded_campaigns])
         return ExitCode.OK
-    print_table(
-        [
-            (
-                t.campaign.id,
-                t.campaign.state.label,
-                _format_progress(t),
-                t.campaign.mode,
-                clean_line(t.campaign.title, 60),
-            )
-            for t in recorded_campaigns
-        ],
-        ("campaign", "state", "runs", "mode", "title"),
-    )
-    click.echo(f"in the library: {', '.join(p.stem for p in library.list_campaign_files())}")
+    print_table(map(_build_campaign_row, recorded_campaigns), ("campaign", "state", "runs", "mode", "title"))
+    library_names = ", ".join(path.stem for path in library.list_campaign_files())
+    click.echo(f"in the library: {library_names}")
     return ExitCode.OK
 
 
-def _format_progress(record: CampaignRecord) -> str:
-    return f"{sum(record.find_run(i) is not None for i in record.latest)} of {len(record.latest)}"
+def _build_campaign_row(record: CampaignRecord) -> Sequence[object]:
+    stored = record.campaign
+    finished_count = sum(record.find_run(item) is not None for item in record.latest)
+    progress = f"{finished_count} of {len(record.latest)}"
+    return stored.id, stored.state.label, progress, stored.mode, clean_line(stored.title, 60)
 
 
 async def _read_campaigns(db: Database) -> list[CampaignRecord]:
-    records = [await load_campaign_record(db, c.id) for c in reversed(await campaigns.list_campaigns(db))]
+    newest_first = reversed(await campaigns.list_campaigns(db))
+    records = [await load_campaign_record(db, stored.id) for stored in newest_first]
     return [record for record in records if record is not None]
 
 
@@ -425,29 +420,29 @@ def show_campaign(campaign_id: str, as_json: bool) -> int:
     if as_json:
         emit_json(to_data(record))
         return choose_exit_code(record)
-    c = record.campaign
-    click.echo(f"{c.id}  {clean_line(c.title, 100)}, {c.mode} {clean_line(c.project, 60)}, {format_utc(c.began_wall)}")
+    stored = record.campaign
+    cluster = f"{stored.mode} {clean_line(stored.project, 60)}"
+    click.echo(f"{stored.id}  {clean_line(stored.title, 100)}, {cluster}, {format_utc(stored.began_wall)}")
     print_table(
-        [_build_row(record, i) for i in record.items],
+        [_build_item_row(record, item) for item in record.items],
         ("n", "experiment", "state", "result", "rollback", "took", "run", "why"),
     )
     print_summary(record)
     return choose_exit_code(record)
 
 
-def _build_row(record: CampaignRecord, i: StoredItem) -> Sequence[object]:
-    result = record.find_run(i)
-    status = shorten_status(result.status) if result else "-"
-    took = f"{i.spent.time_s:.0f}s" if i.began_wall else "-"
-    if result and result.status == Status.CONFIRMED:
-        reason = ""
-    elif result:
-        reason = result.why
+def _build_item_row(record: CampaignRecord, item: StoredItem) -> Sequence[object]:
+    run = record.find_run(item)
+    if run is None:
+        status = rollback = "-"
+        reason = item.reason
     else:
-        reason = i.reason
-    number = f"{i.seq + 1}" if not i.attempt else f"{i.seq + 1}.{i.attempt + 1}"
-    rollback = result.rollback if result else "-"
-    return number, i.label, i.state.label, status, rollback, took, i.run or "-", clean_line(reason, 80) or "-"
+        status = shorten_status(run.status)
+        rollback = run.rollback
+        reason = "" if run.status == Status.CONFIRMED else run.why
+    number = f"{item.seq + 1}.{item.attempt + 1}" if item.attempt else f"{item.seq + 1}"
+    took = f"{item.spent.time_s:.0f}s" if item.began_wall else "-"
+    return number, item.label, item.state.label, status, rollback, took, item.run or "-", clean_line(reason, 80) or "-"
 
 
 @campaign.command("report")
@@ -459,7 +454,7 @@ def print_report(campaign_id: str, junit: Path | None, html: Path | None) -> int
     def print_record(results: Results) -> int:
         record = _find_campaign(campaign_id)
         results.add_campaign(record)
-        click.echo(text(record), nl=False)
+        click.echo(build_report(record), nl=False)
         return ExitCode.OK
 
     return collect_results(campaign_id, junit, html, print_record)

@@ -31,18 +31,17 @@ from .common import (
     ClusterCommand,
     CommandError,
     Seconds,
-    build_not_found_failure,
     build_options,
-    build_unobserved_failure,
     cluster_options,
     emit_json,
+    parse_name_list,
     run_async,
     run_session,
-    wait_until_observed,
 )
 from .help_text import CommandGroup, WholeNumber
 from .history_record import raw_option
 from .load_option import add_load_command, load_option
+from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs, group_options
 from .result_output import collect_results, result_options
 from .run_harness import require_harness
@@ -124,9 +123,7 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
 
 
 def _choose_scenarios(only: Sequence[str]) -> list[Scenario]:
-    names = {name.strip() for value in only for name in value.split(",")}
-    for name in sorted(names.difference(_SCENARIO_NAMES)):
-        raise build_not_found_failure("scenario", name, _SCENARIO_NAMES)
+    names = parse_name_list(only, "scenario", _SCENARIO_NAMES)
     return [scenario for scenario in SCENARIOS if scenario.name in names or not names]
 
 

@@ -38,8 +38,11 @@ _DOMAIN_SCOPES = (Scope.HOST, Scope.ZONE)
 
 
 def _estimate_s(plan: Sequence[PlannedScenario], repeats: int) -> float:
-    runs = [estimate_duration_s(each.scenario, each.target) for each in plan if each.result is None and each.target]
-    return repeats * sum(runs)
+    durations = []
+    for planned in plan:
+        if planned.result is None and planned.target:
+            durations.append(estimate_duration_s(planned.scenario, planned.target))
+    return repeats * sum(durations)
 
 
 def _describe_cluster(report: ClusterReport) -> str:
@@ -96,7 +99,9 @@ def print_result(report: ClusterReport, page: Path | None) -> None:
         click.echo(_format_fact("Report", str(page)))
     cluster = "the simulator" if report.mode == Mode.SIMULATED else report.project
     repeats = max((len(report.list_runs(each.name)) for each in scenarios), default=1)
-    conditions = f"RTO {report.rto_s:g}s" + (f", worst of {repeats} runs" if repeats > 1 else "")
+    conditions = f"RTO {report.rto_s:g}s"
+    if repeats > 1:
+        conditions += f", worst of {repeats} runs"
     summary = f"{report.verdict.label}: {summarize_counts(report)} on {cluster} ({conditions})"
     click.echo(_format_fact("Result", summary))
 
@@ -119,7 +124,8 @@ def save_page(results: Results, home: Path) -> Path | None:
     The report is saved even without `--html`, so that getting it never requires a rerun.
     """
     assert results.cluster is not None
-    path = home / PAGES_FOLDER / f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime(results.cluster.began_wall))}.html"
+    timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(results.cluster.began_wall))
+    path = home / PAGES_FOLDER / f"{timestamp}.html"
     try:
         make_private_folder(path.parent)
         path.write_text(build_page(results), encoding="utf-8")
@@ -141,26 +147,29 @@ def _describe_test(report: ClusterReport) -> dict[str, Any]:
 
 def plan_to_data(report: ClusterReport, plan: Sequence[PlannedScenario], repeats: int) -> dict[str, Any]:
     """Return the object that `--dry-run --json` prints."""
-    scenarios = [
-        {
-            "name": each.scenario.name,
-            "fault": each.scenario.kind,
-            "target": each.target.title if each.target else None,
-            "servers": list(each.target.servers) if each.target else [],
-            "result": each.result.verdict.value if each.result else None,
-            "explanation": each.result.explanation if each.result else None,
-        }
-        for each in plan
-    ]
+    scenarios = [_planned_to_data(planned) for planned in plan]
     return {**_describe_test(report), "estimate_s": _estimate_s(plan, repeats), "scenarios": scenarios}
+
+
+def _planned_to_data(planned: PlannedScenario) -> dict[str, Any]:
+    target = planned.target
+    result = planned.result
+    return {
+        "name": planned.scenario.name,
+        "fault": planned.scenario.kind,
+        "target": target.title if target else None,
+        "servers": list(target.servers) if target else [],
+        "result": result.verdict.value if result else None,
+        "explanation": result.explanation if result else None,
+    }
 
 
 def to_data(report: ClusterReport, page: Path | None, exit_code: int) -> dict[str, Any]:
     """Return the object that `--json` prints."""
-    scenarios = [
-        {"name": worst.name, **_run_to_data(worst), "runs": list(map(_run_to_data, report.list_runs(worst.name)))}
-        for worst in report.scenarios
-    ]
+    scenarios = []
+    for worst_run in report.scenarios:
+        runs = [_run_to_data(run) for run in report.list_runs(worst_run.name)]
+        scenarios.append({"name": worst_run.name, **_run_to_data(worst_run), "runs": runs})
     return {
         **_describe_test(report),
         "result": report.verdict.value,
@@ -186,20 +195,21 @@ def _run_to_data(run: ScenarioResult) -> dict[str, Any]:
 
 
 def _measurement_to_data(measurement: ScenarioMeasurement) -> dict[str, Any]:
-    numbers = {
-        "outage_s": measurement.outage_s,
-        "recovery_s": measurement.recovery_s,
-        "blocked_s": measurement.blocked_s,
-        "fault_s": measurement.reverted_s,
-        "baseline_ops": measurement.baseline_ops,
-        "lowest_ops": measurement.lowest_ops,
-        "tool_down_s": measurement.tool_down_s,
-        "rejoin_outage_s": measurement.rejoin_outage_s,
-    }
     return {
-        **{name: None if value is None else round(value, 1) for name, value in numbers.items()},
+        "outage_s": _round_optional(measurement.outage_s),
+        "recovery_s": _round_optional(measurement.recovery_s),
+        "blocked_s": _round_optional(measurement.blocked_s),
+        "fault_s": _round_optional(measurement.reverted_s),
+        "baseline_ops": _round_optional(measurement.baseline_ops),
+        "lowest_ops": _round_optional(measurement.lowest_ops),
+        "tool_down_s": _round_optional(measurement.tool_down_s),
+        "rejoin_outage_s": _round_optional(measurement.rejoin_outage_s),
         "capacity": round(measurement.capacity, 2),
         "errors": measurement.errors,
         "errors_by_code": dict(measurement.error_codes),
         "rejoin": measurement.rejoin or None,
     }
+
+
+def _round_optional(value: float | None) -> float | None:
+    return None if value is None else round(value, 1)

@@ -11,14 +11,12 @@ import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from console.boundary.thread_pool import install_thread_pool
-from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
-from console.model.observation import Reach
 from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.util.formatting import describe_not_found
@@ -31,18 +29,12 @@ from .help_text import WholeNumber, describe_range
 from .option_groups import DEFAULT_CLUSTER, Callback, ClusterArgs, PlatformValue, collect_options, group_options
 
 if TYPE_CHECKING:
-    from console.model.cluster import Cluster
-    from console.model.view import View
     from console.session.live import Session
     from console.session.options import Options
     from console.storage import Database
 
 SILENT_PERIOD_S = 2.0  # Progress is shown only after this long.
 UPDATE_PERIOD_S = 0.5
-MAX_JUDGING_S = 5.0  # A symptom seen by only one source is confirmed after 3.5s.
-LAST_CONFIG = "slow"  # The last part of PD's config to be fetched, after the region checks.
-DETECTION_S = 0.75  # When idle, the detectors run twice a second.
-SETTLED_S = 4.0  # After this long, startup work no longer delays a session.
 MAX_SIMULATED_STORES = 100  # The simulator shares a process with the UI.
 MAX_SIMULATED_ZONES = 9
 T = TypeVar("T")
@@ -119,15 +111,32 @@ class ClusterCommand(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse `--kube partition tikv1` as `--kube= partition tikv1` if a required argument would be missing."""
-        flags = [option.flag for option in list_platform_options() if option.is_value_optional]
-        option = next((flag for flag in reversed(flags) if flag in args), "")
-        at = args.index(option) + 1 if option else len(args)
-        if at < len(args) and not args[at].startswith("-"):
-            given, _, _ = self.make_parser(ctx).parse_args(list(args))
-            required = [p.name for p in self.params if isinstance(p, click.Argument) and p.required]
-            if any(not isinstance(given.get(name or ""), (str, tuple)) or not given[name or ""] for name in required):
-                args = [*args[: at - 1], f"{option}=", *args[at:]]
+        flag = _find_optional_value_flag(args)
+        if flag is not None:
+            flag_index = args.index(flag)
+            before = args[:flag_index]
+            after = args[flag_index + 1 :]
+            has_value = bool(after) and not after[0].startswith("-")
+            if has_value and self._lacks_required_argument(ctx, args):
+                args = [*before, f"{flag}=", *after]
         return super().parse_args(ctx, args)
+
+    def _lacks_required_argument(self, ctx: click.Context, args: list[str]) -> bool:
+        values, _, _ = self.make_parser(ctx).parse_args(list(args))
+        for param in self.params:
+            if isinstance(param, click.Argument) and param.required:
+                value = values.get(param.name or "")
+                if not isinstance(value, (str, tuple)) or not value:  # A missing argument can be a sentinel object.
+                    return True
+        return False
+
+
+def _find_optional_value_flag(args: Sequence[str]) -> str | None:
+    """Return a platform option in `args` whose value is optional, such as `--kube`, or None."""
+    for option in reversed(list_platform_options()):
+        if option.is_value_optional and option.flag in args:
+            return option.flag
+    return None
 
 
 address_option = click.option(
@@ -142,7 +151,10 @@ address_option = click.option(
 
 def list_platform_options(*platforms: str) -> list[ClusterOption]:
     """Return the cluster selection options of these platforms, or of all platforms by default."""
-    return [option for name in platforms or list_platform_names() for option in load_traits(name).options]
+    options: list[ClusterOption] = []
+    for name in platforms or list_platform_names():
+        options += load_traits(name).options
+    return options
 
 
 def platform_options(*platforms: str) -> Callable[[F], F]:
@@ -233,11 +245,15 @@ def read_simulated_size(*, sim: bool | None, stores: int | None, zones: int | No
     """Return the number of stores and zones to simulate. Raises CommandError."""
     from console.session.options import SIMULATED_STORES
 
-    if not sim and (stores or zones):
-        raise CommandError(f"{'--stores' if stores else '--zones'} requires --sim", ExitCode.USAGE)
+    if stores and not sim:
+        raise CommandError("--stores requires --sim", ExitCode.USAGE)
+    if zones and not sim:
+        raise CommandError("--zones requires --sim", ExitCode.USAGE)
     if stores and zones and zones > stores:
         raise CommandError(f"--zones {zones} requires at least {zones} stores, got {stores}", ExitCode.USAGE)
-    return stores or max(SIMULATED_STORES, zones or 0), zones or 0
+    zone_count = zones or 0
+    store_count = stores or max(SIMULATED_STORES, zone_count)
+    return store_count, zone_count
 
 
 def build_options(
@@ -255,10 +271,13 @@ def build_options(
 
     Args:
         simulate: Fall back to a simulated cluster if no cluster is specified or found.
+
+    The other flags set the `Options` fields of the same name.
     """
     from console.session.options import Options
 
-    if args.pd and (args.sim or args.project):
+    has_other_cluster = args.sim or args.project
+    if args.pd and has_other_cluster:
         raise CommandError("--pd cannot be combined with --sim or --project", ExitCode.USAGE)
     stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones)
     try:
@@ -274,7 +293,7 @@ def build_options(
         docker_host=args.docker_host, pd=args.pd, project=args.project, sim=args.sim, **args.platform
     )
     cluster = args.platform.get("cluster")
-    urls = tuple(u for u in (args.pd or "").split(",") if u.strip())
+    urls = tuple(url for url in (args.pd or "").split(",") if url.strip())
     if args.pd is not None and not urls:
         raise CommandError(f"--pd {args.pd!r} contains no address (http://HOST:PORT[,...])", ExitCode.USAGE)
     return Options(
@@ -313,6 +332,17 @@ def build_not_found_failure(what: str, word: str, choices: Collection[str]) -> C
     return CommandError(describe_not_found(what, word, choices), ExitCode.USAGE)
 
 
+def parse_name_list(values: Iterable[str], what: str, choices: Collection[str]) -> set[str]:
+    """Return the names in a repeatable, comma-separated option. Raises CommandError for an unknown name."""
+    names: set[str] = set()
+    for value in values:
+        names.update(name.strip() for name in value.split(","))
+    unknown_names = names.difference(choices)
+    if unknown_names:
+        raise build_not_found_failure(what, min(unknown_names), choices)
+    return names
+
+
 def run_async(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to completion. SIGINT or a termination signal cancels it and exits with 128 + the signal."""
     return asyncio.run(_run_until_signal(work))
@@ -329,7 +359,8 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
 
     def cancel_task(number: int) -> None:
         # A closing terminal sends SIGHUP twice, through the shell and the kernel. That must not cancel the cleanup.
-        if number == signal.SIGHUP and (received_signals or main_task.cancelling()):
+        is_stopping = received_signals or main_task.cancelling()
+        if number == signal.SIGHUP and is_stopping:
             return
         received_signals.append(number)
         task.cancel()
@@ -370,106 +401,6 @@ async def run_session(options: Options, close_reason: str) -> AsyncIterator[Sess
         await session.close(close_reason)
 
 
-class Observer(Protocol):
-    """An object that observes a cluster: a session, or the one-shot injector used by short commands."""
-
-    @property
-    def cluster(self) -> Cluster: ...
-    @property
-    def has_instances(self) -> bool: ...
-    def is_probed(self, component: str) -> bool: ...
-    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool: ...
-
-
-async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
-    """Wait until the platform, PD and the stores have all reported their state. Returns False on timeout.
-
-    Args:
-        well_is_enough: Accept data from the busy startup period if it shows that all components are healthy.
-    """
-
-    from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
-    from console.model.health.component_health import evaluate_components, list_silent
-
-    def is_well(cluster: Cluster) -> bool:
-        return all(h.well for role in SERVER_ROLES for h in evaluate_components(cluster, role))
-
-    def is_observed() -> bool:
-        cluster = session.cluster
-        # The console is busy during startup, so do not trust its first data or an unresponsive port until it has
-        # settled.
-        on_time = not is_console_delayed(cluster) or (
-            cluster.t >= SETTLED_S and has_fresh_answers(cluster) and not list_silent(cluster)
-        )
-        on_time = on_time or (well_is_enough and is_well(cluster))
-        # A health list from any one PD member is enough.
-        has_health_view = any(m.health for m in cluster.members.values())
-        return bool(
-            cluster.stores and cluster.leader and has_health_view and not _list_unobserved_stores(session) and on_time
-        ) and (not session.has_instances or bool(cluster.instances))
-
-    return await session.wait_until(is_observed, timeout_s)
-
-
-async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_S) -> None:
-    """Wait until PD has reported its config and region checks, and every incident is confirmed or over."""
-    complete_at: list[float] = []  # When PD's data became complete.
-
-    def is_evaluated() -> bool:
-        view = session.view()
-        if not complete_at and view.cluster.regions.total is not None and LAST_CONFIG in view.cluster.config:
-            complete_at.append(view.now)
-        is_seen = bool(complete_at) and view.now - complete_at[0] >= DETECTION_S
-        return is_seen and all(i.sure or i.ended is not None for i in view.incidents)
-
-    await session.wait_until(is_evaluated, timeout_s)
-
-
-def check_answered(view: View) -> None:
-    """Raise CommandError if no part of the cluster has responded."""
-    cluster = view.cluster
-    has_answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
-    if not (cluster.stores or cluster.instances or has_answered):
-        reason = "; ".join(list_source_errors(cluster)) or "no stores or containers"
-        raise CommandError(clean_line(f"no cluster data received ({reason})", 600), ExitCode.UNREACHABLE)
-
-
-def list_source_errors(cluster: Cluster) -> list[str]:
-    """Return the error of each failing observation source."""
-    return [clean_line(s.error, 300) for s in cluster.sources.values() if not s.ok and s.error]
-
-
-def _list_unobserved_stores(session: Observer) -> list[str]:
-    """List the stores that PD has not reported yet, or whose status port has not been probed."""
-    from console.model.health.component_health import has_votes, is_leftover
-
-    cluster = session.cluster
-    return [
-        name
-        for name, store in cluster.stores.items()
-        if has_votes(store.pd)
-        and not is_leftover(cluster, name)
-        and (store.pd is None or (cluster.get_port_probe(name).reach is Reach.UNKNOWN and session.is_probed(name)))
-    ]
-
-
-def build_unobserved_failure(session: Observer) -> CommandError:
-    """Build the error for a cluster that cannot be observed because the host is overloaded or a source is failing."""
-    from console.model.health.cluster_level import describe_console_delay
-
-    cluster = session.cluster
-    source_errors = [f"{s.name}: {s.error}" for s in cluster.sources.values() if not s.ok and s.error]
-    unobserved_stores = _list_unobserved_stores(session)
-    missing = f"no data yet from {', '.join(unobserved_stores[:3])}" if unobserved_stores else ""
-    reason = (
-        describe_console_delay(cluster)
-        or "; ".join(filter(None, (missing, *source_errors[:2])))
-        or "some components have not responded yet"
-    )
-    message = f"monitoring is unavailable, and fault injection requires it ({reason})"
-    return CommandError(clean_line(message, 600), ExitCode.UNREACHABLE)
-
-
 def emit_json(value: Any) -> None:
     """Print a value as JSON on stdout."""
     click.echo(json.dumps(clean_structure(value), indent=2, default=str))
@@ -477,11 +408,14 @@ def emit_json(value: Any) -> None:
 
 def print_table(rows: Iterable[Sequence[object]], head: Sequence[str]) -> None:
     """Print rows as aligned plain-text columns under an uppercase header."""
-    texts = [[clean_line(c, 300) for c in r] for r in rows]
-    widths = [max(map(len, column)) for column in zip(head, *texts, strict=True)]
-    click.echo("  ".join(h.upper().ljust(w) for h, w in zip(head, widths, strict=True)).rstrip())
-    for row in texts:
-        click.echo("  ".join(c.ljust(w) for c, w in zip(row, widths, strict=True)).rstrip())
+    table = [list(head)]
+    for row in rows:
+        table.append([clean_line(cell, 300) for cell in row])
+    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    table[0] = [title.upper() for title in head]
+    for cells in table:
+        padded_cells = [cell.ljust(width) for cell, width in zip(cells, widths, strict=True)]
+        click.echo("  ".join(padded_cells).rstrip())
 
 
 async def query_database(query: Callable[[Database], Awaitable[T]]) -> T:

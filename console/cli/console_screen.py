@@ -105,10 +105,12 @@ def show_console(
     )
     with show_prompts_by(partial(_show_prompt, app)):
         code = run_app(app, mouse=settings.screen.mouse and not no_mouse)
-    if settings.alerts and app.view.unsent_alert and code == ExitCode.OK and not app.chosen_drill:
+    if code != ExitCode.OK:
+        return code
+    if app.chosen_drill:
+        return code if open_drill is None else open_drill(app.chosen_drill)
+    if settings.alerts and app.view.unsent_alert:
         raise CommandError(app.view.unsent_alert, ExitCode.UNREACHABLE)
-    if app.chosen_drill and code == ExitCode.OK and open_drill is not None:
-        return open_drill(app.chosen_drill)
     return code
 
 

@@ -6,7 +6,7 @@ from pkgutil import resolve_name
 
 import click
 
-from console.diagnose.signatures import load_signatures
+from console.diagnose.signatures import Signature, load_signatures
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
 
@@ -31,24 +31,37 @@ def signatures(faults: tuple[str, ...], as_json: bool) -> int:
 
     A weight in brackets applies when the clue is absent.
     """
-    inferred_signatures = {name: s for name, s in load_signatures().items() if s.weights}
-    if unknown := [name for name in faults if name not in inferred_signatures]:
-        raise CommandError(
-            f"{unknown[0]!r} has no weights (available: {', '.join(inferred_signatures)})", ExitCode.USAGE
-        )
-    chosen_signatures = {name: inferred_signatures[name] for name in faults or inferred_signatures}
+    inferred = {name: signature for name, signature in load_signatures().items() if signature.weights}
+    for name in faults:
+        if name not in inferred:
+            raise CommandError(f"{name!r} has no weights (available: {', '.join(inferred)})", ExitCode.USAGE)
+    chosen = {name: inferred[name] for name in faults or inferred}
     if as_json:
-        emit_json(
-            {n: {"prior": s.prior, "weights": s.weights, "missing": s.missing} for n, s in chosen_signatures.items()}
-        )
+        emit_json({name: _to_data(signature) for name, signature in chosen.items()})
         return ExitCode.OK
-    rows = [("(prior)", *(f"{s.prior:g}" for s in chosen_signatures.values()))]
-    for clue in sorted({clue for s in chosen_signatures.values() for clue in (*s.weights, *s.missing)}):
-        present = (f"{s.weights[clue]:g}" if clue in s.weights else "." for s in chosen_signatures.values())
-        missing = (f" [{s.missing[clue][0]:g}]" if clue in s.missing else "" for s in chosen_signatures.values())
-        rows.append((clue, *map(str.__add__, present, missing)))
-    print_table(rows, ("clue", *chosen_signatures))
+
+    clues: set[str] = set()
+    for signature in chosen.values():
+        clues.update(signature.weights, signature.missing)
+    priors = [f"{signature.prior:g}" for signature in chosen.values()]
+    rows = [["(prior)", *priors]]
+    for clue in sorted(clues):
+        weights = [_format_weights(signature, clue) for signature in chosen.values()]
+        rows.append([clue, *weights])
+    print_table(rows, ("clue", *chosen))
     return ExitCode.OK
+
+
+def _to_data(signature: Signature) -> dict[str, object]:
+    return {"prior": signature.prior, "weights": signature.weights, "missing": signature.missing}
+
+
+def _format_weights(signature: Signature, clue: str) -> str:
+    """Format a clue's weight when it is present, followed in brackets by its weight when it is absent."""
+    text = f"{signature.weights[clue]:g}" if clue in signature.weights else "."
+    if clue in signature.missing:
+        text += f" [{signature.missing[clue][0]:g}]"
+    return text
 
 
 dev.add_command(evaluate, "eval")

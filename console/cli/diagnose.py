@@ -22,22 +22,22 @@ from .common import (
     CommandError,
     Seconds,
     build_options,
-    check_answered,
     cluster_options,
     emit_json,
     print_table,
     run_async,
     run_session,
-    wait_until_evaluated,
-    wait_until_observed,
 )
+from .observation import check_answered, wait_until_evaluated, wait_until_observed
 from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.diagnose.pipeline import DiagnosedIncident
     from console.session.live import Session
+    from console.session.options import Options
 
 EVIDENCE_TIMEOUT_S = 30.0  # Time to read logs and tickets before the model's deadline starts.
+_EVIDENCE_WAIT_S = 3.0  # Time to collect more evidence than the first symptom.
 _INJECTED_MARKS = {True: "yes", False: "-", None: "?"}
 
 
@@ -64,19 +64,20 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, c
             click.echo(f"no incident in {seconds:g}s")
         return ExitCode.OK
     rules, run = result
-    failure = (
-        "" if run.diagnosis else (f"{run.author} failed: {run.error or 'no response'}; using the rule-based diagnosis")
-    )
-    if failure:
+    failure = ""
+    if not run.diagnosis:
+        failure = f"{run.author} failed: {run.error or 'no response'}; using the rule-based diagnosis"
         click.echo(failure, err=True)
     if as_json:
-        head = {
-            "incident": run.incident,
-            "author": RULES_AUTHOR if failure else run.author,
-            "note": failure or run.note or None,
-        }
         emit_json(
-            {**head, **_to_data(run.diagnosis or rules), "rules": _to_data(rules), "model_error": run.error or None}
+            {
+                "incident": run.incident,
+                "author": RULES_AUTHOR if failure else run.author,
+                "note": failure or run.note or None,
+                **_to_data(run.diagnosis or rules),
+                "rules": _to_data(rules),
+                "model_error": run.error or None,
+            }
         )
     elif run.diagnosis is not None:
         _print_diagnosis(run.author, run.diagnosis, run.note)
@@ -94,7 +95,7 @@ def _print_last_request() -> int:
 
 
 async def _diagnose_incident(
-    options: Any, name: str, seconds: float, *, as_json: bool
+    options: Options, name: str, seconds: float, *, as_json: bool
 ) -> tuple[Diagnosis, DiagnosisRun] | None:
     """Wait for an incident, and return its rule-based diagnosis and the finished `DiagnosisRun`, or None.
 
@@ -105,13 +106,8 @@ async def _diagnose_incident(
         await wait_until_observed(session)
         if not await session.wait_until(lambda: bool(session.diagnosed), seconds):
             return None
-        await asyncio.sleep(min(3.0, seconds))  # Collect more evidence than the first symptom.
-        incidents = [j.incident for j in session.diagnosed]
-        incident_id = next((i.id for i in reversed(incidents) if name in (i.id, i.component)), "")
-        if name and not incident_id:
-            known_incidents = ", ".join(f"{i.id} ({i.component})" for i in incidents)
-            raise CommandError(f"incident {name!r} not found (available: {known_incidents})", ExitCode.USAGE)
-        session.diagnose(incident_id)
+        await asyncio.sleep(min(_EVIDENCE_WAIT_S, seconds))
+        session.diagnose(_find_incident_id(session, name))
         if (run := session.diagnoser.run) is None:
             return None
         rules = session.view().verdicts[run.incident]
@@ -124,46 +120,62 @@ async def _diagnose_incident(
         return rules, session.diagnoser.run or run
 
 
-def _to_data(d: Diagnosis) -> dict[str, Any]:
+def _find_incident_id(session: Session, name: str) -> str:
+    """Return the ID of the newest incident with this ID or component.
+
+    If none matches, an empty name returns an empty string, and any other name raises CommandError.
+    """
+    incidents = [diagnosed.incident for diagnosed in session.diagnosed]
+    for incident in reversed(incidents):
+        if name in (incident.id, incident.component):
+            return incident.id
+    if not name:
+        return ""
+    available = ", ".join(f"{incident.id} ({incident.component})" for incident in incidents)
+    raise CommandError(f"incident {name!r} not found (available: {available})", ExitCode.USAGE)
+
+
+def _to_data(diagnosis: Diagnosis) -> dict[str, Any]:
     return {
-        "fault": d.fault,
-        "component": d.component,
-        "confidence": d.confidence,
-        "narrative": d.narrative,
-        "severity": d.severity,
-        "cause_over": d.is_over,
-        "action": d.action,
-        "commands": list(d.commands),
-        "suggested": list(d.suggested),
+        "fault": diagnosis.fault,
+        "component": diagnosis.component,
+        "confidence": diagnosis.confidence,
+        "narrative": diagnosis.narrative,
+        "severity": diagnosis.severity,
+        "cause_over": diagnosis.is_over,
+        "action": diagnosis.action,
+        "commands": list(diagnosis.commands),
+        "suggested": list(diagnosis.suggested),
         "hypotheses": [
             {
-                "fault": h.fault,
-                "component": h.component,
-                "confidence": h.confidence,
-                "for": list(h.supporting),
-                "against": list(h.against),
-                "test": h.test,
+                "fault": hypothesis.fault,
+                "component": hypothesis.component,
+                "confidence": hypothesis.confidence,
+                "for": list(hypothesis.supporting),
+                "against": list(hypothesis.against),
+                "test": hypothesis.test,
             }
-            for h in d.hypotheses
+            for hypothesis in diagnosis.hypotheses
         ],
     }
 
 
-def _print_diagnosis(author: str, d: Diagnosis, note: str = "") -> None:
-    click.echo(f"{author}{f' ({note})' if note else ''}: {d.fault} on {d.component}, {d.confidence:.0%}")
-    click.echo(d.narrative)
-    for h in d.hypotheses:
-        click.echo(f"  {h.confidence:4.0%} {h.fault} on {h.component}")
-        for line in h.supporting[:3]:
+def _print_diagnosis(author: str, diagnosis: Diagnosis, note: str = "") -> None:
+    heading = f"{author} ({note})" if note else author
+    click.echo(f"{heading}: {diagnosis.fault} on {diagnosis.component}, {diagnosis.confidence:.0%}")
+    click.echo(diagnosis.narrative)
+    for hypothesis in diagnosis.hypotheses:
+        click.echo(f"  {hypothesis.confidence:4.0%} {hypothesis.fault} on {hypothesis.component}")
+        for line in hypothesis.supporting[:3]:
             click.echo(f"       + {line}")
-        for line in h.against[:3]:
+        for line in hypothesis.against[:3]:
             click.echo(f"       - {line}")
-    if d.is_over:
+    if diagnosis.is_over:
         return
-    click.echo(f"action: {d.action}")
-    for command in d.commands:
+    click.echo(f"action: {diagnosis.action}")
+    for command in diagnosis.commands:
         click.echo(f"    {command}")
-    for command in d.suggested:
+    for command in diagnosis.suggested:
         click.echo(f"    {author} suggests (unverified): {command}")
 
 
@@ -182,34 +194,29 @@ def incidents(seconds: float, as_json: bool, cluster_args: ClusterArgs) -> int:
     if as_json:
         emit_json(open_incidents)
     elif open_incidents:
-        print_table(
-            [
-                (f["fault"], _format_place(f), _format_onset(f), f["confidence"], _INJECTED_MARKS[f["injected"]])
-                for f in open_incidents
-            ],
-            ("fault", "component", "began", "confidence", "injected"),
-        )
+        print_table(map(_build_row, open_incidents), ("fault", "component", "began", "confidence", "injected"))
     else:
         click.echo("no incident")
     if not as_json:
-        problems = list_reasons(view.cluster, view.incidents)
-        for text in (*(f"problem: {t}" for t in problems), *list_notes(view.cluster)):
-            click.echo(text)
+        for problem in list_reasons(view.cluster, view.incidents):
+            click.echo(f"problem: {problem}")
+        for note in list_notes(view.cluster):
+            click.echo(note)
     return ExitCode.OK if view.level is Level.GREEN else ExitCode.CHECK_FAILED
 
 
-def _format_place(incident: Mapping[str, Any]) -> str:
-    return f"{incident['component']} on {incident['host']}" if incident["host"] else str(incident["component"])
-
-
-def _format_onset(incident: Mapping[str, Any]) -> str:
-    return f"{incident['ago_s']:.0f}s ago" if incident["dated"] else "before"
+def _build_row(incident: Mapping[str, Any]) -> tuple[object, ...]:
+    place = f"{incident['component']} on {incident['host']}" if incident["host"] else incident["component"]
+    onset = f"{incident['ago_s']:.0f}s ago" if incident["dated"] else "before"
+    return incident["fault"], place, onset, incident["confidence"], _INJECTED_MARKS[incident["injected"]]
 
 
 def _find_host(session: Session, component: str) -> str | None:
     """Return a component's host, or None if the cluster does not span multiple hosts."""
     instance = session.view().cluster.instances.get(component)
-    return instance.host or None if instance is not None else None
+    if instance is None:
+        return None
+    return instance.host or None
 
 
 async def _is_injected(session: Session, diagnosed: DiagnosedIncident) -> bool | None:
@@ -227,33 +234,36 @@ async def _is_injected(session: Session, diagnosed: DiagnosedIncident) -> bool |
     except StorageError:
         return None
     began_wall = clock.wall() - (session.now() - incident.began) / clock.speed
-    return (
-        find_fault(faults, actor.lab.id, f"{incident.component},{diagnosed.diagnosis.component}", began_wall)
-        is not None
-    )
+    components = f"{incident.component},{diagnosed.diagnosis.component}"
+    return find_fault(faults, actor.lab.id, components, began_wall) is not None
 
 
-async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, Any]], View]:
+async def _list_incidents(options: Options, seconds: float) -> tuple[list[dict[str, Any]], View]:
     async with run_session(options, "incidents listed") as session:
         complete = await wait_until_observed(session)
         await asyncio.sleep(seconds)
         if complete:
             await wait_until_evaluated(session)
-        listed_ids = {i.id for i in list_open(session.view().incidents)}
-        rows = [
-            {
-                "fault": j.diagnosis.fault,
-                "component": j.diagnosis.component,
-                "host": _find_host(session, j.diagnosis.component),
-                "found": j.incident.began_before_session,
-                "began_s": round(j.incident.began, 1),
-                "ago_s": round(session.now() - (j.diagnosis.onset or j.incident.began), 1),
-                "dated": not j.incident.began_before_session or j.diagnosis.onset != j.incident.began,
-                "detected_s": {} if j.incident.began_before_session else j.incident.find_detection_times(),
-                "confidence": j.diagnosis.confidence,
-                "injected": await _is_injected(session, j),
-            }
-            for j in tuple(session.diagnosed)
-            if j.incident.id in listed_ids
-        ]
+        open_ids = {incident.id for incident in list_open(session.view().incidents)}
+        rows = []
+        for diagnosed in tuple(session.diagnosed):  # A copy, because the session keeps running during the loop.
+            if diagnosed.incident.id in open_ids:
+                rows.append(await _incident_to_data(session, diagnosed))
         return rows, session.view()
+
+
+async def _incident_to_data(session: Session, diagnosed: DiagnosedIncident) -> dict[str, Any]:
+    incident = diagnosed.incident
+    diagnosis = diagnosed.diagnosis
+    return {
+        "fault": diagnosis.fault,
+        "component": diagnosis.component,
+        "host": _find_host(session, diagnosis.component),
+        "found": incident.began_before_session,
+        "began_s": round(incident.began, 1),
+        "ago_s": round(session.now() - (diagnosis.onset or incident.began), 1),
+        "dated": not incident.began_before_session or diagnosis.onset != incident.began,
+        "detected_s": {} if incident.began_before_session else incident.find_detection_times(),
+        "confidence": diagnosis.confidence,
+        "injected": await _is_injected(session, diagnosed),
+    }

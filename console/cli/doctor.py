@@ -52,14 +52,26 @@ def doctor(
     if not address and (scratch := find_running_record()) is not None:
         address = scratch.address
     platform = run_async(_check_platform(address or ""))
-    lines = [*_check_machine(), *platform, *run_async(_check_storage()), _check_model()]
+    checks = [*_check_machine(), *platform, *run_async(_check_storage()), _check_model()]
     if as_json:
-        emit_json([{"check": x.name, "ok": x.ok, "said": x.message, "remedy": x.remedy or None} for x in lines])
+        emit_json([_to_data(check) for check in checks])
     else:
-        for x in lines:
-            mark = {True: "ok  ", False: "MISS", None: "note"}[x.ok]
-            click.echo(f"{mark}  {x.name:<14} {x.message}" + (f"; {x.remedy}" if x.remedy and x.ok is not True else ""))
-    return ExitCode.CHECK_FAILED if any(x.ok is False for x in lines) else ExitCode.OK
+        for check in checks:
+            click.echo(_format_check(check))
+    has_failure = any(check.ok is False for check in checks)
+    return ExitCode.CHECK_FAILED if has_failure else ExitCode.OK
+
+
+def _to_data(check: DoctorCheck) -> dict[str, object]:
+    return {"check": check.name, "ok": check.ok, "said": check.message, "remedy": check.remedy or None}
+
+
+def _format_check(check: DoctorCheck) -> str:
+    mark = {True: "ok  ", False: "MISS", None: "note"}[check.ok]
+    line = f"{mark}  {check.name:<14} {check.message}"
+    if check.remedy and not check.ok:
+        line += f"; {check.remedy}"
+    return line
 
 
 def _check_machine() -> list[DoctorCheck]:

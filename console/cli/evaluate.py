@@ -18,7 +18,7 @@ from console.observe.record import RecordError, read_record
 from console.observe.record_truth import list_injections
 from console.sim.evaluate import record_score
 from console.sim.evaluate.record_score import RecordScore
-from console.sim.scenarios import load_scenarios
+from console.sim.scenarios import Scenario, load_scenarios
 
 from .argument_aliases import RenamedOption
 from .common import CommandError, Number, build_options, emit_json, run_async
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 QUICK_SEEDS = 1
 FULL_SEEDS = 3
 SEQUENCES_PER_SEED = 12
+_MAX_STEADY_CASE_HOURS = 2.0  # Fault-free time is split into cases of this length.
+_STEADY_SEED_SPACING = 10_000  # Keeps the fault-free cases of different seeds distinct.
 
 
 @click.command("eval")
@@ -101,23 +103,27 @@ def evaluate(
     if records:
         return _score_records(records, blind, as_json)
     model = _require_model() if diagnostician == "anthropic" else None
-    count = seeds or (QUICK_SEEDS if quick else FULL_SEEDS)
-    chosen = list(range(seed, seed + count))
-    cases = _build_cases(ids, chosen, quick=quick, steady=steady, style=style or "session")
+    default_seed_count = QUICK_SEEDS if quick else FULL_SEEDS
+    seed_count = seeds or default_seed_count
+    chosen_seeds = list(range(seed, seed + seed_count))
+    cases = _build_cases(ids, chosen_seeds, quick=quick, steady=steady, style=style or "session")
     modes = ("data-plane",) if blind else DETECTION_MODES
+
     began = time.perf_counter()
     try:
-        flown = harness.run_flights(cases, processes=processes, progress=None if as_json else _print_progress)
-    except harness.FlightError as broken:
-        raise CommandError(str(broken), ExitCode.CHECK_FAILED) from broken
-    result = harness.build_result(flown, modes, chosen)
+        flights = harness.run_flights(cases, processes=processes, progress=None if as_json else _print_progress)
+    except harness.FlightError as error:
+        raise CommandError(str(error), ExitCode.CHECK_FAILED) from error
+    result = harness.build_result(flights, modes, chosen_seeds)
     if sequence_count is None:
-        sequence_count = 0 if ids or blind or style else SEQUENCES_PER_SEED * count
+        is_partial_run = ids or blind or style
+        sequence_count = 0 if is_partial_run else SEQUENCES_PER_SEED * seed_count
     if sequence_count:
         first = seed * SEQUENCES_PER_SEED
         result["sequences"] = harness.run_sequences(range(first, first + sequence_count), processes=processes)
     if model is not None:
-        _add_model_diagnoses(result, flown, model)
+        _add_model_diagnoses(result, flights, model)
+
     page = eval_report.render_markdown(result, time.perf_counter() - began)
     if out is not None:
         _write_report(out, result, page)
@@ -125,36 +131,46 @@ def evaluate(
         emit_json(result)
     else:
         click.echo(page)
-    missed_floors = eval_report.list_violations(result) if quick and not ids and not style else []
-    for line in missed_floors:
+
+    checks_thresholds = quick and not ids and not style
+    violations = eval_report.list_violations(result) if checks_thresholds else []
+    for line in violations:
         click.echo(f"below threshold: {line}", err=True)
-    return ExitCode.CHECK_FAILED if missed_floors else ExitCode.OK
+    return ExitCode.CHECK_FAILED if violations else ExitCode.OK
 
 
 def _build_cases(ids: tuple[str, ...], seeds: list[int], *, quick: bool, steady: float, style: Any) -> list[EvalCase]:
     from console.sim.evaluate import eval_case, harness
 
-    by_id = load_scenarios()
-    unknown = next((i for i in ids if i not in by_id), None)
-    if unknown is not None:
-        raise CommandError(f"scenario {unknown!r} not found; see `chaos-console catalogue list`", ExitCode.USAGE)
-    selected = [by_id[i] for i in ids] if ids else list(by_id.values())
-    not_checkable = next((s for s in selected if ids and s.not_checkable), None)
-    if not_checkable is not None:
-        raise CommandError(f"{not_checkable.id} is not checkable: {not_checkable.not_checkable}", ExitCode.USAGE)
-    cases = eval_case.build_suite(selected, seeds, quick=quick, style=style)
-    hours = steady
-    turn = 0
-    while hours > 0:
-        cases.append(harness.build_quiet_case(seeds[0] * 10_000 + turn, min(hours, 2.0), style))
-        hours -= 2.0
-        turn += 1
+    cases = eval_case.build_suite(_select_scenarios(ids), seeds, quick=quick, style=style)
+    remaining_hours = steady
+    case_seed = seeds[0] * _STEADY_SEED_SPACING
+    while remaining_hours > 0:
+        cases.append(harness.build_quiet_case(case_seed, min(remaining_hours, _MAX_STEADY_CASE_HOURS), style))
+        remaining_hours -= _MAX_STEADY_CASE_HOURS
+        case_seed += 1
     return cases
 
 
-def _print_progress(done: int, total: int, flown: FlightResult) -> None:
+def _select_scenarios(ids: tuple[str, ...]) -> list[Scenario]:
+    """Return the scenarios with these IDs, or all by default. Raises CommandError."""
+    scenarios = load_scenarios()
+    if not ids:
+        return list(scenarios.values())
+    for scenario_id in ids:
+        if scenario_id not in scenarios:
+            message = f"scenario {scenario_id!r} not found; see `chaos-console catalogue list`"
+            raise CommandError(message, ExitCode.USAGE)
+    selected = [scenarios[scenario_id] for scenario_id in ids]
+    for scenario in selected:
+        if scenario.not_checkable:
+            raise CommandError(f"{scenario.id} is not checkable: {scenario.not_checkable}", ExitCode.USAGE)
+    return selected
+
+
+def _print_progress(done: int, total: int, flight: FlightResult) -> None:
     if done % 10 == 0 or done == total:
-        click.echo(f"  {done} of {total} runs; last {flown.case.title}", err=True)
+        click.echo(f"  {done} of {total} runs; last {flight.case.title}", err=True)
 
 
 def _require_model() -> ModelSettings:
@@ -164,17 +180,16 @@ def _require_model() -> ModelSettings:
     return model
 
 
-def _add_model_diagnoses(result: EvalResult, flown: list[FlightResult], model: ModelSettings) -> None:
-
+def _add_model_diagnoses(result: EvalResult, flights: list[FlightResult], model: ModelSettings) -> None:
     from console.sim.evaluate import model_diagnosis
     from console.sim.evaluate.score import score_flight, summarize_flights
 
-    explained, usage = run_async(
-        model_diagnosis.diagnose_flights(flown, model, FAULTS, lambda line: click.echo(line, err=True))
+    diagnosed_flights, usage = run_async(
+        model_diagnosis.diagnose_flights(flights, model, FAULTS, lambda line: click.echo(line, err=True))
     )
-    rows = [score_flight(f, model_diagnosis.MODEL_MODE) for f in explained]
+    rows = [score_flight(flight, model_diagnosis.MODEL_MODE) for flight in diagnosed_flights]
     result["modes"][model_diagnosis.MODEL_MODE] = summarize_flights(rows)
-    result["flights"] += [{"mode": model_diagnosis.MODEL_MODE, **to_builtins(r)} for r in rows]
+    result["flights"] += [{"mode": model_diagnosis.MODEL_MODE, **to_builtins(row)} for row in rows]
     result["model"] = {
         "asked": usage.requests,
         "failed": usage.failures,
@@ -191,20 +206,19 @@ def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
     result: dict[str, RecordsResult] = {}
     modes = ("data-plane",) if blind else ("host-aware", "data-plane")
     for mode in modes:
-        records = [_score_record(path, mode == "data-plane") for place in places for path in _list_record_files(place)]
+        records = []
+        for place in places:
+            records += [_score_record(path, blind=mode == "data-plane") for path in _list_record_files(place)]
         result[mode] = {
             **record_score.summarize_records(records),
-            "records": [record_score.to_json(r) for r in records],
+            "records": [record_score.to_json(record) for record in records],
         }
     if as_json:
         emit_json(result)
     else:
         click.echo(record_score.format_result(result))
-    return (
-        ExitCode.OK
-        if all(mode["score"] >= record_score.PASS_SCORE for mode in result.values())
-        else ExitCode.CHECK_FAILED
-    )
+    has_passed = all(summary["score"] >= record_score.PASS_SCORE for summary in result.values())
+    return ExitCode.OK if has_passed else ExitCode.CHECK_FAILED
 
 
 def _list_record_files(place: Path) -> list[Path]:
@@ -222,12 +236,10 @@ def _score_record(path: Path, blind: bool) -> RecordScore:
         expected = record_score.read_expectations(path.parent)
     except (RecordError, record_score.ExpectationError) as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
-    reading = record_score.build_expectation(
-        expected.get(path.name), list_injections(record.iterate_source(LAB)), record.duration
-    )
-    return record_score.score_record(
-        path.name, record.duration, reading, build_report(record, blind=blind)["incidents"]
-    )
+    injections = list_injections(record.iterate_source(LAB))
+    expectation = record_score.build_expectation(expected.get(path.name), injections, record.duration)
+    incidents = build_report(record, blind=blind)["incidents"]
+    return record_score.score_record(path.name, record.duration, expectation, incidents)
 
 
 def _write_report(folder: Path, result: EvalResult, page: str) -> None:

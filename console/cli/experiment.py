@@ -1,4 +1,4 @@
-"""The `experiment` commands, which validate, list, run, report on, draft and import experiments."""
+"""The `experiment` commands, which validate, list, run and report on experiments."""
 
 from __future__ import annotations
 
@@ -8,19 +8,12 @@ from functools import partial
 from pathlib import Path
 
 import click
-import yaml
 from msgspec import Struct
 
-from console.boundary import caps, text_file
-from console.boundary.text_file import has_file
 from console.experiments import library
 from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
-from console.experiments.brief import KnownState, UnknownRunError, build_brief, load_known_state
 from console.experiments.chaoslib_journal import build_journal
-from console.experiments.delegation_prompt import draft_experiment
-from console.experiments.parser import OtherToolError, ReadingError, parse_document
 from console.experiments.run_state import RunState
-from console.extras import load_extra
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run, Status
@@ -30,9 +23,7 @@ from console.model.run_values import RunEvent
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.results import Results
 from console.session.options import Options
-from console.settings import get_state_dir
 from console.storage import StorageError, started_runs
-from console.storage.database import DATABASE_FILE
 from console.storage.runs import find_run
 from console.util.formatting import compact_units
 from console.util.safe_output import clean_line
@@ -57,7 +48,8 @@ from .common import (
     run_async,
     start_session,
 )
-from .experiment_files import ask_for_approval, load_experiment, read_or_fail, record_refusal
+from .experiment_authoring import import_experiment, print_brief, write_draft
+from .experiment_files import ask_for_approval, load_experiment, record_refusal
 from .experiment_runs import compare, runs
 from .experiment_runtime import RuntimeArgs, build_runtime_fields, runtime_options, variable_options
 from .explore import explore
@@ -71,6 +63,8 @@ from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab, request_own_lab
 from .tune import tune
 from .verify import verify
+
+_CODES_THAT_END_SERIES = (ExitCode.REFUSED, ExitCode.ROLLBACK)  # The remaining `--repeat` runs are skipped.
 
 
 class _RunArgs(Struct, frozen=True, kw_only=True):
@@ -127,12 +121,12 @@ def list_experiments(scope: str | None, kind: str | None, as_json: bool) -> int:
     """List built-in experiments."""
     rows = []
     for path in (*library.list_files(), *library.list_finding_files()):
-        e = load_experiment(str(path))
-        if scope in (None, e.scope) and kind in (None, e.type):
-            rows.append((path.stem, e.type, e.scope, e.failure_type, e.max_targets, e.title))
+        entry = load_experiment(str(path))
+        if scope in (None, entry.scope) and kind in (None, entry.type):
+            rows.append((path.stem, entry.type, entry.scope, entry.failure_type, entry.max_targets, entry.title))
     head = ("name", "type", "scope", "failure", "targets", "title")
     if as_json:
-        emit_json([dict(zip(head, r, strict=True)) for r in rows])
+        emit_json([dict(zip(head, row, strict=True)) for row in rows])
     else:
         print_table(rows, head)
     return ExitCode.OK
@@ -148,9 +142,8 @@ def show_experiment(name: str) -> int:
 
 def read_clean_text(path: Path) -> str:
     """Return a file's text with escape sequences removed and line breaks preserved."""
-    return "".join(
-        f"{clean_line(line, 2000)}\n" for line in path.read_text(encoding="utf-8", errors="replace").splitlines()
-    )
+    lines = path.read_text(encoding="utf-8", errors="replace").splitlines()
+    return "".join(f"{clean_line(line, 2000)}\n" for line in lines)
 
 
 @experiment.command("run", cls=ApplicationCommand)
@@ -237,6 +230,7 @@ def _run_and_print(
     canary = chosen_experiment.canary and not args.no_canary
     consistency = chosen_experiment.consistency or args.consistency
     chosen_experiment = replace(chosen_experiment, canary=canary, consistency=consistency)
+
     options = add_application(build_options(cluster_args, read_only=args.read_only, own=True), application_args)
     options = add_load_command(options, args.load_command)
     options.settings.safety.raw |= args.is_raw
@@ -248,24 +242,32 @@ def _run_and_print(
     # A dedicated scratch lab has no other users, so only the file limits the targets there.
     default_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
     options.settings.safety.limit = args.limit or default_limit
-    if (required := options.settings.safety.ask_person) or not args.approve:
-        chosen_experiment = chosen_experiment.add_approver(ask_for_approval([chosen_experiment], required=required))
+    needs_interactive_approval = options.settings.safety.ask_person
+    if needs_interactive_approval or not args.approve:
+        approver = ask_for_approval([chosen_experiment], required=needs_interactive_approval)
+        chosen_experiment = chosen_experiment.add_approver(approver)
+
     execute = _execute_runs if own_lab is None else partial(_execute_in_own_labs, own_lab)
-    done, refusal_message = run_async(execute(options, chosen_experiment, args.repeat, args.as_json, results))
-    for ended_run in done:
-        for message in send_run_report(ended_run, options):
+    finished_runs, refusal_message = run_async(execute(options, chosen_experiment, args.repeat, args.as_json, results))
+    for run in finished_runs:
+        for message in send_run_report(run, options):
             click.echo(message, err=True)
     if args.as_json:
-        emit_json([build_journal(r) for r in done])
-    elif args.repeat > 1 and done:
-        _print_variance(done)
-    codes = [run.exit_code for run in done]
+        emit_json([build_journal(run) for run in finished_runs])
+    elif args.repeat > 1 and finished_runs:
+        _print_variance(finished_runs)
+
+    codes = [run.exit_code for run in finished_runs]
     if refusal_message:
-        codes.append(ExitCode.REFUSED)
-    worst = max(codes, key=lambda c: (c == 4, c), default=ExitCode.NOT_RUN)
-    if refusal_message:
-        raise CommandError(refusal_message, worst)
-    return worst
+        raise CommandError(refusal_message, _choose_worst_code([*codes, ExitCode.REFUSED]))
+    return _choose_worst_code(codes)
+
+
+def _choose_worst_code(codes: Sequence[ExitCode]) -> ExitCode:
+    """Return the highest exit code, except that an incomplete rollback outranks all others."""
+    if ExitCode.ROLLBACK in codes:
+        return ExitCode.ROLLBACK
+    return max(codes, default=ExitCode.NOT_RUN)
 
 
 async def _execute_in_own_labs(
@@ -274,12 +276,12 @@ async def _execute_in_own_labs(
     """Like `_execute_runs`, but with a new scratch lab for each run."""
     finished_runs: list[Run] = []
     for _ in range(repeat):
-        async with open_own_lab(request, options) as on_lab:
-            ended, refusal_message = await _execute_runs(
-                on_lab, chosen_experiment, repeat=1, quiet=quiet, results=results, earlier=finished_runs
+        async with open_own_lab(request, options) as session_options:
+            new_runs, refusal_message = await _execute_runs(
+                session_options, chosen_experiment, repeat=1, quiet=quiet, results=results, earlier=finished_runs
             )
-        finished_runs += ended
-        if refusal_message or ended[-1].exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
+        finished_runs += new_runs
+        if refusal_message or new_runs[-1].exit_code in _CODES_THAT_END_SERIES:
             return finished_runs, refusal_message
     return finished_runs, ""
 
@@ -301,21 +303,24 @@ async def _execute_runs(
 
     session = await start_session(options)
     finished_runs: list[Run] = []
-
-    states: list[RunState] = []
+    latest_state: RunState | None = None
 
     def note_state(state: RunState) -> None:
-        states[:] = [state]
+        nonlocal latest_state
+        latest_state = state
 
     def print_step(what: str, detail: str) -> None:
         """Print a step with the same time as in the report, measured from the run's first event."""
-        marks = states[0].marks if states else []
-        if not quiet:
-            label = RunEvent.find_label(what)
-            click.echo(f"{marks[-1].t - marks[0].t if marks else 0.0:8.1f}  {label:<14} {clean_line(detail, 500)}")
+        if quiet:
+            return
+        marks = [] if latest_state is None else latest_state.marks
+        elapsed_s = marks[-1].t - marks[0].t if marks else 0.0
+        label = RunEvent.find_label(what)
+        click.echo(f"{elapsed_s:8.1f}  {label:<14} {clean_line(detail, 500)}")
 
     try:
-        if (actor := session.operations.actor) is not None and actor.read_only:
+        actor = session.operations.actor
+        if actor is not None and actor.read_only:
             await audit_refusal(actor, chosen_experiment, Refusal(RefusalCode.READ_ONLY, actor.read_only))
         harness = require_harness(session, options.home)
         await require_ready(session, options.home)
@@ -323,7 +328,8 @@ async def _execute_runs(
             if (refusal := find_disarmed_refusal(harness.actor, chosen_experiment)) is not None:
                 await audit_refusal(harness.actor, chosen_experiment, refusal)
                 return finished_runs, f"{refusal.code}: {refusal.reason}"
-            first_id = next((run.id for run in (*earlier, *finished_runs)), "")
+            series = [*earlier, *finished_runs]
+            first_id = series[0].id if series else ""
             ended_run = await run_experiment(harness, chosen_experiment, print_step, seen=note_state, repeats=first_id)
             finished_runs.append(ended_run)
             stored_run = await find_run(harness.db, ended_run.id)
@@ -331,7 +337,7 @@ async def _execute_runs(
             results.add_run(stored_run)
             if not quiet:
                 _print_result(ended_run, options.home)
-            if ended_run.exit_code in (3, 4):
+            if ended_run.exit_code in _CODES_THAT_END_SERIES:
                 break
     except StorageError as error:
         raise CommandError(f"failed to save the run: {error}", ExitCode.NOT_RUN) from error
@@ -341,12 +347,13 @@ async def _execute_runs(
 
 
 def _print_result(run: Run, home: Path) -> None:
-    for v in run.verdicts:
-        word = {True: "PASS", False: "FAIL", None: "?"}[v.passed]
-        click.echo(f"          {word:<14} {compact_units(v.criterion)} (measured {compact_units(v.actual)})")
-    for g in run.gates:
-        if g.mandatory and not g.passed:
-            click.echo(f"          gate failed    {g.name}: {clean_line(g.message, 300)}")
+    for verdict in run.verdicts:
+        word = {True: "PASS", False: "FAIL", None: "?"}[verdict.passed]
+        measured = compact_units(verdict.actual)
+        click.echo(f"          {word:<14} {compact_units(verdict.criterion)} (measured {measured})")
+    for gate in run.gates:
+        if gate.mandatory and not gate.passed:
+            click.echo(f"          gate failed    {gate.name}: {clean_line(gate.message, 300)}")
     click.echo(f"{run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
     if run.outage:
         click.echo(f"{run.outage}.")
@@ -359,17 +366,19 @@ def _print_result(run: Run, home: Path) -> None:
         click.echo(f"for TiKV maintainers: {home / 'experiments' / run.id / ARCHIVE_NAME}")
 
 
-def _print_variance(done: Sequence[Run]) -> None:
-    click.echo(f"{len(done)} runs: {sum(r.exit_code == 0 for r in done)} confirmed")
-    for name, figures in (
-        ("detection", [run.detection_s for run in done]),
-        ("recovery", [run.recovery_s for run in done]),
-        ("longest outage", [run.outage_s for run in done]),
-    ):
-        values = [seconds for seconds in figures if seconds is not None]
-        if values:
-            spread = statistics.stdev(values) if len(values) > 1 else 0.0
-            click.echo(f"{name}: mean {statistics.mean(values):.2f}s, deviation {spread:.2f}s, n = {len(values)}")
+def _print_variance(finished_runs: Sequence[Run]) -> None:
+    confirmed_count = sum(run.exit_code == ExitCode.OK for run in finished_runs)
+    click.echo(f"{len(finished_runs)} runs: {confirmed_count} confirmed")
+    _print_spread("detection", [run.detection_s for run in finished_runs])
+    _print_spread("recovery", [run.recovery_s for run in finished_runs])
+    _print_spread("longest outage", [run.outage_s for run in finished_runs])
+
+
+def _print_spread(name: str, measurements: Sequence[float | None]) -> None:
+    values = [seconds for seconds in measurements if seconds is not None]
+    if values:
+        spread = statistics.stdev(values) if len(values) > 1 else 0.0
+        click.echo(f"{name}: mean {statistics.mean(values):.2f}s, deviation {spread:.2f}s, n = {len(values)}")
 
 
 @experiment.command("report")
@@ -407,85 +416,9 @@ def _build_no_report_failure(run_id: str) -> CommandError:
     )
 
 
-@experiment.command("brief")
-@click.argument("name")
-@click.option("--previous", metavar="RUN", help="Attach the outcome of an earlier run.")
-def print_brief(name: str, previous: str | None) -> int:
-    """Print an experiment as a brief for another engineer."""
-    chosen_experiment = load_experiment(name, approved_by="nobody yet")  # Approval comes after reading the brief.
-    known_state = KnownState()
-    names_runs = previous or chosen_experiment.context.get("previous_runs")
-    try:
-        if names_runs or has_file(get_state_dir() / DATABASE_FILE):
-            known_state = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))
-    except UnknownRunError as error:
-        raise CommandError(str(error), ExitCode.USAGE) from error
-    except CommandError as failure:
-        if previous:
-            raise
-        click.echo(f"note: the brief lacks baseline, tickets and earlier runs: {failure.message}", err=True)
-    click.echo(build_brief(chosen_experiment, known_state), nl=False)
-    return ExitCode.OK
-
-
-@experiment.command("new")
-@click.argument("prompt", type=click.Path(dir_okay=False))
-@click.option("--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
-def write_draft(prompt: str, out: str | None) -> int:
-    """Draft an experiment file from a Markdown PROMPT in the format that `brief` prints.
-
-    Missing fields are marked FILL IN in the file and listed one per line; exit 1 if there are any.
-    """
-    try:
-        text = text_file.read_text_file(Path(prompt), caps.EXPERIMENT_FILE)
-    except (OSError, ValueError) as error:
-        raise CommandError(f"{prompt}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
-    try:
-        parse_document(text.encode(), prompt, "a prompt")
-    except OtherToolError as error:
-        raise CommandError(str(error), ExitCode.USAGE) from error
-    except ReadingError:
-        pass  # Plain text, as expected.
-    draft = draft_experiment(text)
-    _write_output(str(yaml.safe_dump(draft.data, sort_keys=False, allow_unicode=True, width=100)), out)
-    for gap in draft.gaps:
-        click.echo(f"to fill in: {gap}", err=True)
-    for note in draft.notes:
-        click.echo(f"note: {note}", err=True)
-    return ExitCode.CHECK_FAILED if draft.gaps else ExitCode.OK
-
-
-@experiment.command("import")
-@click.argument("file", type=click.Path(dir_okay=False))
-@click.option("--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file instead of stdout.")
-def import_experiment(file: str, out: str | None) -> int:
-    """Import a FILE from another tool.
-
-    Chaos Toolkit: adds the console's block and marks the fields you must fill in.
-
-    Chaos Mesh, LitmusChaos, Toxiproxy: converts the file to a runnable experiment and prints the location and effect
-    of each difference.
-    """
-    text, differences = read_or_fail(load_extra("import_file"), Path(file))
-    if text:
-        _write_output(text, out)
-    for line in differences:
-        click.echo(f"difference: {line}", err=True)
-    if not text:
-        raise CommandError(f"{file}: no convertible faults found", ExitCode.USAGE)
-    return ExitCode.OK
-
-
-def _write_output(text: str, out: str | None) -> None:
-    """Write to a new file, or to stdout if `out` is None. Raises CommandError if the file exists."""
-    if out is None:
-        click.echo(text, nl=False)
-    elif Path(out).exists():
-        raise CommandError(f"{out} already exists; refusing to overwrite it", ExitCode.USAGE)
-    else:
-        Path(out).write_text(text, encoding="utf-8")
-
-
+experiment.add_command(print_brief)
+experiment.add_command(write_draft)
+experiment.add_command(import_experiment)
 experiment.add_command(runs)
 experiment.add_command(compare)
 experiment.add_command(tune)

@@ -31,10 +31,13 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
 
     Raises CommandError if the user declines, or if approval is `required` and there is no terminal.
     """
-    named_by_title = {clean_line(e.title, 200): clean_line(e.approved_by, 200) for e in experiments if e.approved_by}
+    approvers_by_title = {}
+    for experiment in experiments:
+        if experiment.approved_by:
+            approvers_by_title[clean_line(experiment.title, 200)] = clean_line(experiment.approved_by, 200)
     has_terminal = _has_terminal()
-    titles = "; ".join(named_by_title)
-    if not named_by_title:
+    titles = "; ".join(approvers_by_title)
+    if not approvers_by_title:
         return ""
     if not (has_terminal or required):
         click.echo(f"note: no approval was requested for {titles}; record an approver with --approve NAME", err=True)
@@ -42,8 +45,8 @@ def ask_for_approval(experiments: Iterable[Experiment], *, required: bool) -> st
     if not has_terminal:
         record_refusal(titles, NO_TERMINAL)
         raise CommandError(f"{titles}: {NO_TERMINAL}", ExitCode.REFUSED)
-    for title, named in named_by_title.items():
-        click.echo(f"{title}: modifies data or affects security. Approved by: {named}.", err=True)
+    for title, approver in approvers_by_title.items():
+        click.echo(f"{title}: modifies data or affects security. Approved by: {approver}.", err=True)
     if not click.confirm("Do you approve this run?", err=True):
         record_refusal(titles, "not approved at the terminal")
         raise CommandError("not approved, so nothing was run", ExitCode.REFUSED)
@@ -82,7 +85,9 @@ def load_experiment(
     result = check_experiment(document, runtime_fields)
     if with_library_checks:
         result = add_complaints(document, result, _list_complaints(document.data, runtime_fields or {}))
-    return result if isinstance(result, Experiment) else raise_problems(result)
+    if not isinstance(result, Experiment):
+        raise_problems(result)
+    return result
 
 
 def _list_complaints(data: Mapping[str, Any], runtime_fields: Mapping[str, Any]) -> Sequence[tuple[str, str]]:
@@ -116,7 +121,10 @@ def raise_problems(problems: Sequence[FileProblem]) -> NoReturn:
 
     The exit code is USAGE if any problem makes the file invalid, and REFUSED otherwise.
     """
-    lines = [str(p) if p.code == "INVALID" else f"{p} ({p.code})" for p in problems]
-    raise CommandError(
-        "\n  ".join(lines), ExitCode.USAGE if any(p.exit_code == ExitCode.USAGE for p in problems) else ExitCode.REFUSED
-    )
+    lines = []
+    code = ExitCode.REFUSED
+    for problem in problems:
+        lines.append(str(problem) if problem.code == "INVALID" else f"{problem} ({problem.code})")
+        if problem.exit_code == ExitCode.USAGE:
+            code = ExitCode.USAGE
+    raise CommandError("\n  ".join(lines), code)

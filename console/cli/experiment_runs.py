@@ -45,7 +45,9 @@ def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as
         click.echo(to_markdown(comparison, with_details=with_details), nl=False)
     if not fail_if_worse:
         return ExitCode.OK
-    return {False: ExitCode.OK, True: ExitCode.CHECK_FAILED, None: ExitCode.NOT_RUN}[comparison.is_worse]
+    if comparison.is_worse is None:
+        return ExitCode.NOT_RUN
+    return ExitCode.CHECK_FAILED if comparison.is_worse else ExitCode.OK
 
 
 @click.command()
@@ -54,27 +56,24 @@ def runs(as_json: bool) -> int:
     """List the runs on this host, newest first. INTERRUPTED means the process exited mid-run."""
     ended_runs = run_async(list_stored_runs())
     unfinished_runs = run_async(query_database(started_runs.list_unfinished_runs))
-    rows: list[StoredRun | BegunRun] = sorted([*ended_runs, *unfinished_runs], key=lambda r: -r.began_wall)
+    all_runs: list[StoredRun | BegunRun] = [*ended_runs, *unfinished_runs]
+    all_runs.sort(key=lambda run: run.began_wall, reverse=True)
     if as_json:
-        emit_json([_convert_begun_run(r) if isinstance(r, BegunRun) else _convert_stored_run(r) for r in rows])
-        return ExitCode.OK
-    print_table(
-        [
-            (r.id, r.status, "-", "-", r.place.mode, r.experiment)
-            if isinstance(r, BegunRun)
-            else (r.id, r.status, r.rollback, f"{r.ended_wall - r.began_wall:.0f}s", r.mode, r.experiment)
-            for r in rows
-        ],
-        ("run", "status", "rollback", "took", "mode", "experiment"),
-    )
+        emit_json([_to_data(run) for run in all_runs])
+    else:
+        print_table(map(_build_row, all_runs), ("run", "status", "rollback", "took", "mode", "experiment"))
     return ExitCode.OK
 
 
-def _convert_stored_run(run: StoredRun) -> dict[str, Any]:
-    return {k: v for k, v in to_builtins(run).items() if k != "journal"}
+def _build_row(run: StoredRun | BegunRun) -> tuple[object, ...]:
+    if isinstance(run, BegunRun):
+        return run.id, run.status, "-", "-", run.place.mode, run.experiment
+    return run.id, run.status, run.rollback, f"{run.ended_wall - run.began_wall:.0f}s", run.mode, run.experiment
 
 
-def _convert_begun_run(run: BegunRun) -> dict[str, Any]:
+def _to_data(run: StoredRun | BegunRun) -> dict[str, Any]:
+    if isinstance(run, StoredRun):
+        return {name: value for name, value in to_builtins(run).items() if name != "journal"}
     folder = run.folder if Path(run.folder).exists() else ""
     return {
         "id": run.id,

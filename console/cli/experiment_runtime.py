@@ -99,19 +99,18 @@ def _read_variables(variables: Sequence[str], files: Sequence[str]) -> dict[str,
 
     for file in files:
         _check_variable_file(Path(file))
-    wrong = next((v for v in variables if "=" not in v), None)
-    if wrong is not None:
-        raise CommandError(f"--var {wrong}: expected NAME[:TYPE]=VALUE", ExitCode.USAGE)
-    words = [f"--var {shlex.quote(_redact_variable(v))}" for v in variables] + [
-        f"--var-file {shlex.quote(f)}" for f in files
-    ]
+    for variable in variables:
+        if "=" not in variable:
+            raise CommandError(f"--var {variable}: expected NAME[:TYPE]=VALUE", ExitCode.USAGE)
+    words = [f"--var {shlex.quote(_redact_variable(variable))}" for variable in variables]
+    words += [f"--var-file {shlex.quote(file)}" for file in files]
     try:
         configuration, secrets = merge_vars(convert_vars(list(variables)), list(files))
     except (ValueError, TypeError, OSError) as error:
         raise CommandError(f"--var: {error}", ExitCode.USAGE) from error
-    bytes_variable = next((name for name, value in configuration.items() if isinstance(value, bytes)), None)
-    if bytes_variable is not None:
-        raise CommandError(f"--var {bytes_variable}:bytes: the bytes type is not supported; use str", ExitCode.USAGE)
+    for name, value in configuration.items():
+        if isinstance(value, bytes):
+            raise CommandError(f"--var {name}:bytes: the bytes type is not supported; use str", ExitCode.USAGE)
     return {"configuration": configuration, "secrets": secrets, "words": words}
 
 
@@ -122,22 +121,31 @@ def _redact_variable(variable: str) -> str:
 
 
 def _check_variable_file(file: Path) -> None:
+    """Raise CommandError unless the file is a valid JSON, YAML or .env variable file."""
+    cap = caps.EXPERIMENT_FILE
     try:
-        text = text_file.read_file(file, caps.EXPERIMENT_FILE).decode()
-        if file.suffix not in (".yaml", ".yml", ".json"):
-            wrong = [n for n, line in enumerate(text.splitlines(), 1) if _is_not_assignment(line.strip())]
-            if wrong:
-                raise CommandError(f"{file}:{wrong[0]}: expected NAME=VALUE", ExitCode.USAGE)
-            return
-        cap = caps.EXPERIMENT_FILE
-        data = json_text.decode_json(text, cap) if file.suffix == ".json" else yaml_text.decode_yaml(text, cap)[0]
+        text = text_file.read_file(file, cap).decode()
+        if file.suffix == ".json":
+            _check_blocks(file, json_text.decode_json(text, cap))
+        elif file.suffix in (".yaml", ".yml"):
+            _check_blocks(file, yaml_text.decode_yaml(text, cap)[0])
+        else:
+            _check_assignments(file, text)
     except (OSError, ValueError) as error:
-        raise CommandError(f"{file}: cannot be read: {' '.join(str(error).split())}", ExitCode.USAGE) from error
-    blocks = data if isinstance(data, Mapping) else {}
-    known_blocks = {k: v for k, v in blocks.items() if k in ("configuration", "secrets")}
-    if not known_blocks or not all(isinstance(v, Mapping) for v in known_blocks.values()):
+        reason = " ".join(str(error).split())
+        raise CommandError(f"{file}: cannot be read: {reason}", ExitCode.USAGE) from error
+
+
+def _check_blocks(file: Path, data: object) -> None:
+    blocks = []
+    if isinstance(data, Mapping):
+        blocks = [data[name] for name in ("configuration", "secrets") if name in data]
+    if not blocks or not all(isinstance(block, Mapping) for block in blocks):
         raise CommandError(f"{file}: expected mappings named configuration and secrets", ExitCode.USAGE)
 
 
-def _is_not_assignment(line: str) -> bool:
-    return bool(line) and not line.startswith("#") and "=" not in line
+def _check_assignments(file: Path, text: str) -> None:
+    for number, raw_line in enumerate(text.splitlines(), 1):
+        line = raw_line.strip()
+        if line and not line.startswith("#") and "=" not in line:
+            raise CommandError(f"{file}:{number}: expected NAME=VALUE", ExitCode.USAGE)

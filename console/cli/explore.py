@@ -31,15 +31,14 @@ from .common import (
     CommandError,
     Seconds,
     build_options,
-    build_unobserved_failure,
     cluster_options,
     emit_json,
     read_only_option,
     run_async,
     run_session,
-    wait_until_observed,
 )
 from .history_record import raw_option
+from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
@@ -111,15 +110,18 @@ def explore(
     """
     from console.experiments.runs.exploration import ExplorationPlan
 
-    if out is not None and (out.exists() or not out.parent.is_dir()):
+    if out is not None and not _can_create_file(out):
         raise CommandError(f"--out {out}: must be a new file in an existing directory", ExitCode.USAGE)
     limits = load_named_campaign(budget).budget if budget else Budget()
     seed = random.randrange(1_000_000) if cluster_args.seed is None else cluster_args.seed
+    chosen_oracles = None  # The default set. `--oracle none` selects an empty list instead.
+    if oracles:
+        chosen_oracles = [oracle for oracle in Oracle if oracle in oracles]
     plan = ExplorationPlan(
         seed=seed,
         budget=replace(limits, time_s=min(seconds, limits.time_s or seconds)),
         kinds=kinds or EXPLORED_KINDS,
-        oracles=[oracle for oracle in Oracle if oracle in oracles] if oracles else None,
+        oracles=chosen_oracles,
         stale_reads=stale_reads,
         shrinks=not no_shrink,
     )
@@ -129,19 +131,33 @@ def explore(
             "--pd is observe-only; exploration requires a platform that can inject faults", ExitCode.USAGE
         )
     options.settings.safety.raw |= is_raw
-    result = run_async(_play_rounds(options, plan, as_json))
+
+    result = run_async(_run_rounds(options, plan, as_json))
     saved_file = result.finding.experiment.source if result.finding else None
     if saved_file and out:
         saved_file = str(shutil.copyfile(saved_file, out))
     archive = _find_archive(result, options.home)
     if as_json:
-        facts = {"seed": plan.seed, "ended": result.ended, "saved": saved_file, "archive": archive}
-        facts |= {"exit_code": result.exit_code, "spent": to_builtins(result.spent)}
-        runs = {"rounds": list(map(build_journal, result.rounds)), "tries": list(map(build_journal, result.tries))}
-        emit_json(facts | runs | {"shrinking_ended": result.shrinking_ended})
+        emit_json(
+            {
+                "seed": plan.seed,
+                "ended": result.ended,
+                "saved": saved_file,
+                "archive": archive,
+                "exit_code": result.exit_code,
+                "spent": to_builtins(result.spent),
+                "rounds": list(map(build_journal, result.rounds)),
+                "tries": list(map(build_journal, result.tries)),
+                "shrinking_ended": result.shrinking_ended,
+            }
+        )
     else:
         _print_result(plan.seed, result, saved_file, archive)
     return result.exit_code
+
+
+def _can_create_file(path: Path) -> bool:
+    return not path.exists() and path.parent.is_dir()
 
 
 def _find_archive(result: ExplorationResult, home: Path) -> str | None:
@@ -164,7 +180,7 @@ def _print_result(seed: int, result: ExplorationResult, saved: str | None, archi
         click.echo(f"for TiKV maintainers: {archive}")
 
 
-async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> ExplorationResult:
+async def _run_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> ExplorationResult:
     """Run the exploration in a new session. Raises CommandError."""
     from console.experiments.runs.exploration import Exploration
     from console.experiments.runs.harness import RunHarness
@@ -177,9 +193,8 @@ async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> 
                 click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(detail, 500)}")
 
         def print_run(run: Run) -> None:
-            print_step(
-                shorten_status(run.status), f"{run.why}; report: {options.home / 'experiments' / run.id / 'report.md'}"
-            )
+            report = options.home / "experiments" / run.id / "report.md"
+            print_step(shorten_status(run.status), f"{run.why}; report: {report}")
 
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)

@@ -1,4 +1,4 @@
-"""The `faults` and `inject` commands, which list fault types and inject a fault without the UI."""
+"""The `inject` command, which injects a fault without the UI."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -20,7 +20,6 @@ from console.model.fault import (
     Injection,
     InjectionRequest,
     InjectionState,
-    Outcome,
     Preview,
     Refusal,
     Revert,
@@ -33,31 +32,25 @@ from console.session.options import Options
 from console.util.formatting import describe_not_found
 from console.util.own_process import pause_garbage_collection
 from console.util.quantity import parse_quantity
-from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .argument_aliases import RenamedOption
 from .common import (
     ClusterCommand,
     CommandError,
-    Observer,
     Seconds,
     build_options,
-    build_unobserved_failure,
     cluster_options,
-    emit_json,
     list_platform_options,
-    print_table,
     read_only_option,
     run_async,
     run_session,
     start_session,
-    wait_until_observed,
 )
 from .completion import KIND, TARGET
-from .injections import format_outcome, to_data
+from .inject_result import print_injections, print_outcome, print_preview, print_reverts
+from .observation import Observer, build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
-from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -66,6 +59,7 @@ BASELINE_TIMEOUT_S = 30.0  # A client may report only every 10s, and a rate need
 RATES_TIMEOUT_S = 8.0
 DURATION_PREFIX = "duration="  # Accepted for compatibility with `:inject`.
 REVERT_RESULT_S = 2.0  # The revert result arrives just after the injection ends, if there is one.
+_REVERT_GRACE_S = 90  # How long a watch waits for the revert after the fault expires.
 _USAGE_REFUSALS = (
     RefusalCode.UNKNOWN_KIND,
     RefusalCode.BAD_PARAMETER,
@@ -76,71 +70,23 @@ _USAGE_REFUSALS = (
 )
 
 
-@click.command()
-@cluster_options
-@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-def faults(as_json: bool, cluster_args: ClusterArgs) -> int:
-    """List fault types and their availability."""
-    entries = run_async(_list_faults(build_options(cluster_args, read_only=True, record=False, simulate=True)))
-    rows = [
-        {
-            "kind": e.fault.kind,
-            "family": e.fault.family,
-            "targets": [t.value for t in e.fault.targets],
-            "mechanism": e.fault.mechanism,
-            "signature": e.fault.signature,
-            "params": {
-                p.name: {"default": p.default, "low": p.low, "high": p.high, "unit": p.unit} for p in e.fault.params
-            },
-            "available": e.availability.ok,
-            "reason": e.availability.reason or None,
-            "remedy": e.availability.remedy or None,
-        }
-        for e in entries
-    ]
-    if as_json:
-        emit_json(rows)
-        return ExitCode.OK
-    print_table(
-        [
-            (
-                r["kind"],
-                r["family"],
-                "/".join(r["targets"]),
-                "yes" if r["available"] else "no",
-                r["reason"] or r["mechanism"],
-            )
-            for r in rows
-        ],
-        ("fault", "family", "targets", "works", "mechanism or reason"),
-    )
-    return ExitCode.OK
-
-
-async def _list_faults(options: Options) -> Any:
-    async with run_session(options, "fault types listed") as session:
-        if session.why_simulated:
-            click.echo(f"chaos-console: using a simulated cluster: {session.why_simulated}", err=True)
-        await session.operations.check_availability()
-        return session.operations.faults
-
-
 def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
     """Parse `name=value` pairs, where a value may include the parameter's unit.
 
     Raises CommandError for the first invalid pair.
     """
-    units = {p.name: p.unit for p in fault.params}
+    units = {param.name: param.unit for param in fault.params}
     params = {}
     for pair in pairs:
-        name, _, value = pair.partition("=")
+        raw_name, _, value = pair.partition("=")
+        name = raw_name.strip()
         try:
-            params[name.strip()] = parse_quantity(value, units.get(name.strip(), ""))
+            params[name] = parse_quantity(value, units.get(name, ""))
         except ValueError as error:
             usage = f"{fault.kind} takes {', '.join(units) or 'no parameter'}"
-            reason = error if name.strip() in units else usage
+            reason = error if name in units else usage
             raise CommandError(f"--param {pair!r}: expected name=number; {reason}", ExitCode.USAGE) from error
-        if not name.strip():
+        if not name:
             raise CommandError(f"--param {pair!r}: expected name=number", ExitCode.USAGE)
     return params
 
@@ -213,6 +159,7 @@ def inject(
       chaos-console inject partition zone:b 60s --exceed-limit
     """
     if kind not in FAULTS and words and (option := _find_option_with_kind(cluster_args)):
+        # The option consumed the fault type, so every argument was parsed one position too early.
         words = (target, *words)
         target = kind
         kind = str(cluster_args.platform[option])
@@ -220,8 +167,6 @@ def inject(
     fault = _find_fault(kind, target)
     duration = _read_duration(words, duration, fault)
     params += tuple(word for word in words if "=" in word and not word.startswith(DURATION_PREFIX))
-    # The simulated cluster stops with this process, so --sim implies --watch.
-    stay = watch or bool(abort_if) or (cluster_args.sim and not dry_run)
     request = InjectionRequest(
         kind=kind,
         selector=target,
@@ -231,40 +176,55 @@ def inject(
         abort_if=abort_if,
         exceed_limit=exceed_limit,
     )
-    if (mistake := _find_mistake(fault, request)) is not None:
+    mistake = _find_mistake(fault, request)
+    if mistake is not None:
         if dry_run:
-            return _print_preview(
-                Preview(
-                    kind=kind,
-                    targets=(),
-                    mechanism=fault.mechanism,
-                    signature=fault.signature,
-                    quorum="",
-                    expires_s=0.0,
-                    undo="",
-                    refusal=mistake,
-                ),
-                as_json,
-            )
+            return _report_preview(_build_refused_preview(kind, fault, mistake), as_json)
         raise _build_refusal_failure(mistake)
-    options = build_options(cluster_args, read_only=read_only, detached=dry_run or not stay, own=True, guest=True)
-    with nullcontext() if dry_run or options.sim else _keep_watchdog_ready(options):
-        if stay and not dry_run:
-            return run_async(_inject_and_stay(options, request, as_json))
-        needs_session = options.sim or options.pd or options.blind or kind not in FAULTS or abort_if
-        if needs_session:
-            answer = run_async(_inject_and_leave(options, request, dry_run))
+
+    # The simulated cluster stops with this process, so --sim implies --watch.
+    is_watch_requested = watch or abort_if or cluster_args.sim
+    should_watch = is_watch_requested and not dry_run
+    options = build_options(cluster_args, read_only=read_only, detached=not should_watch, own=True, guest=True)
+    needs_watchdog = not dry_run and not options.sim
+    with _keep_watchdog_ready(options) if needs_watchdog else nullcontext():
+        if should_watch:
+            return run_async(_inject_and_watch(options, request, as_json))
+        if _needs_session(options, request):
+            result = run_async(_inject_with_session(options, request, dry_run))
         else:
-            answer = run_async(_inject_without_session(options, request, dry_run))
-    if isinstance(answer, Preview):
-        return _print_preview(answer, as_json)
-    injections = _require_injected(answer)
-    if as_json:
-        emit_json([to_data(i) for i in injections] if len(injections) > 1 else to_data(injections[0]))
-    else:
-        for i in injections:
-            click.echo(f"{i.id}: {i.kind} on {i.component}, {_describe_end(i)}")
+            result = run_async(_inject_without_session(options, request, dry_run))
+
+    if isinstance(result, Preview):
+        return _report_preview(result, as_json)
+    print_injections(_require_injected(result), as_json)
     return ExitCode.OK
+
+
+def _needs_session(options: Options, request: InjectionRequest) -> bool:
+    """Return whether the request needs a full session, which starts more slowly than the one-shot injector."""
+    if options.sim or options.pd or options.blind:
+        return True
+    return request.kind not in FAULTS or bool(request.abort_if)
+
+
+def _build_refused_preview(kind: str, fault: Fault, refusal: Refusal) -> Preview:
+    return Preview(
+        kind=kind,
+        targets=(),
+        mechanism=fault.mechanism,
+        signature=fault.signature,
+        quorum="",
+        expires_s=0.0,
+        undo="",
+        refusal=refusal,
+    )
+
+
+def _report_preview(preview: Preview, as_json: bool) -> int:
+    """Print the preview and return the exit code."""
+    print_preview(preview, as_json)
+    return _choose_refusal_code(preview.refusal) if preview.refusal else ExitCode.OK
 
 
 def _keep_watchdog_ready(options: Options) -> AbstractContextManager[None]:
@@ -279,13 +239,6 @@ def _keep_watchdog_ready(options: Options) -> AbstractContextManager[None]:
     return keep_watchdog_ready(watchdog.main)
 
 
-def _describe_end(injection: Injection) -> str:
-    """Describe when a fault will end, or its result if it completed immediately, as a restart does."""
-    if not injection.state.live:
-        return f"done: {clean_line(injection.note, 300)}"
-    return f"auto-reverts after {injection.expires_wall - injection.began_wall:.0f}s"
-
-
 def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
     """Return the option that consumed the fault type as its value, as in `--local kill tikv1 30s`, or None."""
     for option in list_platform_options():
@@ -294,9 +247,10 @@ def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
     return None
 
 
-def _read_duration(words: Sequence[str], of_option: float | None, fault: Fault) -> float | None:
+def _read_duration(words: Sequence[str], option_value: float | None, fault: Fault) -> float | None:
     """Return the duration from the arguments after the target, or from `--for`. Raises CommandError."""
-    texts = [word.removeprefix(DURATION_PREFIX) for word in words if "=" not in word.removeprefix(DURATION_PREFIX)]
+    unprefixed_words = [word.removeprefix(DURATION_PREFIX) for word in words]
+    texts = [word for word in unprefixed_words if "=" not in word]
     for word in words:
         if hint := suggest_parameter(fault, word):
             raise CommandError(f"{RefusalCode.BAD_DURATION}: {hint}", ExitCode.USAGE)
@@ -304,11 +258,11 @@ def _read_duration(words: Sequence[str], of_option: float | None, fault: Fault) 
         times = [parse_quantity(text, "s") for text in texts]
     except ValueError as error:
         raise CommandError(f"expected a duration or NAME=VALUE after the target: {error}", ExitCode.USAGE) from error
-    if of_option is not None:
-        times.append(of_option)
+    if option_value is not None:
+        times.append(option_value)
     if len(times) > 1:
         raise CommandError("the fault duration is specified twice", ExitCode.USAGE)
-    return next(iter(times), None)
+    return times[0] if times else None
 
 
 def _find_fault(kind: str, target: str) -> Fault:
@@ -318,14 +272,13 @@ def _find_fault(kind: str, target: str) -> Fault:
     from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
 
     known_kinds = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
-    if kind not in known_kinds and target in known_kinds:
+    if kind in known_kinds:
+        return known_kinds[kind]
+    if target in known_kinds:
         remedy = f"use `chaos-console inject {target} {kind}`"
         raise CommandError(f"UNKNOWN_KIND: the fault type must precede the target; {remedy}", ExitCode.USAGE)
-    if kind not in known_kinds:
-        raise CommandError(
-            f"UNKNOWN_KIND: {describe_not_found('fault type', kind, sorted(known_kinds))}", ExitCode.USAGE
-        )
-    return known_kinds[kind]
+    problem = describe_not_found("fault type", kind, sorted(known_kinds))
+    raise CommandError(f"UNKNOWN_KIND: {problem}", ExitCode.USAGE)
 
 
 def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
@@ -342,10 +295,10 @@ def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
     return None
 
 
-def _require_injected(answer: tuple[Injection, ...] | Refusal) -> tuple[Injection, ...]:
-    if isinstance(answer, Refusal):
-        raise _build_refusal_failure(answer)
-    return answer
+def _require_injected(result: tuple[Injection, ...] | Refusal) -> tuple[Injection, ...]:
+    if isinstance(result, Refusal):
+        raise _build_refusal_failure(result)
+    return result
 
 
 def _build_refusal_failure(refusal: Refusal) -> CommandError:
@@ -362,7 +315,7 @@ async def _require_observed(session: Observer) -> None:
         raise build_unobserved_failure(session)
 
 
-async def _inject_and_leave(
+async def _inject_with_session(
     options: Options, request: InjectionRequest, dry_run: bool
 ) -> tuple[Injection, ...] | Refusal | Preview:
     async with run_session(options, "injected and handed off to the watchdog") as session:
@@ -397,53 +350,61 @@ async def _wait_for_rates(session: Observer, kind: str) -> None:
     """Wait for the engine to report resource usage, if this fault type's preview needs it."""
 
     def has_rates() -> bool:
-        running = (c for c in session.cluster.instances.values() if c.state == "running")
-        return all(c.stats is not None and c.stats.cpu_pct is not None for c in running)
+        running = [instance for instance in session.cluster.instances.values() if instance.state == "running"]
+        return all(instance.stats is not None and instance.stats.cpu_pct is not None for instance in running)
 
     if needs_rates(kind) and session.cluster.traits.shows_usage:
         await session.wait_until(has_rates, RATES_TIMEOUT_S)
 
 
-async def _inject_and_stay(options: Options, request: InjectionRequest, as_json: bool) -> int:
+async def _inject_and_watch(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject a fault and wait until it expires, trips an abort condition or is reverted."""
     session = await start_session(options)
     # Track printed events by text, because an event can be inserted earlier or have its time refined later.
     printed = Counter(event.text for event in session.view().timeline)
+    ids: list[str] = []
 
-    def is_over() -> bool:
+    def print_new_events() -> None:
         listed = Counter[str]()
         for event in session.view().timeline:
             listed[event.text] += 1
             if not as_json and listed[event.text] > printed[event.text]:
                 printed[event.text] += 1
                 click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
-        return not session.actor or not {i.id for i in session.actor.live} & set(ids)
+
+    def is_over() -> bool:
+        print_new_events()
+        return not session.actor or not any(injection.id in ids for injection in session.actor.live)
 
     def has_revert_result() -> bool:
-        is_over()
+        print_new_events()
         return any(event.source == "revert" and event.t >= began for event in session.view().timeline)
 
-    ids: list[str] = []
     try:
         await _require_observed(session)
         began = session.now()
-        if any(word in condition for condition in request.abort_if for word in ("throughput", "errors", "latency")):
+        if any(map(_needs_client_baseline, request.abort_if)):
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), BASELINE_TIMEOUT_S)
         injections = _require_injected(await session.operations.inject(request))
-        ids = [i.id for i in injections]
+        ids = [injection.id for injection in injections]
         if options.speed > 1 and session.is_embedded:
             session.start_task("simulated expiry", _expire_in_simulated_time(session, injections))
-        await session.wait_until(is_over, max(i.expires_wall - i.began_wall for i in session.view().injections) + 90)
+        longest_s = max(injection.expires_wall - injection.began_wall for injection in session.view().injections)
+        await session.wait_until(is_over, longest_s + _REVERT_GRACE_S)
         # Let the revert result reach the log and sinks before the session closes.
         await session.wait_until(has_revert_result, REVERT_RESULT_S)
     except asyncio.CancelledError:
-        _print_reverts(await _end_watch(session, "the watch was interrupted"))
+        print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise
     except BaseException:
         await _end_watch(session, "watch stopped")
         raise
     await _end_watch(session, "watch stopped")
-    return _print_outcome(session, ids, as_json)
+    return print_outcome(session, ids, as_json)
+
+
+def _needs_client_baseline(abort_condition: str) -> bool:
+    return any(metric in abort_condition for metric in ("throughput", "errors", "latency"))
 
 
 async def _expire_in_simulated_time(session: Session, injections: Sequence[Injection]) -> None:
@@ -451,10 +412,11 @@ async def _expire_in_simulated_time(session: Session, injections: Sequence[Injec
 
     The journal's expiry uses real time, which is too late when the simulation runs faster.
     """
-    ends_at = max((i.called or session.now()) + i.expires_wall - i.began_wall for i in injections)
+    ends_at = max((each.called or session.now()) + each.expires_wall - each.began_wall for each in injections)
     await session.clock.sleep(ends_at - session.now())
-    active_ids = {i.id for i in session.view().active if i.state is InjectionState.VERIFIED}
-    if ids := [i.id for i in injections if i.id in active_ids]:
+    active_ids = {injection.id for injection in session.view().active if injection.state is InjectionState.VERIFIED}
+    ids = [injection.id for injection in injections if injection.id in active_ids]
+    if ids:
         await session.operations.revert_injections(ids, DURATION_OVER)
 
 
@@ -463,81 +425,11 @@ async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
 
     If another console owns the injections, closing would not revert them, so they are reverted first.
     """
-    called_here = [i.id for i in session.view().active if i.called is not None]
-    leftover_injections = [] if session.owns_injections else called_here
+    injected_here = [injection.id for injection in session.view().active if injection.called is not None]
+    reverts: tuple[Revert, ...] = ()
     try:
-        reverts = await session.operations.revert_injections(leftover_injections, reason) if leftover_injections else ()
+        if injected_here and not session.owns_injections:
+            reverts = await session.operations.revert_injections(injected_here, reason)
     finally:
         own_reverts = await session.close(reason)
     return (*reverts, *own_reverts)
-
-
-def _print_reverts(reverts: Sequence[Revert]) -> None:
-    """Print the revert results after ctrl+c, before the command exits."""
-    for r in reverts:
-        click.echo(format_outcome(r), err=True)
-    if any(r.outcome is not Outcome.COMPLETE for r in reverts):
-        set_exit_code(ExitCode.ROLLBACK)
-
-
-def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
-    own_injections = [i for i in session.view().injections if i.id in ids]
-    tripped_conditions = {k: str(t) for k, t in session.operations.tripped.items() if k in ids}
-    if any(i.state.live for i in own_injections):
-        code = ExitCode.ROLLBACK
-    elif tripped_conditions:
-        code = ExitCode.CHECK_FAILED
-    else:
-        code = ExitCode.OK
-    set_exit_code(code)
-    if as_json:
-        emit_json([{**to_data(i), "aborted": tripped_conditions.get(i.id)} for i in own_injections])
-    else:
-        for i in own_injections:
-            note = clean_line(i.note)
-            state = i.state.label
-            click.echo(f"{i.id}: {i.kind} on {i.component}: {note if note.startswith(state) else f'{state}, {note}'}")
-        for reason in tripped_conditions.values():
-            click.echo(f"aborted: {reason}", err=True)
-    return code
-
-
-_PREVIEW_LABELS = {  # Maps JSON keys to the labels used in the UI's preview.
-    "signature": "symptoms",
-    "carries": "current load",
-    "undo": "reverted by",
-    "offer": "",
-    "unlocated": "not included",
-}
-
-
-def _print_preview(preview: Preview, as_json: bool) -> int:
-    data = {
-        "kind": preview.kind,
-        "targets": [t.container_name for t in preview.targets],
-        "domain": preview.domain or None,
-        "unlocated": list(preview.unlocated),
-        "mechanism": preview.mechanism,
-        "signature": preview.signature,
-        "carries": preview.current_load,
-        "effect": preview.effect.text,
-        "felt": preview.effect.is_felt if preview.effect.text else None,
-        "offer": dict(preview.effect.offer),
-        "quorum": preview.quorum,
-        "expires_s": preview.expires_s,
-        "undo": preview.undo,
-        "refused": {"code": preview.refusal.code, "sentence": preview.refusal.reason} if preview.refusal else None,
-    }
-    if as_json:
-        emit_json(data)
-    else:
-        offer = preview.effect.offer_text and f"try --param {preview.effect.offer_text}"
-        for key, value in {**data, "felt": None, "offer": offer, "unlocated": preview.describe_unlocated()}.items():
-            if value not in (None, [], "", 0.0):
-                value_text = ", ".join(value) if isinstance(value, list) else value
-                text = value_text["sentence"] if isinstance(value_text, dict) else value_text
-                if key == "expires_s":
-                    key = "expires"
-                    text = f"automatically after {text:g}s"
-                click.echo(f"{_PREVIEW_LABELS.get(key, key):<14}  {text}")
-    return _choose_refusal_code(preview.refusal) if preview.refusal else ExitCode.OK

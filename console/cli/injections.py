@@ -28,7 +28,7 @@ def to_data(i: Injection) -> dict[str, Any]:
         "target": i.component,
         "host": i.host or None,
         "domain": i.domain or None,
-        "containers": [t.container_name for t in i.targets],
+        "containers": [target.container_name for target in i.targets],
         "state": i.state.value,
         "params": dict(i.params),
         "began": i.began_wall,
@@ -55,51 +55,58 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
     """
     with pause_garbage_collection():
         from console.session.offline_revert import revert_labs
-    result = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
-    code = set_exit_code(_choose_exit_code(result))
+    report = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
+    code = set_exit_code(_choose_exit_code(report))
+    has_found_faults = bool(report.results or report.failed or report.unreachable)
     if as_json:
-        emit_json([_revert_to_data(r) for r in result.results])
+        emit_json([_revert_to_data(result) for result in report.results])
     else:
-        for r in result.results:
-            click.echo(format_outcome(r))
-            for message in r.verified:
-                click.echo(f"    {message}")
-        for line in result.swept:
-            click.echo(clean_line(line, 600))
-        if injection is None and not (
-            result.results or result.failed or result.unreachable or result.swept or result.damages
-        ):
+        _print_results(report)
+        has_findings = has_found_faults or report.swept or report.damages
+        if injection is None and not has_findings:
             click.echo("no active faults")
-    for project in result.disarmed:
-        remedy = "run `chaos-console arm REASON` to allow faults again; `revert --keep-armed` avoids disarming"
-        click.echo(f"{clean_line(project)} is now disarmed: {remedy}", err=True)
-    unchecked_lines = [f"failed to check for leftovers in {lab}" for lab in result.unchecked]
-    for why in (*result.failed, *result.unreachable, *result.write_errors, *result.damages, *unchecked_lines):
-        click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)
-    if injection is not None and not (result.results or result.failed or result.unreachable):
+    _print_warnings(report)
+    if injection is not None and not has_found_faults:
         _report_ended(injection, as_json)
     return code
+
+
+def _print_results(report: RevertReport) -> None:
+    for result in report.results:
+        click.echo(format_outcome(result))
+        for message in result.verified:
+            click.echo(f"    {message}")
+    for line in report.swept:
+        click.echo(clean_line(line, 600))
+
+
+def _print_warnings(report: RevertReport) -> None:
+    for project in report.disarmed:
+        remedy = "run `chaos-console arm REASON` to allow faults again; `revert --keep-armed` avoids disarming"
+        click.echo(f"{clean_line(project)} is now disarmed: {remedy}", err=True)
+    problems = [*report.failed, *report.unreachable, *report.write_errors, *report.damages]
+    problems += [f"failed to check for leftovers in {lab}" for lab in report.unchecked]
+    for problem in problems:
+        click.echo(f"chaos-console: {clean_line(problem, 600)}", err=True)
 
 
 def _report_ended(injection: str, as_json: bool) -> None:
     """Report that an injection has already ended. Raises CommandError if it is not in the journal."""
     from console.session.offline_revert import find_injection
 
-    if (ended_injection := _run_with_journal(find_injection(injection))) is None:
+    ended = _run_with_journal(find_injection(injection))
+    if ended is None:
         raise CommandError(f"no active injection {injection!r}; see `chaos-console injections --all`", ExitCode.USAGE)
-    message = (
-        f"{ended_injection.id}: {ended_injection.kind} on {ended_injection.component} has already ended: "
-        f"{ended_injection.note}"
-    )
+    message = f"{ended.id}: {ended.kind} on {ended.component} has already ended: {ended.note}"
     click.echo(clean_line(message, 600), err=as_json)
 
 
-def _choose_exit_code(done: RevertReport) -> int:
-    if done.failed or any(r.outcome is not Outcome.COMPLETE for r in done.results):
+def _choose_exit_code(report: RevertReport) -> int:
+    if report.failed or any(result.outcome is not Outcome.COMPLETE for result in report.results):
         return ExitCode.ROLLBACK
-    if done.unreachable:
+    if report.unreachable:
         return ExitCode.UNREACHABLE
-    return ExitCode.CHECK_FAILED if done.write_errors or done.damages else ExitCode.OK
+    return ExitCode.CHECK_FAILED if report.write_errors or report.damages else ExitCode.OK
 
 
 def _run_with_journal(work: Coroutine[Any, Any, T]) -> T:
@@ -110,16 +117,16 @@ def _run_with_journal(work: Coroutine[Any, Any, T]) -> T:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
 
 
-def _revert_to_data(r: Revert) -> dict[str, Any]:
+def _revert_to_data(result: Revert) -> dict[str, Any]:
     return {
-        "id": r.injection,
-        "kind": r.kind,
-        "target": r.component,
-        "outcome": r.outcome.value,
-        "detail": r.detail,
-        "verified": list(r.verified),
-        "seconds": round(r.seconds, 2),
-        "remains": r.remains,
+        "id": result.injection,
+        "kind": result.kind,
+        "target": result.component,
+        "outcome": result.outcome.value,
+        "detail": result.detail,
+        "verified": list(result.verified),
+        "seconds": round(result.seconds, 2),
+        "remains": result.remains,
     }
 
 
@@ -130,7 +137,7 @@ def injections(everything: bool, as_json: bool) -> int:
     """List active injections in all known labs."""
     from console.session.offline_revert import list_injections, read_damage_warnings
 
-    rows = [to_data(i) for i in _run_with_journal(list_injections(everything))]
+    rows = [to_data(injection) for injection in _run_with_journal(list_injections(everything))]
     damages = _run_with_journal(read_damage_warnings())
     if as_json:
         emit_json(rows)

@@ -69,9 +69,17 @@ def load(
     state, ticks = run_async(_run_load(options, request, seconds, as_json=as_json))
     total = _sum_ticks(ticks)
     if as_json:
-        load_fields = {name: getattr(state, name) for name in ("run", "workload", "rate", "through_sql")}
-        intervals = [_to_data(tick) for tick in ticks]
-        emit_json({**load_fields, **_to_data(total), "trouble": state.error or None, "intervals": intervals})
+        emit_json(
+            {
+                "run": state.run,
+                "workload": state.workload,
+                "rate": state.rate,
+                "through_sql": state.through_sql,
+                **_to_data(total),
+                "trouble": state.error or None,
+                "intervals": [_to_data(tick) for tick in ticks],
+            }
+        )
     else:
         click.echo(_format_row("all", total))
     if state.error:
@@ -127,21 +135,24 @@ async def _run_load(
 
 
 def _sum_ticks(ticks: list[LoadTick]) -> LoadTick:
+    error_codes = sum_error_codes(tuple(tick.error_codes.items()) for tick in ticks)
     return LoadTick(
         seconds=round(sum(tick.seconds for tick in ticks), 4),
         count=sum(tick.count for tick in ticks),
         errors=sum(tick.errors for tick in ticks),
         spent_us=sum(tick.spent_us for tick in ticks),
-        error_codes=dict(sum_error_codes(tuple(tick.error_codes.items()) for tick in ticks)),
+        error_codes=dict(error_codes),
     )
 
 
 def _to_data(tick: LoadTick) -> dict[str, Any]:
+    ops = round(tick.count / tick.seconds, 1) if tick.seconds else None
+    mean_ms = round(tick.spent_us / tick.count / 1000, 2) if tick.count else None
     return {
         "seconds": tick.seconds,
         "operations": tick.count,
-        "ops": round(tick.count / tick.seconds, 1) if tick.seconds else None,
-        "mean_ms": round(tick.spent_us / tick.count / 1000, 2) if tick.count else None,
+        "ops": ops,
+        "mean_ms": mean_ms,
         "errors": tick.errors,
         "errors_by_code": tick.error_codes,
     }

@@ -35,7 +35,7 @@ COMMANDS_BY_SECTION = {
         "down": ("platforms.docker.commands:down", "Revert active faults, then stop and remove the lab."),
         "doctor": ("cli.doctor:doctor", "Check prerequisites."),
         "status": ("cli.status:status", "Show cluster status."),
-        "faults": ("cli.inject:faults", "List fault types and their availability."),
+        "faults": ("cli.faults:faults", "List fault types and their availability."),
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
         "revert": ("cli.injections:revert", "Revert one INJECTION, or all faults from any console."),
         "experiment": ("cli.experiment:experiment", "Run and check experiments."),
@@ -89,7 +89,16 @@ COMMANDS_BY_SECTION = {
 }
 # Legacy top-level aliases for commands in the `dev` group.
 UNLISTED_COMMANDS = {"eval": ("cli.evaluate:evaluate", ""), "nettools": ("platforms.docker.commands:nettools", "")}
-COMMANDS = {name: row for rows in (*COMMANDS_BY_SECTION.values(), UNLISTED_COMMANDS) for name, row in rows.items()}
+
+
+def _merge_sections() -> dict[str, tuple[str, str]]:
+    commands = {}
+    for section in COMMANDS_BY_SECTION.values():
+        commands.update(section)
+    return commands
+
+
+COMMANDS = _merge_sections() | UNLISTED_COMMANDS
 
 
 class LazyGroup(click.Group):

@@ -84,7 +84,8 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
         )
     if route is not None:
         send_report(route, f"KPIs: {title}", format_kpi_table(rows))
-    return ExitCode.CHECK_FAILED if any(r.result == "FAIL" for r in rows) else ExitCode.OK
+    has_missed_target = any(row.result == "FAIL" for row in rows)
+    return ExitCode.CHECK_FAILED if has_missed_target else ExitCode.OK
 
 
 @click.group(cls=CommandGroup, invoke_without_command=True)

@@ -11,18 +11,8 @@ from console.model.exit_codes import ExitCode
 from console.model.health.region_health import RegionHealth, RegionState, describe_other_peers, evaluate_regions
 from console.tikv.region_responses import format_key
 
-from .common import (
-    CommandError,
-    build_options,
-    check_answered,
-    cluster_options,
-    emit_json,
-    print_table,
-    run_async,
-    run_session,
-    wait_until_evaluated,
-    wait_until_observed,
-)
+from .common import CommandError, build_options, cluster_options, emit_json, print_table, run_async, run_session
+from .observation import check_answered, wait_until_evaluated, wait_until_observed
 from .option_groups import ClusterArgs
 
 OBSERVE_TIMEOUT_S = 6.0
@@ -56,10 +46,9 @@ def regions(as_json: bool, cluster_args: ClusterArgs) -> int:
         if not region_list.is_whole:
             checks = "".join(f"; {count:,} {check}" for check, count in failed_checks.items())
             click.echo(f"{len(region_healths)} of {region_list.total:,} regions are listed{checks}")
-    has_problem = any(h.state is not RegionState.OK for h in region_healths) or (
-        failed_checks and not region_list.is_whole
-    )
-    return ExitCode.CHECK_FAILED if has_problem else ExitCode.OK
+    has_listed_problem = any(health.state is not RegionState.OK for health in region_healths)
+    may_have_unlisted_problem = bool(failed_checks) and not region_list.is_whole
+    return ExitCode.CHECK_FAILED if has_listed_problem or may_have_unlisted_problem else ExitCode.OK
 
 
 async def _read_cluster(options: Any) -> Cluster:

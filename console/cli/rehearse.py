@@ -20,16 +20,15 @@ from .common import (
     CommandError,
     Seconds,
     build_options,
-    build_unobserved_failure,
     cluster_options,
     emit_json,
     print_table,
     run_async,
     start_session,
-    wait_until_observed,
 )
 from .experiment_files import ask_for_approval, load_experiment
 from .help_text import WholeNumber
+from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
 from .run_harness import require_harness
 
@@ -129,13 +128,16 @@ def _format_row(d: RehearsedStep) -> tuple[object, ...]:
     return d.step, d.what or "-", ", ".join(d.targets) or "-", result, clean_line(message, 160)
 
 
-def _to_data(d: RehearsedStep) -> dict[str, Any]:
+def _to_data(step: RehearsedStep) -> dict[str, Any]:
+    refusal = None
+    if step.refusal:
+        refusal = {"code": step.refusal.code, "sentence": step.refusal.reason}
     return {
-        "step": d.step,
-        "what": d.what,
-        "targets": list(d.targets),
-        "undo": d.undo,
-        "said": d.message,
-        "outcome": d.outcome.value if d.outcome else None,
-        "refused": {"code": d.refusal.code, "sentence": d.refusal.reason} if d.refusal else None,
+        "step": step.step,
+        "what": step.what,
+        "targets": list(step.targets),
+        "undo": step.undo,
+        "said": step.message,
+        "outcome": step.outcome.value if step.outcome else None,
+        "refused": refusal,
     }

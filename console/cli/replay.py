@@ -23,9 +23,9 @@ from .common import (
     run_async,
     run_session,
     show_progress,
-    wait_until_observed,
 )
 from .console_screen import require_terminal, show_console
+from .observation import wait_until_observed
 from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:

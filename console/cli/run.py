@@ -70,7 +70,8 @@ def run(
     require_terminal()
     options = add_application(build_options(cluster_args, read_only=read_only, simulate=True), application_args)
     options = add_load_command(options, load_command)
-    if options.wanted_address and sys.stdin.isatty() and not options.sim and not options.pd:
+    uses_platform = not options.sim and not options.pd
+    if options.wanted_address and sys.stdin.isatty() and uses_platform:
         _log_in_before_screen(options.wanted_address)
 
     async def connect() -> SessionApi:

@@ -186,6 +186,10 @@ def request_own_lab(experiment: Experiment, options: Options, lab_args: LabArgs)
     return lab_args.build_request(experiment.lab or ScratchSpec())
 
 
+def _ignore_step(_step: str) -> None:
+    """Discard a progress message."""
+
+
 @contextlib.asynccontextmanager
 async def open_own_lab(
     request: ScratchRequest, options: Options, *, purpose: str = "run", is_quiet: bool = False
@@ -197,7 +201,7 @@ async def open_own_lab(
         is_quiet: Do not print startup and removal progress.
     """
     request = replace(request, needs_host_access=options.application is not None or bool(options.load_command))
-    print_step = (lambda _: None) if is_quiet else build_progress_printer(err=True)
+    print_step = _ignore_step if is_quiet else build_progress_printer(err=True)
     with report_failure(f"the {purpose}'s scratch lab failed"):
         async with scratch_labs.run_temporary_lab(request, print_step) as record:
             if not is_quiet:

@@ -18,7 +18,6 @@ from .common import (
     ClusterCommand,
     CommandError,
     build_options,
-    check_answered,
     cluster_options,
     emit_json,
     print_table,
@@ -26,6 +25,7 @@ from .common import (
     run_async,
     run_session,
 )
+from .observation import check_answered
 from .option_groups import ClusterArgs
 
 INSTANCES_TIMEOUT_S = 15.0
@@ -62,12 +62,12 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: Clus
     except UnavailableError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
     if as_json:
-        emit_json([to_builtins(f) for f in results])
+        emit_json([to_builtins(result) for result in results])
     elif results:
-        rows = [
-            (f.where.label, f.name, format_utc_minute(f.at_wall) if f.at_wall else "", f.title, f.snippet)
-            for f in results
-        ]
+        rows = []
+        for result in results:
+            timestamp = format_utc_minute(result.at_wall) if result.at_wall else ""
+            rows.append((result.where.label, result.name, timestamp, result.title, result.snippet))
         print_table(rows, ("in", "name", "at (utc)", "title", "text"))
     else:
         click.echo("no results")

@@ -11,17 +11,8 @@ from console.faults.single_points import SinglePointSearch
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 
-from .common import (
-    CommandError,
-    build_options,
-    build_unobserved_failure,
-    cluster_options,
-    emit_json,
-    print_table,
-    run_async,
-    start_session,
-    wait_until_observed,
-)
+from .common import CommandError, build_options, cluster_options, emit_json, print_table, run_async, start_session
+from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
 
 

@@ -30,26 +30,16 @@ from console.model.observation import Reach, name_engine_source
 from console.model.view import View
 from console.session.service_checks import ServiceChecks
 
-from .common import (
-    MAX_JUDGING_S,
-    Seconds,
-    build_options,
-    check_answered,
-    cluster_options,
-    emit_json,
-    list_source_errors,
-    print_table,
-    run_async,
-    run_session,
-    wait_until_evaluated,
-    wait_until_observed,
-)
+from .common import Seconds, build_options, cluster_options, emit_json, print_table, run_async, run_session
+from .observation import MAX_JUDGING_S, check_answered, list_source_errors, wait_until_evaluated, wait_until_observed
 from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.session.live import Session
+    from console.session.options import Options
 
 ENGINE_WAIT_S = 10.0  # A frozen engine is detected only when its first request times out.
+_WORKLOAD_WAIT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.
 
 
 @click.command()
@@ -61,13 +51,17 @@ def services(as_json: bool) -> int:
     Exit 1 if a configured service does not respond.
     """
     options = build_options()
-    found = run_async(ServiceChecks(options.settings, options.home).check_all())
+    statuses = run_async(ServiceChecks(options.settings, options.home).check_all())
     if as_json:
-        emit_json([to_builtins(s) for s in found])
+        emit_json([to_builtins(service) for service in statuses])
     else:
-        rows = [(s.name, s.standing.label, "" if s.for_s is None else f"{s.for_s:.0f}s", s.detail) for s in found]
+        rows = []
+        for service in statuses:
+            duration = "" if service.for_s is None else f"{service.for_s:.0f}s"
+            rows.append((service.name, service.standing.label, duration, service.detail))
         print_table(rows, ("service", "state", "for", "details"))
-    return ExitCode.CHECK_FAILED if any(s.standing is ServiceState.DOWN for s in found) else ExitCode.OK
+    is_any_down = any(service.standing is ServiceState.DOWN for service in statuses)
+    return ExitCode.CHECK_FAILED if is_any_down else ExitCode.OK
 
 
 @click.command()
@@ -84,9 +78,8 @@ def services(as_json: bool) -> int:
 )
 def status(as_json: bool, workload: bool, seconds: float, least_s: float, cluster_args: ClusterArgs) -> int:
     """Show cluster status. Exit 0: healthy, 1: degraded, 5: unreachable."""
-    view, complete = run_async(
-        _observe_cluster(build_options(cluster_args, read_only=True, record=False), least_s, seconds, workload)
-    )
+    options = build_options(cluster_args, read_only=True, record=False)
+    view, complete = run_async(_observe_cluster(options, least_s, seconds, workload))
     check_answered(view)
     if as_json:
         emit_json(to_data(view))
@@ -95,19 +88,19 @@ def status(as_json: bool, workload: bool, seconds: float, least_s: float, cluste
     return ExitCode.OK if complete and view.level is Level.GREEN else ExitCode.CHECK_FAILED
 
 
-async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workload: bool) -> tuple[View, bool]:
+async def _observe_cluster(options: Options, least_s: float, timeout_s: float, workload: bool) -> tuple[View, bool]:
     async with run_session(options, "status was shown") as session:
         await asyncio.sleep(least_s)
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_evaluated(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
-        await session.wait_until(lambda: _has_heard_of_hosts(session), ENGINE_WAIT_S)
-        if workload:  # A client may report only every 10s, and a rate needs two reports.
-            await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 30.0)
+        await session.wait_until(lambda: _have_all_engines_reported(session), ENGINE_WAIT_S)
+        if workload:
+            await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), _WORKLOAD_WAIT_S)
         return session.view(), complete
 
 
-def _has_heard_of_hosts(session: Session) -> bool:
+def _have_all_engines_reported(session: Session) -> bool:
     """Return whether every engine in a multi-host cluster has responded or failed."""
     actor = session.operations.actor
     sources = session.view().cluster.sources
@@ -117,30 +110,38 @@ def _has_heard_of_hosts(session: Session) -> bool:
 def to_data(view: View) -> dict[str, Any]:
     """Return the cluster state as JSON-serializable data, with the same values as in the UI."""
     cluster = view.cluster
-    return {
+    member_names = sorted(cluster.members, key=natural_sort_key)
+    store_names = sorted(_list_stores(view), key=natural_sort_key)
+    data: dict[str, Any] = {
         "project": view.project,
         "mode": view.mode.value,
         "why_simulated": view.why_simulated or None,
         "level": view.level.value,
         "state": build_cluster_status(view).state.value,
-        "pd": {
-            "leader": cluster.leader,
-            "members": {n: _describe_member(view, n) for n in sorted(cluster.members, key=natural_sort_key)},
-        },
-        "stores": {n: _describe_store(view, n) for n in sorted(_list_stores(view), key=natural_sort_key)},
-        **({"servers": servers} if (servers := _describe_plain_servers(view)) else {}),
+        "pd": {"leader": cluster.leader, "members": {name: _describe_member(view, name) for name in member_names}},
+        "stores": {name: _describe_store(view, name) for name in store_names},
+    }
+    if servers := _describe_plain_servers(view):
+        data["servers"] = servers
+
+    intervals = cluster.workload.intervals
+    latest_ops = intervals[-1].ops if intervals else None
+    incidents = [
+        {"component": incident.component, "began_s": incident.began, "over_s": incident.ended}
+        for incident in view.incidents
+    ]
+    injections = [
+        {"id": injection.id, "kind": injection.kind, "target": injection.component, "state": injection.state.value}
+        for injection in view.active
+    ]
+    return data | {
         "troubles": list_reasons(cluster, view.incidents),
         "notes": list_notes(cluster),
         "regions": {"total": cluster.regions.total, **dict(cluster.regions.counts)},
         "measured": _measure_cluster(view),
-        "throughput": {
-            "ops": cluster.workload.intervals[-1].ops if cluster.workload.intervals else None,
-            "counted_by": cluster.workload.counted_by,
-        },
-        "incidents": [{"component": i.component, "began_s": i.began, "over_s": i.ended} for i in view.incidents],
-        "injections": [
-            {"id": i.id, "kind": i.kind, "target": i.component, "state": i.state.value} for i in view.active
-        ],
+        "throughput": {"ops": latest_ops, "counted_by": cluster.workload.counted_by},
+        "incidents": incidents,
+        "injections": injections,
         "disarmed": view.disarmed or None,
         "machine": describe_console_delay(view.cluster) or None,
     }
@@ -154,7 +155,7 @@ def _measure_cluster(view: View) -> dict[str, Any]:
 
 def _list_stores(view: View) -> set[str]:
     """Return the names of stores that are known to PD or a probe, or that have an instance."""
-    instances = {s for s, c in view.cluster.instances.items() if c.role is Role.STORE}
+    instances = {name for name, instance in view.cluster.instances.items() if instance.role is Role.STORE}
     return instances | set(view.cluster.stores)
 
 
@@ -171,16 +172,16 @@ def _describe_instance(view: View, name: str) -> dict[str, Any]:
 
 
 def _describe_plain_servers(view: View) -> dict[str, dict[str, Any]]:
-    return {
-        health.name: {
-            "role": role.value,
-            **_describe_instance(view, health.name),
-            "probe": view.cluster.get_port_probe(health.name).reach.value,
-            **_describe_health(health),
-        }
-        for role in PLAIN_ROLES
-        for health in evaluate_components(view.cluster, role)
-    }
+    servers = {}
+    for role in PLAIN_ROLES:
+        for health in evaluate_components(view.cluster, role):
+            servers[health.name] = {
+                "role": role.value,
+                **_describe_instance(view, health.name),
+                "probe": view.cluster.get_port_probe(health.name).reach.value,
+                **_describe_health(health),
+            }
+    return servers
 
 
 def _describe_member(view: View, name: str) -> dict[str, Any]:
@@ -197,22 +198,27 @@ def _describe_member(view: View, name: str) -> dict[str, Any]:
 
 def _describe_store(view: View, name: str) -> dict[str, Any]:
     pd = view.cluster.stores.get(name, Store(name)).pd
+    heartbeat_age_s = None
+    if pd and pd.beat_at is not None:
+        heartbeat_age_s = round(max(0.0, view.cluster.t - pd.beat_at), 1)
     return {
         "id": pd.id if pd else None,
         "address": pd.address if pd else None,
         **_describe_instance(view, name),
         "probe": view.cluster.get_port_probe(name).reach.value,
         "pd": pd.state if pd else None,
-        "engine": pd.engine or None if pd else None,
+        "engine": pd.engine if pd and pd.engine else None,
         **_describe_health(evaluate_store(view.cluster, name)),
-        "heartbeat_age_s": round(max(0.0, view.cluster.t - pd.beat_at), 1) if pd and pd.beat_at is not None else None,
+        "heartbeat_age_s": heartbeat_age_s,
         "leaders": pd.leaders if pd else None,
         "regions": pd.regions if pd else None,
     }
 
 
 def _format_place(component: Mapping[str, Any]) -> str:
-    return f"{component['host']} ({component['zone']})" if component["zone"] else component["host"] or "-"
+    if component["zone"]:
+        return f"{component['host']} ({component['zone']})"
+    return component["host"] or "-"
 
 
 def _format_instance(component: Mapping[str, Any]) -> str:
@@ -228,58 +234,61 @@ def _print_status(view: View) -> None:
     data = to_data(view)
     health = f"{data['level']} ({build_cluster_status(view).state.summary})"
     click.echo(f"{data['project']}  {data['mode']}  {health}  PD leader {data['pd']['leader'] or 'unknown'}")
-    members = data["pd"]["members"]
+    _print_component_tables(view, data)
+    _print_findings(view, data)
+
+
+def _print_component_tables(view: View, data: Mapping[str, Any]) -> None:
     noun = view.cluster.traits.noun
-    several = any(c.host for c in view.cluster.instances.values())
-    _print_components(
-        [
-            (
-                n,
-                _format_place(m),
-                _format_instance(m),
-                Reach.find_label(m["answers"] or "-"),
-                m["term"] or "-",
-                _format_health(m),
-            )
-            for n, m in members.items()
-        ],
-        ("pd", "host", noun, "answers", "term", "health"),
-        several,
-    )
+    shows_hosts = any(instance.host for instance in view.cluster.instances.values())
+
+    rows = [_build_member_row(name, member) for name, member in data["pd"]["members"].items()]
+    _print_components(rows, ("pd", "host", noun, "answers", "term", "health"), shows_hosts)
+
     click.echo()
-    _print_components(
-        [
-            (
-                n,
-                _format_place(s),
-                s["id"] or "-",
-                _format_instance(s),
-                Reach.find_label(s["probe"]),
-                s["pd"] or "-",
-                _format_optional(s["heartbeat_age_s"]),
-                _format_optional(s["leaders"]),
-                _format_optional(s["regions"]),
-                _format_health(s),
-            )
-            for n, s in data["stores"].items()
-        ],
-        ("store", "host", "id", noun, "probe", "pd", "heartbeat", "leaders", "regions", "health"),
-        several,
-    )
-    if servers := data.get("servers"):
+    rows = [_build_store_row(name, store) for name, store in data["stores"].items()]
+    titles = ("store", "host", "id", noun, "probe", "pd", "heartbeat", "leaders", "regions", "health")
+    _print_components(rows, titles, shows_hosts)
+
+    if "servers" in data:
         click.echo()
-        _print_components(
-            [
-                (n, _format_place(s), s["role"], _format_instance(s), Reach.find_label(s["probe"]), _format_health(s))
-                for n, s in servers.items()
-            ],
-            ("server", "host", "role", noun, "probe", "health"),
-            several,
-        )
+        rows = [_build_server_row(name, server) for name, server in data["servers"].items()]
+        _print_components(rows, ("server", "host", "role", noun, "probe", "health"), shows_hosts)
+
+
+def _build_member_row(name: str, member: dict[str, Any]) -> tuple[object, ...]:
+    reach = Reach.find_label(member["answers"] or "-")
+    return name, _format_place(member), _format_instance(member), reach, member["term"] or "-", _format_health(member)
+
+
+def _build_store_row(name: str, store: dict[str, Any]) -> tuple[object, ...]:
+    return (
+        name,
+        _format_place(store),
+        store["id"] or "-",
+        _format_instance(store),
+        Reach.find_label(store["probe"]),
+        store["pd"] or "-",
+        _format_optional(store["heartbeat_age_s"]),
+        _format_optional(store["leaders"]),
+        _format_optional(store["regions"]),
+        _format_health(store),
+    )
+
+
+def _build_server_row(name: str, server: dict[str, Any]) -> tuple[object, ...]:
+    reach = Reach.find_label(server["probe"])
+    return name, _format_place(server), server["role"], _format_instance(server), reach, _format_health(server)
+
+
+def _print_findings(view: View, data: Mapping[str, Any]) -> None:
+    """Print the incidents, problems, notes and active faults, one per line."""
     for incident in list_open(view.incidents):
         verdict = view.verdicts.get(incident.id)
-        fault, component = (verdict.fault, verdict.component) if verdict else ("unknown", incident.component)
-        click.echo(f"incident: {fault} on {component}")
+        if verdict:
+            click.echo(f"incident: {verdict.fault} on {verdict.component}")
+        else:
+            click.echo(f"incident: unknown on {incident.component}")
     for text in data["troubles"]:
         click.echo(f"problem: {text}")
     for text in data["notes"]:
@@ -296,10 +305,12 @@ def _print_status(view: View) -> None:
         click.echo(f"disarmed: {data['disarmed']}")
 
 
-def _print_components(rows: list[tuple[object, ...]], titles: tuple[str, ...], several: bool) -> None:
-    """Print a table, omitting the second column (host) unless there are several hosts."""
-    shown_rows = rows if several else [(r[0], *r[2:]) for r in rows]
-    print_table(shown_rows, titles if several else (titles[0], *titles[2:]))
+def _print_components(rows: list[tuple[object, ...]], titles: tuple[str, ...], shows_hosts: bool) -> None:
+    """Print a table whose second column is the host, omitting that column unless `shows_hosts` is set."""
+    if not shows_hosts:
+        rows = [(name, *details) for name, _host, *details in rows]
+        titles = (titles[0], *titles[2:])
+    print_table(rows, titles)
 
 
 def _format_health(row: dict[str, Any]) -> str:

@@ -27,6 +27,18 @@ from .common import CommandError, emit_json, print_table, query_database, run_as
 from .help_text import CommandGroup
 
 STILL_INJECTED = "yes; the fault is revealed after it is reverted"
+_COLUMNS = (
+    "id",
+    "state",
+    "severity",
+    "component",
+    "symptom",
+    "diagnosis",
+    "times",
+    "last (utc)",
+    "cluster",
+    "injected",
+)
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
@@ -42,8 +54,8 @@ async def _list_current_tickets(db: Database, everything: bool) -> list[Ticket]:
     return await list_tickets(db, unresolved=not everything)
 
 
-def _list_injected_ids(found: list[Ticket]) -> set[str]:
-    return run_async(query_database(lambda db: list_injected_ids(db, found)))
+def _list_injected_ids(ticket_list: list[Ticket]) -> set[str]:
+    return run_async(query_database(lambda db: list_injected_ids(db, ticket_list)))
 
 
 @tickets.command("list")
@@ -53,43 +65,30 @@ def _list_injected_ids(found: list[Ticket]) -> set[str]:
 def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
     """List the unresolved tickets, newest first."""
     ticket_list = run_async(query_database(lambda db: _list_current_tickets(db, everything)))
-    ticket_list = [t for t in ticket_list if project in (None, t.project)]
+    ticket_list = [ticket for ticket in ticket_list if project in (None, ticket.project)]
     if as_json:
         emit_json(_to_data(ticket_list))
     elif ticket_list:
         injected_ids = _list_injected_ids(ticket_list)
-        print_table(
-            [
-                (
-                    t.id,
-                    t.state.label,
-                    t.severity,
-                    t.place,
-                    t.symptom,
-                    t.diagnosis_summary or "-",
-                    t.count,
-                    format_utc_minute(t.last_wall),
-                    f"{t.project} ({t.mode})",
-                    "yes" if t.id in injected_ids else "-",
-                )
-                for t in ticket_list
-            ],
-            (
-                "id",
-                "state",
-                "severity",
-                "component",
-                "symptom",
-                "diagnosis",
-                "times",
-                "last (utc)",
-                "cluster",
-                "injected",
-            ),
-        )
+        print_table([_build_row(ticket, is_injected=ticket.id in injected_ids) for ticket in ticket_list], _COLUMNS)
     else:
         click.echo("no tickets" if everything else "no open tickets; --all shows resolved ones")
     return ExitCode.OK
+
+
+def _build_row(ticket: Ticket, *, is_injected: bool) -> tuple[object, ...]:
+    return (
+        ticket.id,
+        ticket.state.label,
+        ticket.severity,
+        ticket.place,
+        ticket.symptom,
+        ticket.diagnosis_summary or "-",
+        ticket.count,
+        format_utc_minute(ticket.last_wall),
+        f"{ticket.project} ({ticket.mode})",
+        "yes" if is_injected else "-",
+    )
 
 
 @tickets.command("show")
@@ -97,22 +96,22 @@ def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
 @_json
 def show_ticket(ticket: str, as_json: bool) -> int:
     """Show one ticket in full: evidence, diagnosis, links, history."""
-    found, entries = run_async(query_database(lambda db: _read_ticket(db, ticket)))
+    stored, entries = run_async(query_database(lambda db: _read_ticket(db, ticket)))
     if as_json:
-        emit_json({**_to_data([found])[0], "history": [to_builtins(e) for e in entries]})
+        emit_json({**_to_data([stored])[0], "history": [to_builtins(entry) for entry in entries]})
         return ExitCode.OK
-    state = "ongoing" if found.over_wall is None else f"ended {format_utc_second(found.over_wall)}"
-    click.echo(f"{found.id}  {found.component}: {found.symptom}  {found.severity}, {found.state.label}, {state}")
+    state = "ongoing" if stored.over_wall is None else f"ended {format_utc_second(stored.over_wall)}"
+    click.echo(f"{stored.id}  {stored.component}: {stored.symptom}  {stored.severity}, {stored.state.label}, {state}")
     facts = (
-        ("cluster", f"{found.project} ({found.mode})"),
-        ("seen", f"{pluralize(found.count, 'time')}, first {format_utc_second(found.first_wall)}"),
-        ("last", format_utc_second(found.last_wall)),
-        *(("evidence", line) for line in found.evidence),
-        ("diagnosis", found.narrative),
-        ("action", found.action),
-        ("injected", found.injection or (STILL_INJECTED if _list_injected_ids([found]) else "")),
-        ("run", found.run),
-        ("record", found.record),
+        ("cluster", f"{stored.project} ({stored.mode})"),
+        ("seen", f"{pluralize(stored.count, 'time')}, first {format_utc_second(stored.first_wall)}"),
+        ("last", format_utc_second(stored.last_wall)),
+        *(("evidence", line) for line in stored.evidence),
+        ("diagnosis", stored.narrative),
+        ("action", stored.action),
+        ("injected", _describe_injection(stored)),
+        ("run", stored.run),
+        ("record", stored.record),
     )
     for name, text in facts:
         if text:
@@ -120,6 +119,12 @@ def show_ticket(ticket: str, as_json: bool) -> int:
     for entry in entries:
         click.echo(f"  {format_utc_second(entry.at_wall)}  {entry.label:<12} {entry.text}  ({entry.who})")
     return ExitCode.OK
+
+
+def _describe_injection(ticket: Ticket) -> str:
+    if ticket.injection:
+        return ticket.injection
+    return STILL_INJECTED if _list_injected_ids([ticket]) else ""
 
 
 @tickets.command("ack")
@@ -180,22 +185,23 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
     from console.util.own_process import describe_operator
 
     async def write_draft(db: Database) -> tuple[Ticket, str]:
+        """Return the ticket and the text to print: the draft itself, or the path that it was saved to."""
         if output == "-":
             return await draft_postmortem(db, ticket)
-        done, path = await write_postmortem(db, describe_operator(), ticket, Path(output) if output else None)
-        await append(
-            db, describe_operator(), "ticket", {"ticket": done.id, "act": TicketAct.POSTMORTEM.value, "text": str(path)}
-        )
-        return done, str(path)
+        stored, path = await write_postmortem(db, describe_operator(), ticket, Path(output) if output else None)
+        audit_data = {"ticket": stored.id, "act": TicketAct.POSTMORTEM.value, "text": str(path)}
+        await append(db, describe_operator(), "ticket", audit_data)
+        return stored, str(path)
 
     try:
-        done, text = run_async(query_database(write_draft))
+        stored, text = run_async(query_database(write_draft))
     except TicketError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     except OSError as error:
         raise CommandError(f"failed to write the draft: {error.strerror or error}", ExitCode.NOT_RUN) from error
     if as_json:
-        emit_json({**_to_data([done])[0], "text" if output == "-" else "file": text})
+        key = "text" if output == "-" else "file"
+        emit_json({**_to_data([stored])[0], key: text})
     else:
         click.echo(text.rstrip())
     return ExitCode.OK
@@ -241,12 +247,10 @@ def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bo
         raise CommandError(str(error), ExitCode.USAGE) from error
     if as_json:
         emit_json(_to_data([updated_ticket])[0])
+    elif what is TicketAct.NOTE:
+        click.echo(f"note added to {updated_ticket.id}")
     else:
-        click.echo(
-            f"note added to {updated_ticket.id}"
-            if what is TicketAct.NOTE
-            else f"{updated_ticket.id} is {updated_ticket.state.label}"
-        )
+        click.echo(f"{updated_ticket.id} is {updated_ticket.state.label}")
     return ExitCode.OK
 
 
@@ -257,10 +261,11 @@ async def _read_ticket(db: Database, ticket: str) -> tuple[Ticket, list[TicketEn
     return stored_ticket, await list_entries(db, stored_ticket.id)
 
 
-def _to_data(found: list[Ticket]) -> list[dict[str, Any]]:
+def _to_data(ticket_list: list[Ticket]) -> list[dict[str, Any]]:
     """Convert tickets to JSON data with Unix times. `incidents` is omitted because its IDs are session-specific."""
-    injected_ids = _list_injected_ids(found)
-    return [
-        {**{k: v for k, v in to_builtins(t).items() if k != "incidents"}, "injected": t.id in injected_ids}
-        for t in found
-    ]
+    injected_ids = _list_injected_ids(ticket_list)
+    rows = []
+    for ticket in ticket_list:
+        fields = {name: value for name, value in to_builtins(ticket).items() if name != "incidents"}
+        rows.append({**fields, "injected": ticket.id in injected_ids})
+    return rows

@@ -99,10 +99,13 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
     if options.read_only:
         raise CommandError("READ_ONLY: cannot start a scratch lab in read-only mode", ExitCode.REFUSED)
     options.settings.safety.limit = experiment.max_targets  # These labs have no other users.
-    experiment = experiment.add_approver(ask_for_approval([experiment], required=options.settings.safety.ask_person))
+    approver = ask_for_approval([experiment], required=options.settings.safety.ask_person)
+    experiment = experiment.add_approver(approver)
+
     baseline = replace(lab_args, settings=()).build_request(experiment.lab or ScratchSpec())
     tuner = _Tuner(replace(experiment, consistency=True, canary=False), options, baseline, results)
-    report = results.tuning = run_async(tuner.compare(lab_args.settings, args.repeat))
+    report = run_async(tuner.compare(lab_args.settings, args.repeat))
+    results.tuning = report
     if args.as_json:
         emit_json(report.to_data())
     else:
@@ -154,7 +157,8 @@ class _Tuner:
                 await self._run_in_lab(request, side)
                 if self._is_candidate_unsafe():
                     return
-            if len(self._runs[BASELINE]) == repeat < MAX_UNCLEAR_RUNS and self._is_unclear():
+            is_last_run = len(self._runs[BASELINE]) == repeat
+            if is_last_run and repeat < MAX_UNCLEAR_RUNS and self._is_unclear():
                 repeat += 1
                 _print_progress("the result is unclear; adding one run per side")
 
@@ -192,21 +196,29 @@ class _Tuner:
         _print_progress("reading the baseline's election settings")
         async with self._open_lab(self._baseline, BASELINE) as harness:
             current = await read_settings(harness)
-        roles = {role for step in self._experiment.method if step.injects for role in _list_target_roles(step)}
+
+        roles: set[Role] = set()
+        for step in self._experiment.method:
+            if step.injects:
+                roles.update(_list_target_roles(step))
         if not roles:
             message = "the experiment targets no store or PD member; specify a candidate with --set"
             raise CommandError(message, ExitCode.USAGE)
-        if (current.pd is None and Role.PD in roles) or (not current.stores and Role.STORE in roles):
+        lacks_pd_settings = Role.PD in roles and current.pd is None
+        lacks_store_settings = Role.STORE in roles and not current.stores
+        if lacks_pd_settings or lacks_store_settings:
             message = "the servers did not report their election settings; specify a candidate with --set"
             raise CommandError(message, ExitCode.NOT_RUN)
-        recommendations = [
-            recommend_for_pd(current) if role is Role.PD else recommend_for_stores(current) for role in roles
-        ]
-        settings = sorted(setting for each in recommendations if each is not None for setting in each.settings)
+
+        settings: list[str] = []
+        for role in roles:
+            recommendation = recommend_for_pd(current) if role is Role.PD else recommend_for_stores(current)
+            if recommendation is not None:
+                settings += recommendation.settings
         if not settings:
             message = "the baseline's elections are already short; specify a candidate with --set"
             raise CommandError(message, ExitCode.USAGE)
-        return tuple(settings)
+        return tuple(sorted(settings))
 
     async def _run_in_lab(self, request: ScratchRequest, side: str) -> None:
         """Add one run and its cost to a side. Completed measurements are kept even if a later step fails."""
@@ -217,7 +229,8 @@ class _Tuner:
         async with self._open_lab(request, side) as harness:
             settings = await tuning_cost.read_settings(harness)
             idle_cpu = await tuning_cost.measure_idle_cpu(harness)
-            _print_progress(f"  idle CPU: {'not measured' if idle_cpu is None else f'{idle_cpu:.0f}%'}")
+            idle_cpu_text = "not measured" if idle_cpu is None else f"{idle_cpu:.0f}%"
+            _print_progress(f"  idle CPU: {idle_cpu_text}")
             costs.append(TuningCost(settings, idle_cpu, pauses=()))
             async with self._record_crashes(harness, side, since=0.0):
                 if refusal := await start_own_load(harness.session, lambda *_: None):
@@ -250,7 +263,8 @@ class _Tuner:
         from console.experiments.runs.experiment import run_experiment
 
         runs = self._runs[side]
-        run = await run_experiment(harness, self._experiment, lambda *_: None, repeats=runs[0].id if runs else "")
+        first_id = runs[0].id if runs else ""
+        run = await run_experiment(harness, self._experiment, lambda *_: None, repeats=first_id)
         stored_run = await find_run(harness.db, run.id)
         assert stored_run is not None, "a run that has ended is stored"
         runs.append(stored_run)
@@ -269,7 +283,9 @@ def _list_target_roles(step: Step) -> list[Role]:
 
 
 def _list_changed_roles(changes: Sequence[str]) -> list[Role]:
-    changed = {role for change in changes for role in guess_target_roles(parse_setting(change).servers)}
+    changed: set[Role] = set()
+    for change in changes:
+        changed.update(guess_target_roles(parse_setting(change).servers))
     return [role for role in ELECTION_ROLES if role in changed]
 
 

@@ -31,8 +31,9 @@ def print_report(report: TuningReport) -> None:
     if report.rows:
         _print_measurements(report, columns)
     click.echo(textwrap.fill(f"{report.verdict.label.capitalize()}: {report.reason}.", columns))
-    for crash in (crash for cost in report.candidate.costs for crash in cost.crashes):
-        click.echo(textwrap.fill(crash, columns))
+    for cost in report.candidate.costs:
+        for crash in cost.crashes:
+            click.echo(textwrap.fill(crash, columns))
     if report.snippet:
         click.echo(f"\n{report.snippet}\n")
     if report.rollout:
@@ -64,11 +65,20 @@ def draw_throughput(side: TuningSide, columns: int) -> str:
     """Draw the median run's throughput around the fault, one bar per second, scaled to that run's baseline."""
     series = side.median_run.facts.get("series", {})
     samples = list(zip(series.get("t", ()), series.get("ops", ()), series.get("phase", ()), strict=False))
-    start = next((t for t, _, phase in samples if phase == "fault"), 0.0) - LEAD_S
+    fault_times = [t for t, _, phase in samples if phase == "fault"]
+    fault_began = fault_times[0] if fault_times else 0.0
+    start = fault_began - LEAD_S
     ops_by_second = {round(t - start): ops for t, ops, _ in samples if t >= start and ops is not None}
-    top = statistics.median([ops for _, ops, phase in samples if phase == "baseline" and ops] or [1.0])
+    baseline_ops = [ops for _, ops, phase in samples if phase == "baseline" and ops]
+    full_bar_ops = statistics.median(baseline_ops) if baseline_ops else 1.0
+
     bars = list[str]()
-    for second in range(min(columns, max(ops_by_second, default=-1) + 1)):
+    second_count = max(ops_by_second, default=-1) + 1
+    for second in range(min(columns, second_count)):
         ops = ops_by_second.get(second, ops_by_second.get(second - 1))  # Samples drift relative to whole seconds.
-        bars.append(" " if ops is None else BARS[round((len(BARS) - 1) * min(1.0, ops / top))])
+        if ops is None:
+            bars.append(" ")
+        else:
+            height = min(1.0, ops / full_bar_ops)
+            bars.append(BARS[round((len(BARS) - 1) * height)])
     return "".join(bars)

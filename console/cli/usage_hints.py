@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Collection, Iterable, Sequence
 from difflib import get_close_matches
+from itertools import chain
 
 import click
 
@@ -93,13 +94,17 @@ def describe_unknown_option(error: click.NoSuchOption) -> str:
 def _is_fault_parameter(name: str) -> bool:
     from console.model.fault_catalogue import FAULTS
 
-    return any(parameter.name == name for fault in FAULTS.values() for parameter in fault.params)
+    parameters = chain.from_iterable(fault.params for fault in FAULTS.values())
+    return any(parameter.name == name for parameter in parameters)
 
 
 def _find_synonym(option: str, known: Collection[str]) -> str:
     for synonyms in OPTION_SYNONYMS:
-        if option in synonyms:
-            return next((synonym for synonym in synonyms if synonym in known), "")
+        if option not in synonyms:
+            continue
+        for synonym in synonyms:
+            if synonym in known:
+                return synonym
     return ""
 
 

@@ -23,15 +23,8 @@ from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
 from console.util.safe_output import clean_line
 
-from .common import (
-    CommandError,
-    build_options,
-    emit_json,
-    query_database,
-    run_async,
-    start_session,
-    wait_until_observed,
-)
+from .common import CommandError, build_options, emit_json, query_database, run_async, start_session
+from .observation import wait_until_observed
 from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:

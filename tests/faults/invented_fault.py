@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.cli.common import wait_until_observed
+from console.cli.observation import wait_until_observed
 from console.model.correct_diagnosis import find_answer_word
 from console.model.fault import InjectionRequest, Outcome
 

@@ -8,7 +8,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from console.cli.common import list_source_errors
+from console.cli.observation import list_source_errors
 from console.model.observation import Reach
 from console.model.platform import OpenError
 from console.platforms.docker.engine import Engine, EngineEndpoint, EngineError

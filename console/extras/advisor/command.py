@@ -22,8 +22,8 @@ from console.cli.common import (
     print_table,
     run_async,
     start_session,
-    wait_until_observed,
 )
+from console.cli.observation import wait_until_observed
 from console.cli.option_groups import ClusterArgs
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras import load_extra

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.cli.common import wait_until_observed
+from console.cli.observation import wait_until_observed
 from console.extras.watch.alerts.other_causes import AuditAlerts
 from console.extras.watch.running_watch import Watch
 from console.model.fault import InjectionRequest

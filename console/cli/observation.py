@@ -1,0 +1,137 @@
+"""Waits until a command has observed enough of the cluster, and builds the errors for when it cannot."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Protocol
+
+from console.model.component import SERVER_ROLES
+from console.model.exit_codes import ExitCode
+from console.model.observation import Reach
+from console.util.safe_output import clean_line
+
+from .common import CommandError
+
+if TYPE_CHECKING:
+    from console.model.cluster import Cluster
+    from console.model.view import View
+    from console.session.live import Session
+
+MAX_JUDGING_S = 5.0  # A symptom seen by only one source is confirmed after 3.5s.
+LAST_CONFIG = "slow"  # The last part of PD's config to be fetched, after the region checks.
+DETECTION_S = 0.75  # When idle, the detectors run twice a second.
+SETTLED_S = 4.0  # After this long, startup work no longer delays a session.
+_MAX_NAMED_STORES = 3  # In an error message.
+_MAX_NAMED_SOURCES = 2
+
+
+class Observer(Protocol):
+    """An object that observes a cluster: a session, or the one-shot injector used by short commands."""
+
+    @property
+    def cluster(self) -> Cluster: ...
+    @property
+    def has_instances(self) -> bool: ...
+    def is_probed(self, component: str) -> bool: ...
+    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool: ...
+
+
+async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
+    """Wait until the platform, PD and the stores have all reported their state. Returns False on timeout.
+
+    Args:
+        well_is_enough: Accept data from the busy startup period if it shows that all components are healthy.
+    """
+    from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
+    from console.model.health.component_health import evaluate_components, list_silent
+
+    def is_healthy(cluster: Cluster) -> bool:
+        components = []
+        for role in SERVER_ROLES:
+            components += evaluate_components(cluster, role)
+        return all(health.well for health in components)
+
+    def is_reliable(cluster: Cluster) -> bool:
+        if not is_console_delayed(cluster):
+            return True
+        # The console is busy during startup, so do not trust its first data or an unresponsive port until it has
+        # settled.
+        if cluster.t >= SETTLED_S and has_fresh_answers(cluster) and not list_silent(cluster):
+            return True
+        return well_is_enough and is_healthy(cluster)
+
+    def is_observed() -> bool:
+        cluster = session.cluster
+        if not is_reliable(cluster):
+            return False
+        has_health_list = any(member.health for member in cluster.members.values())  # Any one member is enough.
+        has_pd_data = cluster.stores and cluster.leader and has_health_list
+        if not has_pd_data or _list_unobserved_stores(session):
+            return False
+        return not session.has_instances or bool(cluster.instances)
+
+    return await session.wait_until(is_observed, timeout_s)
+
+
+async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_S) -> None:
+    """Wait until PD has reported its config and region checks, and every incident is confirmed or over."""
+    complete_at: float | None = None  # When PD's data became complete.
+
+    def is_evaluated() -> bool:
+        nonlocal complete_at
+        view = session.view()
+        if complete_at is None:
+            if view.cluster.regions.total is None or LAST_CONFIG not in view.cluster.config:
+                return False
+            complete_at = view.now
+        have_detectors_run = view.now - complete_at >= DETECTION_S
+        return have_detectors_run and all(incident.sure or incident.ended is not None for incident in view.incidents)
+
+    await session.wait_until(is_evaluated, timeout_s)
+
+
+def check_answered(view: View) -> None:
+    """Raise CommandError if no part of the cluster has responded."""
+    cluster = view.cluster
+    if cluster.stores or cluster.instances:
+        return
+    for name in cluster.members:
+        if any(probe.reach.answered for probe in cluster.get_probes(name).values()):
+            return
+    reason = "; ".join(list_source_errors(cluster)) or "no stores or containers"
+    raise CommandError(clean_line(f"no cluster data received ({reason})", 600), ExitCode.UNREACHABLE)
+
+
+def list_source_errors(cluster: Cluster) -> list[str]:
+    """Return the error of each failing observation source."""
+    return [clean_line(source.error, 300) for source in cluster.sources.values() if not source.ok and source.error]
+
+
+def _list_unobserved_stores(session: Observer) -> list[str]:
+    """List the stores that PD has not reported yet, or whose status port has not been probed."""
+    from console.model.health.component_health import has_votes, is_leftover
+
+    cluster = session.cluster
+    names = []
+    for name, store in cluster.stores.items():
+        if not has_votes(store.pd) or is_leftover(cluster, name):
+            continue
+        has_no_probe_result = cluster.get_port_probe(name).reach is Reach.UNKNOWN
+        if store.pd is None or (has_no_probe_result and session.is_probed(name)):
+            names.append(name)
+    return names
+
+
+def build_unobserved_failure(session: Observer) -> CommandError:
+    """Build the error for a cluster that cannot be observed because the host is overloaded or a source is failing."""
+    from console.model.health.cluster_level import describe_console_delay
+
+    cluster = session.cluster
+    problems = []
+    if unobserved_stores := _list_unobserved_stores(session):
+        problems.append(f"no data yet from {', '.join(unobserved_stores[:_MAX_NAMED_STORES])}")
+    failing_sources = [source for source in cluster.sources.values() if not source.ok and source.error]
+    problems += [f"{source.name}: {source.error}" for source in failing_sources[:_MAX_NAMED_SOURCES]]
+    reason = describe_console_delay(cluster) or "; ".join(problems) or "some components have not responded yet"
+    message = f"monitoring is unavailable, and fault injection requires it ({reason})"
+    return CommandError(clean_line(message, 600), ExitCode.UNREACHABLE)
