@@ -64,7 +64,17 @@ class SteadyFigures:
 
 
 def format_age(seconds: float) -> str:
-    """Format a duration in one unit: `0s`, `59s`, `4m`, `2h`, `3d`."""
+    """Format a duration in one unit, rounded down.
+
+    >>> format_age(59)
+    '59s'
+    >>> format_age(299)
+    '4m'
+    >>> format_age(2 * 3600)
+    '2h'
+    >>> format_age(3 * 86400)
+    '3d'
+    """
     s = max(0, int(seconds))
     if s < 100:
         return f"{s}s"
@@ -76,7 +86,13 @@ def format_age(seconds: float) -> str:
 
 
 def format_clock(seconds: float) -> str:
-    """Format seconds as `02:05`, or as `1:02:05` for an hour or more."""
+    """Format seconds as a clock. Hours appear only when needed.
+
+    >>> format_clock(125)
+    '02:05'
+    >>> format_clock(3725)
+    '1:02:05'
+    """
     s = max(0, int(seconds))
     if s < 3600:
         return f"{s // 60:02d}:{s % 60:02d}"
@@ -84,18 +100,30 @@ def format_clock(seconds: float) -> str:
 
 
 def format_clock_tenths(seconds: float) -> str:
-    """Format seconds as `00:12.3`. Tenths are truncated so that a running clock is never ahead."""
+    """Format seconds as a clock with tenths, which are truncated so that a running clock is never ahead.
+
+    >>> format_clock_tenths(12.39)
+    '00:12.3'
+    """
     tenths = max(0, int(seconds * 10 + 1e-6))
     return f"{tenths // 600:02d}:{tenths // 10 % 60:02d}.{tenths % 10}"
 
 
 def format_seconds(seconds: float) -> str:
-    """Format seconds as `0.4s`."""
+    """Format seconds with one decimal place.
+
+    >>> format_seconds(0.42)
+    '0.4s'
+    """
     return f"{max(0.0, seconds):.1f}s"
 
 
 def format_count(value: float) -> str:
-    """Format a number as `9,812`."""
+    """Format a number as an integer with thousands separators.
+
+    >>> format_count(9812.3)
+    '9,812'
+    """
     return f"{value:,.0f}"
 
 
@@ -105,7 +133,17 @@ def round_to_two_digits(value: float) -> float:
 
 
 def shorten_number(value: float) -> str:
-    """Format a number as `812`, `9.8k`, `12k` or `1.2M`."""
+    """Format a number compactly, with a metric suffix.
+
+    >>> shorten_number(812)
+    '812'
+    >>> shorten_number(9812)
+    '9.8k'
+    >>> shorten_number(12_345)
+    '12k'
+    >>> shorten_number(1_200_000)
+    '1.2M'
+    """
     for limit, unit in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
         if abs(value) >= limit * 0.9995:
             scaled_value = value / limit
@@ -114,12 +152,24 @@ def shorten_number(value: float) -> str:
 
 
 def format_axis_number(value: float) -> str:
-    """Format an axis label without a trailing `.0`: `0`, `500`, `1.5k`, `12k`."""
+    """Format an axis label like `shorten_number`, but without a trailing `.0`.
+
+    >>> format_axis_number(1500)
+    '1.5k'
+    >>> format_axis_number(2000)
+    '2k'
+    """
     return shorten_number(value).replace(".0", "")
 
 
 def format_bytes(n: float) -> str:
-    """Format a number of bytes as `512M` or `1.2G`."""
+    """Format a number of bytes with a one-letter binary unit.
+
+    >>> format_bytes(512 * 2**20)
+    '512M'
+    >>> format_bytes(1.2 * 2**30)
+    '1.2G'
+    """
     for limit, unit in ((1 << 40, "T"), (1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")):
         if n >= limit:
             scaled_value = n / limit
@@ -128,7 +178,15 @@ def format_bytes(n: float) -> str:
 
 
 def format_milliseconds(ms: float | None) -> str:
-    """Format milliseconds as `0.4ms`, `12ms` or `1.2s`, and None as an em dash."""
+    """Format milliseconds, switching to seconds from 1000ms. None becomes an em dash.
+
+    >>> format_milliseconds(0.42)
+    '0.4ms'
+    >>> format_milliseconds(12.3)
+    '12ms'
+    >>> format_milliseconds(1200)
+    '1.2s'
+    """
     if ms is None:
         return "—"
     if ms >= 1000:

@@ -18,13 +18,27 @@ def find_nearest(word: str, choices: Iterable[str]) -> str:
 
 
 def pluralize(number: int, word: str) -> str:
-    """Format a count with its noun, such as `1 store` or `3 stores`."""
+    """Format a count with its noun.
+
+    >>> pluralize(1, "store")
+    '1 store'
+    >>> pluralize(3, "store")
+    '3 stores'
+    """
     suffix = "" if number == 1 else "s"
     return f"{number:,} {word}{suffix}"
 
 
 def join_words(words: Sequence[str]) -> str:
-    """Join words as an English list: `a`, `a and b`, or `a, b and c`."""
+    """Join words as an English list.
+
+    >>> join_words(["a"])
+    'a'
+    >>> join_words(["a", "b"])
+    'a and b'
+    >>> join_words(["a", "b", "c"])
+    'a, b and c'
+    """
     if not words:
         return ""
     all_but_last = ", ".join(words[:-1])
@@ -47,7 +61,15 @@ def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
 
 
 def format_quantity(value: float, unit: str, spec: str = "g") -> str:
-    """Format a value with its unit. Durations and percentages have no space: `14s`, `98%`, but `60 ops/s`."""
+    """Format a value with its unit. Durations and percentages have no space.
+
+    >>> format_quantity(14, "s")
+    '14s'
+    >>> format_quantity(98, "%")
+    '98%'
+    >>> format_quantity(60, "ops/s")
+    '60 ops/s'
+    """
     separator = "" if unit in {"ms", "s", "min", "h"} or unit.startswith("%") else " "
     return f"{value:{spec}}{separator}{unit}"
 
@@ -63,12 +85,26 @@ def elide_middle(text: str, limit: int) -> str:
 
 
 def compact_units(text: str) -> str:
-    """Remove the space before duration and percent units, to display text that is stored as `recovery < 120 s`."""
+    """Remove the space before duration and percent units, to display text that is stored with one.
+
+    >>> compact_units("recovery < 120 s")
+    'recovery < 120s'
+    """
     return re.sub(r"(?<=\d) (?=(?:ms|s|min|h)\b|%)", "", text)
 
 
 def format_duration(seconds: float) -> str:
-    """Format a duration, rounded to the largest unit that gives a value of at least 2: `90s`, `5min`, `3h`, `9d`."""
+    """Format a duration, rounded to the largest unit that gives a value of at least 2.
+
+    >>> format_duration(90)
+    '90s'
+    >>> format_duration(300)
+    '5min'
+    >>> format_duration(3 * 3600)
+    '3h'
+    >>> format_duration(9 * 86400)
+    '9d'
+    """
     if seconds < 120:
         return f"{max(1, round(seconds))}s"
     if seconds < 2 * 3600:
@@ -79,27 +115,47 @@ def format_duration(seconds: float) -> str:
 
 
 def format_utc(wall: float) -> str:
-    """Format a Unix timestamp as `2026-01-31 12:00:00 UTC`."""
+    """Format a Unix timestamp with its time zone.
+
+    >>> format_utc(1_769_860_800)
+    '2026-01-31 12:00:00 UTC'
+    """
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(wall))
 
 
 def format_utc_date(wall: float) -> str:
-    """Format a Unix timestamp as `2026-01-31`."""
+    """Format the UTC date of a Unix timestamp.
+
+    >>> format_utc_date(1_769_860_800)
+    '2026-01-31'
+    """
     return time.strftime("%Y-%m-%d", time.gmtime(wall))
 
 
 def format_utc_minute(wall: float) -> str:
-    """Format a Unix timestamp as `2026-01-31 12:00`."""
+    """Format a Unix timestamp in UTC, to the minute.
+
+    >>> format_utc_minute(1_769_860_800)
+    '2026-01-31 12:00'
+    """
     return time.strftime("%Y-%m-%d %H:%M", time.gmtime(wall))
 
 
 def format_utc_second(wall: float) -> str:
-    """Format a Unix timestamp as `2026-01-31 12:00:00`."""
+    """Format a Unix timestamp in UTC, to the second.
+
+    >>> format_utc_second(1_769_860_800)
+    '2026-01-31 12:00:00'
+    """
     return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(wall))
 
 
 def format_utc_clock(wall: float) -> str:
-    """Format a Unix timestamp as `12:00:00`."""
+    """Format the UTC time of day of a Unix timestamp.
+
+    >>> format_utc_clock(1_769_860_800)
+    '12:00:00'
+    """
     return time.strftime("%H:%M:%S", time.gmtime(wall))
 
 

@@ -10,7 +10,11 @@ DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(h|ms|us|µs|ns|m|s)")
 
 
 def parse_go_duration(text: str) -> float:
-    """Parse a Go duration such as `30m0s` into seconds. Raises ValueError."""
+    """Parse a Go duration into seconds. Raises ValueError.
+
+    >>> parse_go_duration("30m0s")
+    1800.0
+    """
     pieces = DURATION_PART.findall(text[:MAX_LENGTH])
     if not pieces or "".join(n + u for n, u in pieces) != text:
         raise ValueError(f'time: invalid duration "{text}"')

@@ -12,7 +12,11 @@ _SIZE_PATTERN = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([KMGTP]?)i?B?\s*", re.IGNOREC
 
 
 def parse_size(text: str | None) -> float | None:
-    """Parse a size into bytes, or return None if the text is not a size."""
+    """Parse a size into bytes, or return None if the text is not a size.
+
+    >>> parse_size("1.5KiB")
+    1536.0
+    """
     match = _SIZE_PATTERN.fullmatch(text or "")
     if match is None:
         return None
@@ -21,7 +25,11 @@ def parse_size(text: str | None) -> float | None:
 
 
 def format_size(count: float) -> str:
-    """Format a number of bytes with a binary unit, such as `1.5 GiB`."""
+    """Format a number of bytes with a binary unit.
+
+    >>> format_size(1.5 * 2**30)
+    '1.5 GiB'
+    """
     for unit, unit_bytes in reversed(_BYTES_BY_UNIT.items()):
         if unit and abs(count) >= unit_bytes:
             return f"{count / unit_bytes:.3g} {unit}iB"
@@ -69,6 +77,13 @@ def parse_quantity(text: str, unit: str) -> float:
     """Parse a quantity and convert it to `unit`, which is also the default if the text has no unit.
 
     Raises ValueError with a message that lists the accepted units.
+
+    >>> parse_quantity("30", "s")
+    30.0
+    >>> parse_quantity("1m30s", "s")
+    90.0
+    >>> parse_quantity("-10m", "s")
+    -600.0
     """
     try:
         return parse_decimal(text)
