@@ -443,6 +443,8 @@ def _selects_live_cluster(cluster_args: ClusterArgs) -> bool:
         return True
     if cluster_args.project or cluster_args.pd or cluster_args.docker_host:
         return True
+    if platform["kube"] is not None and not cluster_args.sim:
+        return True
     return bool(platform["engines"] or platform["tiup"])
 
 

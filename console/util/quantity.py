@@ -29,10 +29,14 @@ def format_size(count: float) -> str:
 
     >>> format_size(1.5 * 2**30)
     '1.5 GiB'
+    >>> format_size(1010 * 2**20)
+    '1010 MiB'
     """
     for unit, unit_bytes in reversed(_BYTES_BY_UNIT.items()):
         if unit and abs(count) >= unit_bytes:
-            return f"{count / unit_bytes:.3g} {unit}iB"
+            value = count / unit_bytes
+            digits = 4 if abs(value) >= 999.5 else 3  # avoids an exponent
+            return f"{value:.{digits}g} {unit}iB"
     return f"{count:.0f} B"
 
 

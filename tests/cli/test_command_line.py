@@ -53,6 +53,7 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
         (("demo",), 2, "--auto"),
         (("demo", "--auto", "--scenario", "x"), 2, "store-kill"),
         (("demo", "--auto", "--scenario", "./x.toml"), 2, "x.toml: No such file"),
+        (("demo", "--record", "x.cast", "--kube"), 2, "requires a simulated cluster"),
         (("demo", "--record", "/proc/x.cast"), 2, "/proc/x.cast"),
         (("demo", "--record", "x.cast", "--target", "nobody"), 3, "'nobody' matches no target"),
         (("replay", RECORD_PATH, "--record", RECORD_PATH), 2, "refusing to overwrite"),
