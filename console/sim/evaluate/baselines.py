@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from random import Random
 from statistics import median
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
@@ -15,7 +15,7 @@ from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.observation import HttpResponse, Observation, Reach
 from console.model.vocabulary import FaultWord
 
-_BY_REACH = {
+_FAULT_BY_REACH = {
     Reach.REFUSED: FaultWord.KILL,
     Reach.RESET: FaultWord.KILL,
     Reach.SILENT: FaultWord.PAUSE,
@@ -23,6 +23,9 @@ _BY_REACH = {
 }
 ALARM_Z_SCORE = 8.0
 PAST_SAMPLES = 60
+MIN_PAST_SAMPLES = 20
+MAD_TO_SIGMA = 1.4826  # scales the median absolute deviation to a standard deviation
+MIN_RELATIVE_SPREAD = 0.02  # keeps a flat series from raising an alarm on a tiny change
 
 
 class BaselineGuess(Struct, frozen=True):
@@ -47,13 +50,19 @@ class SimpleMethod(Protocol):
         """Return the first alarm after the injection."""
 
 
+class _Alarm(NamedTuple):
+    t: float
+    fault: str
+    component: str
+
+
 class _FirstAlarm:
     """Base class that keeps the first alarm after the injection and counts earlier ones."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self._fault_t: float | None = None
-        self._first_alarm: tuple[float, str, str] | None = None
+        self._first_alarm: _Alarm | None = None
         self._earlier_alarms = 0
 
     def mark_fault_start(self, t: float) -> None:
@@ -63,7 +72,7 @@ class _FirstAlarm:
         if self._fault_t is None:
             self._earlier_alarms += 1
         elif self._first_alarm is None:
-            self._first_alarm = (t, fault, component)
+            self._first_alarm = _Alarm(t, fault, component)
 
     def get_guess(self) -> BaselineGuess:
         if self._first_alarm is None or self._fault_t is None:
@@ -81,7 +90,7 @@ class FirstFailedProbe(_FirstAlarm):
         if obs.kind in ("status", "ping"):
             reach = HttpResponse.parse(obs.data).reach
             if reach not in (Reach.OK, Reach.UNKNOWN):
-                self.raise_alarm(obs.t, _BY_REACH.get(reach, FaultWord.UNKNOWN), obs.src)
+                self.raise_alarm(obs.t, _FAULT_BY_REACH.get(reach, FaultWord.UNKNOWN), obs.src)
 
 
 class PdOnly(_FirstAlarm):
@@ -93,11 +102,16 @@ class PdOnly(_FirstAlarm):
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
         """Raise an alarm for each component that PD newly reports as unhealthy."""
-        bad = {n for n, s in cluster.stores.items() if s.pd is not None and s.pd.state in ("Disconnected", "Down")}
-        bad |= {n for m in cluster.members.values() for n, ok in m.health.items() if not ok}
-        for name in sorted(bad - self._reported_components):
+        unhealthy: set[str] = set()
+        for name, store in cluster.stores.items():
+            if store.pd is not None and store.pd.state in ("Disconnected", "Down"):
+                unhealthy.add(name)
+        for member in cluster.members.values():
+            unhealthy.update(name for name, is_healthy in member.health.items() if not is_healthy)
+
+        for name in sorted(unhealthy - self._reported_components):
             self.raise_alarm(obs.t, FaultWord.KILL, name)
-        self._reported_components = bad
+        self._reported_components = unhealthy
 
 
 class LargestZ(_FirstAlarm):
@@ -113,28 +127,43 @@ class LargestZ(_FirstAlarm):
         if obs.t - self._sampled_at < 1.0:
             return
         self._sampled_at = obs.t
+
         max_z = 0.0
-        series = ""
+        worst_series = ""
         for name, value in _collect_series(cluster).items():
             past = self._past.setdefault(name, deque(maxlen=PAST_SAMPLES))
-            if len(past) >= 20:
-                middle = median(past)
-                spread = 1.4826 * median(abs(x - middle) for x in past) + 0.02 * abs(middle) + 1e-9
-                z = abs(value - middle) / spread
+            if len(past) >= MIN_PAST_SAMPLES:
+                z = _calculate_z_score(value, past)
                 if z > max_z:
                     max_z = z
-                    series = name
+                    worst_series = name
             past.append(value)
+
         if max_z > ALARM_Z_SCORE:
-            self.raise_alarm(obs.t, FaultWord.UNKNOWN, series.split("/")[0])
+            component = worst_series.split("/")[0]
+            self.raise_alarm(obs.t, FaultWord.UNKNOWN, component)
+
+
+def _calculate_z_score(value: float, past: deque[float]) -> float:
+    center = median(past)
+    deviation = median(abs(sample - center) for sample in past)
+    spread = MAD_TO_SIGMA * deviation + MIN_RELATIVE_SPREAD * abs(center) + 1e-9
+    return abs(value - center) / spread
 
 
 def _collect_series(cluster: Cluster) -> dict[str, float]:
-    out = {f"{n}/rtt": ms for n in cluster.stores if (ms := cluster.get_port_probe(n).rtt_ms) is not None}
-    out |= {f"{n}/leaders": float(s.pd.leaders) for n, s in cluster.stores.items() if s.pd and s.pd.leaders is not None}
+    """Return the latest value of each series, keyed by `component/metric`."""
+    values: dict[str, float] = {}
+    for name in cluster.stores:
+        rtt_ms = cluster.get_port_probe(name).rtt_ms
+        if rtt_ms is not None:
+            values[f"{name}/rtt"] = rtt_ms
+    for name, store in cluster.stores.items():
+        if store.pd and store.pd.leaders is not None:
+            values[f"{name}/leaders"] = float(store.pd.leaders)
     if cluster.workload.intervals:
-        out["cluster/ops"] = cluster.workload.intervals[-1].ops
-    return out
+        values["cluster/ops"] = cluster.workload.intervals[-1].ops
+    return values
 
 
 class RandomGuess(_FirstAlarm):

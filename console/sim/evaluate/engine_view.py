@@ -38,7 +38,8 @@ class ObserverStalls:
     def __init__(self, chance: Random, on: bool) -> None:
         self._chance = chance
         self._is_enabled = on
-        self._stall_start = self._stall_end = -1.0
+        self._stall_start = -1.0
+        self._stall_end = -1.0
         self._forced_stall: tuple[float, float] | None = None
         if on:
             self._draw_next(0.0)
@@ -54,8 +55,10 @@ class ObserverStalls:
 
     def get_time_left(self, t: float) -> float:
         """Return the seconds until the current stall ends, or 0 if the observer is not stalled."""
-        if self._forced_stall and self._forced_stall[0] <= t < self._forced_stall[1]:
-            return self._forced_stall[1] - t
+        if self._forced_stall:
+            start, end = self._forced_stall
+            if start <= t < end:
+                return end - t
         if not self._is_enabled:
             return 0.0
         while t >= self._stall_end:
@@ -68,6 +71,8 @@ LIST_DELAY_S = 0.1
 RECORDER_LIST_DELAY_S = 0.9  # delay from an event to the container list in tests/records/
 EVENT_DELAY_S = (0.002, 0.02)  # delivery delay from the engine to the observer
 LINE_DELAY_S = (0.003, 0.03)
+INITIAL_LOG_LINES = 30  # workload log lines that are read when observation starts
+_RECORDER_CONTAINER_FIELDS = ("name", "state", "networks")
 _SIMULATED_ENDPOINT = EngineEndpoint("unix:///var/run/docker.sock", "simulated")
 
 
@@ -86,8 +91,9 @@ class EngineView:
         self._began = world.now
         self._noise = world.kernel.chance("observer")
         self._thinner = LogThinner()
-        self._rows: tuple[int, list[InstanceFacts]] = (-1, [])
-        self._pace = Pace(lambda: len(self._rows[1]))
+        self._facts: list[InstanceFacts] = []
+        self._facts_version = -1  # the kernel version at which `_facts` was read
+        self._pace = Pace(lambda: len(self._facts))
         self._probes = probes
 
     def start(self) -> None:
@@ -96,7 +102,7 @@ class EngineView:
         self.world.load.container.log.listeners.append(self._delay_line)
         self._list_repeatedly()
         self.world.kernel.call_later(self._noise.uniform(0, PERIODS[Poll.STATISTICS].full), self._emit_stats)
-        for line in list(self.world.load.container.log)[-30:]:
+        for line in list(self.world.load.container.log)[-INITIAL_LOG_LINES:]:
             self._emit_line(line)
 
     # -- events and containers ---------------------------------------------------------------------------------------
@@ -122,39 +128,42 @@ class EngineView:
     def _read_crash_log(self, container: SimContainer) -> None:
         if container is self.world.load.container:
             return
-        words = find_crash_log([line.text for line in container.log if line.at_ns >= container.starts_ns[1]])
-        if words is None:
+        _, last_start_ns = container.starts_ns
+        crash_log = find_crash_log([line.text for line in container.log if line.at_ns >= last_start_ns])
+        if crash_log is None:
             return
 
-        def emit_words() -> None:
-            self._emit(DOCKER, CRASH_LOG_KIND, build_crash_log(container.service, self.world.now - self._began, words))
+        def emit_crash_log() -> None:
+            data = build_crash_log(container.service, self.world.now - self._began, crash_log)
+            self._emit(DOCKER, CRASH_LOG_KIND, data)
 
-        self._call_later(LIST_DELAY_S, emit_words)
+        self._call_later(LIST_DELAY_S, emit_crash_log)
 
     def _list_repeatedly(self) -> None:
-        if self._is_full or not self._rows[1]:
+        if self._is_full or not self._facts:
             self._emit_containers()
             self.world.kernel.call_later(self._probes.get_period(Poll.INSTANCES), self._list_repeatedly)
 
     def _read_facts(self) -> list[InstanceFacts]:
         """Return the inspected state of the project's containers, cached until the world changes."""
         version = self.world.kernel.version
-        if self._rows[0] != version:
-            self._rows = (version, read_container_facts(self.world))
-        return self._rows[1]
+        if self._facts_version != version:
+            self._facts = read_container_facts(self.world)
+            self._facts_version = version
+        return self._facts
 
     def _emit_containers(self) -> None:
-        rows = [build_row(f) for f in self._read_facts()]
+        rows = [build_row(facts) for facts in self._read_facts()]
         if not self._is_full:
-            rows = [{k: r[k] for k in ("name", "state", "networks")} for r in rows]
+            rows = [_reduce_as_recorder(row) for row in rows]
         self._call_later(0.0, lambda: self._emit(DOCKER, "containers", rows))
 
     # -- statistics and lines ----------------------------------------------------------------------------------------
 
     def _emit_stats(self) -> None:
-        self.world.kernel.call_later(
-            self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share()), self._emit_stats
-        )
+        period_s = self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share())
+        self.world.kernel.call_later(period_s, self._emit_stats)
+
         self.world.update_counters()
         for container in _list_project_containers(self.world):
             if container.alive:
@@ -177,6 +186,10 @@ class EngineView:
             self.world.kernel.call_later(delay + stall_s, action)
 
 
+def _reduce_as_recorder(row: dict[str, Any]) -> dict[str, Any]:
+    return {field: row[field] for field in _RECORDER_CONTAINER_FIELDS}
+
+
 def _list_project_containers(world: World) -> list[SimContainer]:
     project = world.spec.project
     return [c for c in world.engine.containers.values() if c.labels.get("com.docker.compose.project") == project]
@@ -189,4 +202,7 @@ def read_container_facts(world: World) -> list[InstanceFacts]:
 
 def find_load_service(world: World) -> str:
     """Return the Compose service of the load generator."""
-    return next((c.service for c in world.engine.containers.values() if c.process is world.load), Role.LOAD.value)
+    for container in world.engine.containers.values():
+        if container.process is world.load:
+            return container.service
+    return Role.LOAD.value

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
+from itertools import product
 from random import Random
 
 from msgspec import Struct
@@ -46,7 +48,8 @@ class EvalCase(Struct, frozen=True):
     @property
     def title(self) -> str:
         """A one-line description of the case."""
-        return f"{self.name} {self.severity} {self.load}{' busy' if self.busy else ''} seed {self.seed}"
+        host = " busy" if self.busy else ""
+        return f"{self.name} {self.severity} {self.load}{host} seed {self.seed}"
 
     def build_spec(self) -> ClusterSpec:
         """Build the cluster spec for this case. Busy cases get randomized parameters."""
@@ -124,24 +127,44 @@ def build_suite(
             host.
     """
     cases: list[EvalCase] = []
-    checkable = [s for s in catalogue if not s.not_checkable]
+    checkable = [scenario for scenario in catalogue if not scenario.not_checkable]
     for seed in seeds:
-        staged: list[EvalCase] = []
+        scenario_cases: list[EvalCase] = []
         for scenario in checkable:
-            grid = [(sev, load) for sev in scenario.stage.severities for load in scenario.stage.loads]
-            chosen = [grid[(seed + scenario.number) % len(grid)]] if quick else grid
-            staged += [
-                build_case(scenario, sev, load, seed * 1000 + 100 + n * 7 + scenario.number * 31, style)
-                for n, (sev, load) in enumerate(chosen)
-            ]
-        busy_every_nth = BUSY_EVERY_NTH if quick else 1
-        staged += [
-            replace(c, busy=True, seed=c.seed + 7) for n, c in enumerate(staged) if (n + seed) % busy_every_nth == 0
-        ]
-        control_count = sum(c.control for c in staged)
-        fault_count = len(staged) - control_count
-        missing_controls = max(
-            0, -(-int(fault_count * MIN_CONTROL_SHARE * 10) // int((1 - MIN_CONTROL_SHARE) * 10)) - control_count
-        )
-        cases += staged + [replace(build_control(n, seed, style), busy=n % 2 == 1) for n in range(missing_controls)]
+            scenario_cases += _build_scenario_cases(scenario, seed, quick, style)
+        scenario_cases += _repeat_on_busy_host(scenario_cases, seed, quick)
+        cases += scenario_cases
+
+        for number in range(_count_missing_controls(scenario_cases)):
+            cases.append(replace(build_control(number, seed, style), busy=number % 2 == 1))
     return cases
+
+
+def _build_scenario_cases(scenario: Scenario, seed: int, quick: bool, style: Style) -> list[EvalCase]:
+    variants = list(product(scenario.stage.severities, scenario.stage.loads))
+    if quick:
+        variants = [variants[(seed + scenario.number) % len(variants)]]
+
+    cases = []
+    for index, (severity, load) in enumerate(variants):
+        case_seed = seed * 1000 + 100 + index * 7 + scenario.number * 31  # arbitrary offsets that vary the seed
+        cases.append(build_case(scenario, severity, load, case_seed, style))
+    return cases
+
+
+def _repeat_on_busy_host(cases: list[EvalCase], seed: int, quick: bool) -> list[EvalCase]:
+    every_nth = BUSY_EVERY_NTH if quick else 1
+    busy_cases = []
+    for index, case in enumerate(cases):
+        if (index + seed) % every_nth == 0:
+            busy_cases.append(replace(case, busy=True, seed=case.seed + 7))
+    return busy_cases
+
+
+def _count_missing_controls(cases: list[EvalCase]) -> int:
+    """Return how many controls must be added for controls to make up `MIN_CONTROL_SHARE` of the cases."""
+    control_count = sum(case.control for case in cases)
+    fault_count = len(cases) - control_count
+    # faults * share / (1 - share), calculated in whole tenths so that a float error cannot add a control
+    required = math.ceil(int(fault_count * MIN_CONTROL_SHARE * 10) / int((1 - MIN_CONTROL_SHARE) * 10))
+    return max(0, required - control_count)

@@ -15,6 +15,7 @@ from .figures import (
     EvalResult,
     ModeFigures,
     SequenceFigures,
+    TimeFigures,
 )
 
 FLOOR_BY_MEASURE = {"both_top1": 0.96, "component_top1": 0.96, "recall": 0.96, "precision": 0.96}
@@ -27,29 +28,38 @@ SEQUENCE_CEILING_BY_MEASURE = {"without_cause": 0, "renamed": 0}
 
 def list_violations(result: EvalResult) -> list[str]:
     """Return a message for each metric that violates its threshold."""
-    out: list[str] = []
-    for mode, numbers in result["modes"].items():
-        out += _check_limits(mode, numbers, FLOOR_BY_MEASURE, CEILING_BY_MEASURE)
-        for family, max_seconds in MAX_DETECTION_S.items():
-            times = numbers["time_to_detect_s"].get(family)
-            if times and times["n"] and (times["median"] is None or times["median"] > max_seconds):
-                out.append(f"{mode}: median time to detect {family} is {times['median']}s, above {max_seconds}s")
-    for mode, numbers in result["busy"].items():
-        out += _check_limits(f"{mode}, busy", numbers, BUSY_FLOOR_BY_MEASURE, {})
+    violations: list[str] = []
+    for mode, metrics in result["modes"].items():
+        violations += _check_limits(mode, metrics, FLOOR_BY_MEASURE, CEILING_BY_MEASURE)
+        violations += _check_detection_times(mode, metrics)
+    for mode, metrics in result["busy"].items():
+        violations += _check_limits(f"{mode}, busy", metrics, BUSY_FLOOR_BY_MEASURE, {})
     if "sequences" in result:
-        out += _check_limits("sequences", result["sequences"], SEQUENCE_FLOOR_BY_MEASURE, SEQUENCE_CEILING_BY_MEASURE)
-    return out
+        violations += _check_limits(
+            "sequences", result["sequences"], SEQUENCE_FLOOR_BY_MEASURE, SEQUENCE_CEILING_BY_MEASURE
+        )
+    return violations
+
+
+def _check_detection_times(mode: str, metrics: ModeFigures) -> Iterator[str]:
+    for family, max_seconds in MAX_DETECTION_S.items():
+        times = metrics["time_to_detect_s"].get(family)
+        if not times or not times["n"]:
+            continue
+        median_s = times["median"]  # None if at least half of the faults were missed
+        if median_s is None or median_s > max_seconds:
+            yield f"{mode}: median time to detect {family} is {median_s}s, above {max_seconds}s"
 
 
 def _check_limits(
-    title: str, numbers: Mapping[str, Any], floors: Mapping[str, float], ceilings: Mapping[str, float]
+    title: str, metrics: Mapping[str, Any], floors: Mapping[str, float], ceilings: Mapping[str, float]
 ) -> Iterator[str]:
     for name, floor in floors.items():
-        if numbers[name] is not None and numbers[name] < floor:
-            yield f"{title}: {name} is {numbers[name]:.2f}, below {floor:.2f}"
+        if metrics[name] is not None and metrics[name] < floor:
+            yield f"{title}: {name} is {metrics[name]:.2f}, below {floor:.2f}"
     for name, ceiling in ceilings.items():
-        if numbers[name] is not None and numbers[name] > ceiling:
-            yield f"{title}: {name} is {numbers[name]:g}, above {ceiling:g}"
+        if metrics[name] is not None and metrics[name] > ceiling:
+            yield f"{title}: {name} is {metrics[name]:g}, above {ceiling:g}"
 
 
 # Target values, to be measured on seeds that were never used for tuning.
@@ -61,73 +71,66 @@ AIM_BRIER = 0.05
 def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
     """Render the report: summary, results against targets, detection times, calibration, confusions and mistakes."""
     lines = ["# Evaluation", "", *_format_header(result, took_s), ""]
-    for mode, numbers in result["modes"].items():
+    for mode, metrics in result["modes"].items():
         lines += [
             f"## {mode}",
             "",
-            *_format_headline(numbers),
+            *_format_headline(metrics),
             "",
-            *_format_times(numbers),
+            *_format_times(metrics),
             "",
-            *_format_calibration(numbers),
+            *_format_calibration(metrics),
             "",
         ]
-    for mode, numbers in result["busy"].items():
-        lines += [f"## {mode}, on a busy host", "", *_format_headline(numbers), "", *_format_calibration(numbers), ""]
+    for mode, metrics in result["busy"].items():
+        lines += [f"## {mode}, on a busy host", "", *_format_headline(metrics), "", *_format_calibration(metrics), ""]
     if "sequences" in result:
         lines += ["## Sequences, host-aware", "", *_format_sequences(result["sequences"]), ""]
     if result["baselines"]:
         lines += ["## Simple baselines on the same runs", "", *_format_baselines(result["baselines"]), ""]
-    for mode, numbers in result["modes"].items():
-        lines += [f"## Diagnoses by scenario: {mode}", "", *_format_confusion(numbers["confusion"]), ""]
+    for mode, metrics in result["modes"].items():
+        lines += [f"## Diagnoses by scenario: {mode}", "", *_format_confusion(metrics["confusion"]), ""]
     lines += ["## Mistakes", "", *_list_mistakes(result["flights"]), ""]
     return "\n".join(lines)
 
 
 def _format_header(result: EvalResult, took_s: float | None) -> list[str]:
-    first: Mapping[str, Any] = next(iter(result["modes"].values()), {})
+    first_mode: Mapping[str, Any] = next(iter(result["modes"].values()), {})
     seeds = ", ".join(str(s) for s in result["seeds"])
-    summary = f"{first.get('flights', 0)} runs ({first.get('controls', 0)} controls), seeds {seeds}, "
+    summary = f"{first_mode.get('flights', 0)} runs ({first_mode.get('controls', 0)} controls), seeds {seeds}, "
     summary += f"{result['simulated_s'] / 3600:.1f} simulated hours"
+    if took_s is not None:
+        summary += f" in {took_s:.0f}s"
     caveat = "These are catalog faults on a simulated cluster; the results are not comparable with real incidents."
-    return [summary + (f" in {took_s:.0f}s." if took_s is not None else "."), "", caveat]
+    return [f"{summary}.", "", caveat]
 
 
-def _format_headline(n: ModeFigures) -> list[str]:
+def _format_headline(metrics: ModeFigures) -> list[str]:
     rows = [("number", "reached", "aim"), ("---", "---", "---")]
     for family, aim in AIMS_S.items():
-        t = n["time_to_detect_s"].get(family)
-        if t:
-            rows.append(
-                (
-                    f"detect, {family}: median / p95",
-                    f"{_format_seconds(t['median'])} / {_format_seconds(t['p95'])}",
-                    f"< {aim:g}s",
-                )
-            )
+        times = metrics["time_to_detect_s"].get(family)
+        if times:
+            rows.append((f"detect, {family}: median / p95", _format_median_and_p95(times), f"< {aim:g}s"))
+
     rows += [
         (
             "fault and component top-1",
-            f"{_format_share(n['both_top1'])} {n['both_top1_interval_95'] or ''}",
+            f"{_format_share(metrics['both_top1'])} {metrics['both_top1_interval_95'] or ''}",
             f">= {AIM_TOP1:.0%}",
         ),
-        ("fault top-1 / top-3", f"{_format_share(n['fault_top1'])} / {_format_share(n['fault_top3'])}", ""),
-        ("component top-1", _format_share(n["component_top1"]), ""),
-        ("both, before the revert", _format_share(n["both_while_it_lasts"]), ""),
-        ("injected faults excluded", format_left_out(n["left_out"]), ""),
-        ("Brier", str(n["brier"]), f"<= {AIM_BRIER}"),
-        ("precision / recall", f"{_format_share(n['precision'])} / {_format_share(n['recall'])}", ""),
+        ("fault top-1 / top-3", f"{_format_share(metrics['fault_top1'])} / {_format_share(metrics['fault_top3'])}", ""),
+        ("component top-1", _format_share(metrics["component_top1"]), ""),
+        ("both, before the revert", _format_share(metrics["both_while_it_lasts"]), ""),
+        ("injected faults excluded", format_left_out(metrics["left_out"]), ""),
+        ("Brier", str(metrics["brier"]), f"<= {AIM_BRIER}"),
+        ("precision / recall", f"{_format_share(metrics['precision'])} / {_format_share(metrics['recall'])}", ""),
         (
             "false alarms in controls",
-            f"{n['false_alarms_in_controls']} in {n['quiet_days']} days (95%: below "
-            f"{n['false_alarms_per_day_upper_95']} a day)",
+            f"{metrics['false_alarms_in_controls']} in {metrics['quiet_days']} days (95%: below "
+            f"{metrics['false_alarms_per_day_upper_95']} a day)",
             "0",
         ),
-        (
-            "onset error: median / p95",
-            f"{_format_seconds(n['onset_error_s']['median'])} / {_format_seconds(n['onset_error_s']['p95'])}",
-            "",
-        ),
+        ("onset error: median / p95", _format_median_and_p95(metrics["onset_error_s"]), ""),
     ]
     return _format_table(rows)
 
@@ -138,39 +141,46 @@ def format_left_out(count_by_reason: Mapping[str, int]) -> str:
     return f"{sum(count_by_reason.values())} ({'; '.join(reasons)})" if reasons else "none"
 
 
-def _format_sequences(n: SequenceFigures) -> list[str]:
+def _format_sequences(metrics: SequenceFigures) -> list[str]:
     rows = [
-        (f"{n['sequences']} sequences", "reached", "aim"),
+        (f"{metrics['sequences']} sequences", "reached", "aim"),
         ("---", "---", "---"),
-        ("explicit faults: one incident, correct cause and onset", f"{n['stated_right']:.1%} of {n['stated']}", "100%"),
-        ("gray faults with client impact, diagnosed", f"{n['felt_named']:.1%} of {n['felt']}", f">= {AIM_TOP1:.0%}"),
-        ("injected faults excluded", f"{format_left_out(n['left_out'])}, {n['left_out_named']} of them diagnosed", ""),
-        ("incidents without a cause", str(n["without_cause"]), "0"),
-        ("confident diagnoses revised", str(n["renamed"]), "0"),
+        (
+            "explicit faults: one incident, correct cause and onset",
+            f"{metrics['stated_right']:.1%} of {metrics['stated']}",
+            "100%",
+        ),
+        (
+            "gray faults with client impact, diagnosed",
+            f"{metrics['felt_named']:.1%} of {metrics['felt']}",
+            f">= {AIM_TOP1:.0%}",
+        ),
+        (
+            "injected faults excluded",
+            f"{format_left_out(metrics['left_out'])}, {metrics['left_out_named']} of them diagnosed",
+            "",
+        ),
+        ("incidents without a cause", str(metrics["without_cause"]), "0"),
+        ("confident diagnoses revised", str(metrics["renamed"]), "0"),
     ]
-    return [*_format_table(rows), "", *(f"- {line}" for line in n["mistakes"])]
+    return [*_format_table(rows), "", *(f"- {line}" for line in metrics["mistakes"])]
 
 
-def _format_times(n: ModeFigures) -> list[str]:
+def _format_times(metrics: ModeFigures) -> list[str]:
     rows = [("time to detect", "n", "median", "p95", "missed"), ("---",) * 5]
-    rows += [
-        (f"fused, {k}", str(t["n"]), _format_seconds(t["median"]), _format_seconds(t["p95"]), str(t["missed"]))
-        for k, t in n["time_to_detect_s"].items()
-    ]
-    rows += [
-        (f"{k} alone", str(t["n"]), _format_seconds(t["median"]), _format_seconds(t["p95"]), "")
-        for k, t in n["per_vantage_s"].items()
-    ]
+    for family, times in metrics["time_to_detect_s"].items():
+        rows.append((f"fused, {family}", *_format_time_cells(times), str(times["missed"])))
+    for source, source_times in metrics["per_vantage_s"].items():
+        rows.append((f"{source} alone", *_format_time_cells(source_times), ""))
     return _format_table(rows)
 
 
-def _format_calibration(n: ModeFigures) -> list[str]:
+def _format_calibration(metrics: ModeFigures) -> list[str]:
     rows = [("confidence", "n", "mean confidence", "correct"), ("---",) * 4]
-    rows += [
-        (f"{b['from']:.1f} to {b['to']:.1f}", str(b["n"]), _format_share(b["said"]), _format_share(b["right"]))
-        for b in n["reliability"]
-    ]
-    return [*_format_table(rows), *_format_correction(n["calibration"])]
+    for bucket in metrics["reliability"]:
+        confidence_range = f"{bucket['from']:.1f} to {bucket['to']:.1f}"
+        rows.append((confidence_range, str(bucket["n"]), _format_share(bucket["said"]), _format_share(bucket["right"])))
+    return [*_format_table(rows), *_format_correction(metrics["calibration"])]
 
 
 def _format_correction(calibration: Calibration | None) -> list[str]:
@@ -189,38 +199,51 @@ def _format_baselines(by_name: Mapping[str, BaselineFigures]) -> list[str]:
     rows += [
         (
             name,
-            _format_share(b["both_top1"]),
-            _format_share(b["fault_top1"]),
-            _format_share(b["component_top1"]),
-            _format_share(b["recall"]),
-            _format_share(b["precision"]),
-            _format_seconds(b["time_to_detect_s"]["median"]),
+            _format_share(metrics["both_top1"]),
+            _format_share(metrics["fault_top1"]),
+            _format_share(metrics["component_top1"]),
+            _format_share(metrics["recall"]),
+            _format_share(metrics["precision"]),
+            _format_seconds(metrics["time_to_detect_s"]["median"]),
         )
-        for name, b in by_name.items()
+        for name, metrics in by_name.items()
     ]
     return _format_table(rows)
 
 
 def _format_confusion(by_scenario: Mapping[str, Mapping[str, int]]) -> list[str]:
     rows = [("scenario", "diagnoses"), ("---", "---")]
-    rows += [(name, ", ".join(f"{answer} {n}" for answer, n in counts.items())) for name, counts in by_scenario.items()]
+    for scenario, counts in by_scenario.items():
+        rows.append((scenario, ", ".join(f"{diagnosis} {count}" for diagnosis, count in counts.items())))
     return _format_table(rows)
 
 
 def _list_mistakes(flights: list[Mapping[str, Any]]) -> list[str]:
-    out = []
-    for f in flights:
-        host = " busy" if f["busy"] else ""
-        place = f"{f['mode']}: {f['name']} {f['severity']} {f['load']}{host} seed {f['seed']}"
-        if f["wanted"] and not (f["fault_top1"] and f["component_top1"]):
-            answer = f"{f['said']} {f['said_component']} ({f['confidence']:.2f})" if f["said"] else "nothing"
-            out.append(f"- {place}: {'/'.join(f['wanted'])} {f['component']}, diagnosed {answer}")
-        out += [f"- {place}: false alarm {alarm}" for alarm in f["needless"]]
-    return out or ["None."]
+    lines = []
+    for flight in flights:
+        host = " busy" if flight["busy"] else ""
+        title = f"{flight['mode']}: {flight['name']} {flight['severity']} {flight['load']}{host} seed {flight['seed']}"
+        is_correct = flight["fault_top1"] and flight["component_top1"]
+        if flight["wanted"] and not is_correct:
+            expected = f"{'/'.join(flight['wanted'])} {flight['component']}"
+            diagnosis = "nothing"
+            if flight["said"]:
+                diagnosis = f"{flight['said']} {flight['said_component']} ({flight['confidence']:.2f})"
+            lines.append(f"- {title}: {expected}, diagnosed {diagnosis}")
+        lines += [f"- {title}: false alarm {alarm}" for alarm in flight["needless"]]
+    return lines or ["None."]
+
+
+def _format_time_cells(times: TimeFigures) -> tuple[str, str, str]:
+    return str(times["n"]), _format_seconds(times["median"]), _format_seconds(times["p95"])
+
+
+def _format_median_and_p95(times: TimeFigures) -> str:
+    return f"{_format_seconds(times['median'])} / {_format_seconds(times['p95'])}"
 
 
 def _format_table(rows: Sequence[tuple[str, ...]]) -> list[str]:
-    return [f"| {' | '.join(r)} |" for r in rows]
+    return [f"| {' | '.join(row)} |" for row in rows]
 
 
 def _format_share(value: float | None) -> str:

@@ -27,6 +27,9 @@ BEFORE_FAULT_S = (35.0, 50.0)
 AFTER_REVERT_S = 30.0
 DETECTION_MODES = ("host-aware", "data-plane")
 STALL_S = {"mild": 2.0, "full": 6.0}
+MAX_EARLY_S = 0.5  # an incident opened more than this before the injection is a false alarm
+
+Ranking = tuple[tuple[str, str, float], ...]  # (fault, component, confidence) for each hypothesis, best first
 
 
 class FlightIncident(Struct, frozen=True):
@@ -37,7 +40,7 @@ class FlightIncident(Struct, frozen=True):
     ended: float | None
     detected: dict[str, float]
     severity: str
-    ranked: tuple[tuple[str, str, float], ...]  # fault, component, confidence; best first
+    ranked: Ranking
     rolled: str = ""  # components restarted so far, if the incident is part of a rolling restart
 
     @property
@@ -50,7 +53,7 @@ class ModeResult(Struct, frozen=True):
     """The incidents found in one detection mode."""
 
     incidents: tuple[FlightIncident, ...]
-    live_ranked: tuple[tuple[str, str, float], ...] = ()  # top hypotheses just before the revert
+    live_ranked: Ranking = ()  # top hypotheses just before the revert
 
 
 class FlightResult(Struct, frozen=True):
@@ -74,22 +77,22 @@ class _Flight:
         self.chance = Random(f"flight/{case.seed}/{case.name}")
         self.world = World(case.build_spec())
         self.world.advance(WARMUP_S)
-        sparse = case.style == "recorder"
-        self.watches = {m: DiagnosisPipeline(blind=m == "data-plane", sparse=sparse) for m in modes}
+        self.sparse = case.style == "recorder"
+        self.pipelines = {mode: DiagnosisPipeline(blind=mode == "data-plane", sparse=self.sparse) for mode in modes}
         self.baselines: dict[str, SimpleMethod] = {name: make(case.seed) for name, make in BASELINE_BY_NAME.items()}
-        self.sparse = sparse
-        self.began: float | None = None
         self.observer = SimObserver(self.world, self._feed, style=case.style)
 
     def _feed(self, obs: Observation) -> None:
-        for watch in self.watches.values():
+        for pipeline in self.pipelines.values():
             if self.sparse:
-                watch.advance(obs.t)
-            if watch.feed(obs) and obs.t > 0:  # at t=0 the observer is still being constructed
+                pipeline.advance(obs.t)
+            if pipeline.feed(obs) and obs.t > 0:  # at t=0 the observer is still being constructed
                 self.observer.note_input()
-        blind = self.watches.get("data-plane") or next(iter(self.watches.values()))
+
+        # The baselines get the data-plane view of the cluster if that mode is running.
+        baseline_pipeline = self.pipelines.get("data-plane") or next(iter(self.pipelines.values()))
         for baseline in self.baselines.values():
-            baseline.feed(obs, blind.cluster)
+            baseline.feed(obs, baseline_pipeline.cluster)
 
     def choose_targets(self) -> list[SimContainer]:
         return choose_targets(self.world, self.case.target, self.chance)
@@ -111,8 +114,8 @@ class _Flight:
     def advance(self, seconds: float) -> None:
         self.world.advance(self.world.now + seconds)
         if self.sparse:
-            for watch in self.watches.values():
-                watch.advance(self.observer.t)
+            for pipeline in self.pipelines.values():
+                pipeline.advance(self.observer.t)
 
 
 def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> FlightResult:
@@ -120,8 +123,9 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     started = time.perf_counter()
     flight = _Flight(case, modes)
     flight.advance(flight.chance.uniform(*BEFORE_FAULT_S))
-    calm = BaselineHistory()
-    calm.add_sample(flight.watches[modes[-1]].cluster)
+    baseline_history = BaselineHistory()
+    baseline_history.add_sample(flight.pipelines[modes[-1]].cluster)
+
     targets = flight.choose_targets()
     component = flight.name_component(targets)
     fault_t = flight.observer.t
@@ -129,20 +133,29 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
         baseline.mark_fault_start(fault_t)
     undo = flight.stage_fault(targets)
     flight.advance(case.lasts_s)
-    live = {m: _rank_first_incident(w, fault_t) for m, w in flight.watches.items()}
-    bundle = _build_bundle(flight.watches["data-plane"], fault_t, calm) if "data-plane" in flight.watches else None
+
+    # Capture the diagnoses and the evidence while the fault is still active.
+    live_rankings = {mode: _rank_first_incident(pipeline, fault_t) for mode, pipeline in flight.pipelines.items()}
+    bundle = None
+    if "data-plane" in flight.pipelines:
+        bundle = _build_bundle(flight.pipelines["data-plane"], fault_t, baseline_history)
+
     undo()
     flight.advance(AFTER_REVERT_S)
+
+    views = {}
+    for mode, pipeline in flight.pipelines.items():
+        incidents = tuple(
+            _build_incident(diagnosed, fault_t)
+            for diagnosed in pipeline.diagnosed
+            if not is_hold_of_pd(diagnosed, flight.world)
+        )
+        views[mode] = ModeResult(incidents, live_rankings[mode])
     return FlightResult(
         case=case,
         target=component,
-        views={
-            m: ModeResult(
-                tuple(_build_incident(j, fault_t) for j in w.diagnosed if not is_hold_of_pd(j, flight.world)), live[m]
-            )
-            for m, w in flight.watches.items()
-        },
-        baselines={name: b.get_guess() for name, b in flight.baselines.items()},
+        views=views,
+        baselines={name: baseline.get_guess() for name, baseline in flight.baselines.items()},
         simulated_s=flight.observer.t,
         took_s=time.perf_counter() - started,
         bundle=bundle,
@@ -151,35 +164,48 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
 
 def is_hold_of_pd(diagnosed_incident: DiagnosedIncident, world: World) -> bool:
     """Return whether the incident correctly reports PD's own eviction of a slow store, which was not injected."""
-    held = world.stores.get(world.pd.schedule.slow_hold.store or 0)
-    return held is not None and (diagnosed_incident.diagnosis.fault, diagnosed_incident.diagnosis.component) == (
-        FaultWord.EVICTION,
-        held.name,
-    )
+    evicted_store = world.stores.get(world.pd.schedule.slow_hold.store or 0)
+    if evicted_store is None:
+        return False
+    diagnosis = diagnosed_incident.diagnosis
+    return diagnosis.fault == FaultWord.EVICTION and diagnosis.component == evicted_store.name
 
 
-def _build_bundle(watch: DiagnosisPipeline, fault_t: float, baseline_history: BaselineHistory) -> Bundle | None:
-    diagnosed = next((j for j in watch.diagnosed if j.incident.opened >= fault_t - 0.5), None)
-    return build_bundle(diagnosed.incident, watch.cluster, calm=baseline_history) if diagnosed else None
+def _find_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> DiagnosedIncident | None:
+    """Return the first incident that opened at or after the injection."""
+    for diagnosed in pipeline.diagnosed:
+        if diagnosed.incident.opened >= fault_t - MAX_EARLY_S:
+            return diagnosed
+    return None
 
 
-def _rank_first_incident(watch: DiagnosisPipeline, fault_t: float) -> tuple[tuple[str, str, float], ...]:
-    diagnosed = next((j for j in watch.diagnosed if j.incident.opened >= fault_t - 0.5), None)
+def _build_bundle(pipeline: DiagnosisPipeline, fault_t: float, baseline_history: BaselineHistory) -> Bundle | None:
+    diagnosed = _find_first_incident(pipeline, fault_t)
+    return build_bundle(diagnosed.incident, pipeline.cluster, calm=baseline_history) if diagnosed else None
+
+
+def _rank_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> Ranking:
+    diagnosed = _find_first_incident(pipeline, fault_t)
     return _list_hypotheses(diagnosed) if diagnosed else ()
 
 
-def _list_hypotheses(diagnosed_incident: DiagnosedIncident) -> tuple[tuple[str, str, float], ...]:
+def _list_hypotheses(diagnosed_incident: DiagnosedIncident) -> Ranking:
     return tuple((h.fault, h.component, h.confidence) for h in diagnosed_incident.diagnosis.hypotheses)
 
 
 def _build_incident(diagnosed_incident: DiagnosedIncident, fault_t: float) -> FlightIncident:
-    i = diagnosed_incident.incident
+    incident = diagnosed_incident.incident
+    ended = None if incident.ended is None else round(incident.ended - fault_t, 2)
+    detected = {source: round(t - fault_t, 2) for source, t in incident.find_detection_times().items()}
+    restarted = ""
+    if incident.restarted_before:
+        restarted = ",".join(sorted((*incident.restarted_before, *incident.components)))
     return FlightIncident(
-        opened=round(i.opened - fault_t, 2),
-        began=round(i.began - fault_t, 2),
-        ended=None if i.ended is None else round(i.ended - fault_t, 2),
-        detected={k: round(v - fault_t, 2) for k, v in i.find_detection_times().items()},
+        opened=round(incident.opened - fault_t, 2),
+        began=round(incident.began - fault_t, 2),
+        ended=ended,
+        detected=detected,
         severity=diagnosed_incident.diagnosis.severity,
         ranked=_list_hypotheses(diagnosed_incident),
-        rolled=",".join(sorted((*i.restarted_before, *i.components))) if i.restarted_before else "",
+        rolled=restarted,
     )

@@ -11,7 +11,7 @@ from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
 from console.util.structs import replace
 
-from .flight import FlightResult, ModeResult
+from .flight import FlightResult, ModeResult, Ranking
 
 MODEL_MODE = "data-plane, model"
 
@@ -58,18 +58,20 @@ async def _diagnose_flight(
     if flight.bundle is None or not view.incidents:
         return replace(flight, views={MODEL_MODE: view})
     usage.requests += 1
-    ranked: tuple[tuple[str, str, float], ...] = ((FaultWord.UNKNOWN, "", 0.0),)
+    ranked: Ranking = ((FaultWord.UNKNOWN, "", 0.0),)
     try:
         async for chunk in diagnostician.stream_diagnosis(flight.bundle, faults):
             if isinstance(chunk, TokenUsage):
                 usage.tokens_in = usage.tokens_in + chunk.tokens_in
                 usage.tokens_out = usage.tokens_out + chunk.tokens_out
             elif isinstance(chunk, DiagnosisAnswer):
-                d = chunk.diagnosis
-                rest = tuple((h.fault, h.component, h.confidence) for h in d.hypotheses)
-                ranked = ((d.fault, d.component, d.confidence), *rest)
-    except DiagnosisError as failed:
+                diagnosis = chunk.diagnosis
+                alternatives = tuple((h.fault, h.component, h.confidence) for h in diagnosis.hypotheses)
+                ranked = ((diagnosis.fault, diagnosis.component, diagnosis.confidence), *alternatives)
+    except DiagnosisError as error:
         usage.failures += 1
-        report(f"{flight.case.title}: {failed}")
-    seen = tuple(replace(s, ranked=ranked) if n == 0 else s for n, s in enumerate(view.incidents))
-    return replace(flight, views={MODEL_MODE: ModeResult(seen, ranked)})
+        report(f"{flight.case.title}: {error}")
+
+    first_incident, *later_incidents = view.incidents
+    incidents = (replace(first_incident, ranked=ranked), *later_incidents)
+    return replace(flight, views={MODEL_MODE: ModeResult(incidents, ranked)})

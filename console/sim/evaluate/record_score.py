@@ -42,11 +42,19 @@ FAULT_POINTS = 0.6
 SECOND_FAULT_POINTS = 0.4
 PASS_SCORE = 0.8  # minimum passing score
 CONFIDENT_FROM = 0.7  # a false incident costs 1 point above this confidence, and 0.5 otherwise
+_FALSE_INCIDENT_FIELDS = ("fault", "component", "began_s", "over_s", "confidence", "severity")
 # Faults that stop or fully disconnect a process. All others count as gray failures.
 PLAIN_FAULTS = frozenset(
     (
-        *(FaultWord.KILL, FaultWord.STOP, FaultWord.PAUSE, FaultWord.RESTART, FaultWord.CRASH_LOOP, FaultWord.MEMORY),
-        *(FaultWord.PARTITION, FaultWord.QUORUM_LOSS, FaultWord.CLIENT_PAUSED),
+        FaultWord.KILL,
+        FaultWord.STOP,
+        FaultWord.PAUSE,
+        FaultWord.RESTART,
+        FaultWord.CRASH_LOOP,
+        FaultWord.MEMORY,
+        FaultWord.PARTITION,
+        FaultWord.QUORUM_LOSS,
+        FaultWord.CLIENT_PAUSED,
     )
 )
 
@@ -78,8 +86,8 @@ class ExpectedFault(Struct, frozen=True):
         The incident must be detected after the fault starts, and must begin during the fault or shortly after it. An
         incident's start time is only an estimate, accurate to half a heartbeat period.
         """
-        first = min(incident["detected_s"].values(), default=incident["began_s"])
-        return self.began - EARLY_S <= float(first) and float(incident["began_s"]) <= self.until + LATE_S
+        detected_s = _get_detection_time(incident)
+        return self.began - EARLY_S <= float(detected_s) and float(incident["began_s"]) <= self.until + LATE_S
 
 
 class RecordExpectation(Struct, frozen=True):
@@ -123,7 +131,17 @@ class RecordScore(Struct, frozen=True):
     @property
     def penalty(self) -> float:
         """The points deducted for false incidents."""
-        return sum(1.0 if i["confidence"] > CONFIDENT_FROM else 0.5 for i in self.false_incidents)
+        return sum(_get_penalty(incident) for incident in self.false_incidents)
+
+
+def _get_penalty(false_incident: Mapping[str, Any]) -> float:
+    return 1.0 if false_incident["confidence"] > CONFIDENT_FROM else 0.5
+
+
+def _get_detection_time(incident: Mapping[str, Any]) -> float:
+    """Return when the first source detected the incident, or its start time if no source is listed."""
+    detected_s: float = min(incident["detected_s"].values(), default=incident["began_s"])
+    return detected_s
 
 
 def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
@@ -144,15 +162,15 @@ def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
 def _parse_expectation(path: Path, name: str, table: Any) -> RecordExpectation:
     if not isinstance(table, Mapping) or set(table) - {"must", "may"}:
         raise ExpectationError(f"{path}: [{name!r}] accepts only the lists `must` and `may`")
-    listed = {key: table.get(key, []) for key in ("must", "may")}
-    found = {key: tuple(_parse_fault(path, name, e) for e in rows) for key, rows in listed.items()}
-    return RecordExpectation(found["must"], found["may"])
+    must = tuple(_parse_fault(path, name, entry) for entry in table.get("must", []))
+    may = tuple(_parse_fault(path, name, entry) for entry in table.get("may", []))
+    return RecordExpectation(must, may)
 
 
 def _parse_fault(path: Path, name: str, entry: Any) -> ExpectedFault:
     try:
         fault = entry.get("fault", ())
-        faults = (fault,) if isinstance(fault, str) else tuple(str(f) for f in fault)
+        faults = (fault,) if isinstance(fault, str) else tuple(map(str, fault))
         expected = ExpectedFault(faults, str(entry["component"]), float(entry["from"]), float(entry["until"]))
         return replace(expected, why=str(entry.get("why", expected.why)))
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -171,24 +189,41 @@ def build_expectation(
     Args:
         end: The end time of the recording.
     """
-    acts = [
-        ExpectedFault((d.fault,) if d.fault else (), d.target or "", d.began, end if d.ended is None else d.ended)
-        for d in injections
-    ]
+    injected_faults = []
+    for injection in injections:
+        faults = (injection.fault,) if injection.fault else ()
+        until = end if injection.ended is None else injection.ended
+        injected_faults.append(ExpectedFault(faults, injection.target or "", injection.began, until))
+
     if table is None:
-        named = [a for a in acts if a.faults and a.component]
-        unseen = (replace(a, why="usually invisible") for a in named if is_usually_invisible(a.faults[0]))
-        table = RecordExpectation(tuple(a for a in named if not is_usually_invisible(a.faults[0])), tuple(unseen))
+        table = _derive_expectation(injected_faults)
+
     listed = (*table.must, *table.may)
-    unlisted = (a for a in acts if not any(_is_same_act(e, a) for e in listed))
-    return replace(table, unlisted=tuple(replace(a, why="injected, and not in expected.toml") for a in unlisted))
+    unlisted = []
+    for injected in injected_faults:
+        if not any(_matches_injection(expected, injected) for expected in listed):
+            unlisted.append(replace(injected, why="injected, and not in expected.toml"))
+    return replace(table, unlisted=tuple(unlisted))
 
 
-def _is_same_act(expected_fault: ExpectedFault, act: ExpectedFault) -> bool:
-    is_there = (
-        not act.component or expected_fault.component == "pd" or act.component in expected_fault.component.split(",")
+def _derive_expectation(injected_faults: Sequence[ExpectedFault]) -> RecordExpectation:
+    must = []
+    may = []
+    for injected in injected_faults:
+        if not injected.faults or not injected.component:
+            continue
+        if is_usually_invisible(injected.faults[0]):
+            may.append(replace(injected, why="usually invisible"))
+        else:
+            must.append(injected)
+    return RecordExpectation(tuple(must), tuple(may))
+
+
+def _matches_injection(expected: ExpectedFault, injected: ExpectedFault) -> bool:
+    matches_component = (
+        not injected.component or expected.component == "pd" or injected.component in expected.component.split(",")
     )
-    return is_there and expected_fault.began - LATE_S <= act.began <= expected_fault.until
+    return matches_component and expected.began - LATE_S <= injected.began <= expected.until
 
 
 def score_record(
@@ -199,14 +234,22 @@ def score_record(
     An incident that diagnoses one fault correctly cannot also be matched to a later fault.
     """
     marks = []
-    left = list(incidents)
+    unmatched = list(incidents)
     for expected_fault in reading.must:
-        best = _find_answer(expected_fault, left)
-        marks.append(_mark_fault(expected_fault, best))
-        left = [i for i in left if i is not best or not (marks[-1].component_right and marks[-1].fault_right)]
-    explained = (*reading.must, *reading.may)
-    false = tuple(i for i in incidents if i["severity"] != "info" and not any(_is_explanation(e, i) for e in explained))
-    return RecordScore(name, seconds, tuple(marks), false, (*(e for e in reading.may if e.faults), *reading.unlisted))
+        best = _find_best_incident(expected_fault, unmatched)
+        mark = _mark_fault(expected_fault, best)
+        marks.append(mark)
+        if mark.component_right and mark.fault_right:
+            unmatched = [incident for incident in unmatched if incident is not best]
+
+    known_faults = (*reading.must, *reading.may)
+    false_incidents = []
+    for incident in incidents:
+        if incident["severity"] != "info" and not any(_is_explanation(fault, incident) for fault in known_faults):
+            false_incidents.append(incident)
+
+    optional_faults = [fault for fault in reading.may if fault.faults]
+    return RecordScore(name, seconds, tuple(marks), tuple(false_incidents), (*optional_faults, *reading.unlisted))
 
 
 def _is_explanation(expected_fault: ExpectedFault, incident: Mapping[str, Any]) -> bool:
@@ -214,25 +257,31 @@ def _is_explanation(expected_fault: ExpectedFault, incident: Mapping[str, Any]) 
 
     A side effect on another component that is reported as a separate fault counts as a false incident.
     """
-    places = set(str(incident["component"]).split(","))
-    wanted = set(expected_fault.component.split(","))
-    return expected_fault.can_have_caused(incident) and (bool(places & wanted) or {"cluster"} in (places, wanted))
+    diagnosed = set(str(incident["component"]).split(","))
+    expected = set(expected_fault.component.split(","))
+    is_cluster_wide = diagnosed == {"cluster"} or expected == {"cluster"}
+    matches_component = is_cluster_wide or bool(diagnosed & expected)
+    return expected_fault.can_have_caused(incident) and matches_component
 
 
-def _find_answer(expected_fault: ExpectedFault, incidents: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | None:
-    return max(
-        (i for i in incidents if expected_fault.can_have_caused(i)),
-        key=lambda i: (
-            _is_component_right(expected_fault, i),
-            _is_fault_right(expected_fault, i["fault"]),
-            -i["began_s"],
-        ),
-        default=None,
-    )
+def _find_best_incident(
+    expected_fault: ExpectedFault, incidents: Sequence[Mapping[str, Any]]
+) -> Mapping[str, Any] | None:
+    """Return the best match: prefer the correct component, then the correct fault type, then the earliest start."""
+
+    def rank(incident: Mapping[str, Any]) -> tuple[bool, bool, float]:
+        return (
+            _is_component_right(expected_fault, incident),
+            _is_fault_right(expected_fault, incident["fault"]),
+            -incident["began_s"],
+        )
+
+    candidates = (incident for incident in incidents if expected_fault.can_have_caused(incident))
+    return max(candidates, key=rank, default=None)
 
 
-def _mark_fault(expected_fault: ExpectedFault, best_answer: Mapping[str, Any] | None) -> FaultMark:
-    if best_answer is None:
+def _mark_fault(expected_fault: ExpectedFault, incident: Mapping[str, Any] | None) -> FaultMark:
+    if incident is None:
         return FaultMark(
             expected=expected_fault,
             answer="",
@@ -241,15 +290,15 @@ def _mark_fault(expected_fault: ExpectedFault, best_answer: Mapping[str, Any] | 
             second_fault_right=False,
             detect_s=None,
         )
-    first = min(best_answer["detected_s"].values(), default=best_answer["began_s"])
-    second = [h["fault"] for h in best_answer["hypotheses"][:2]]
+    detected_s = _get_detection_time(incident)
+    top_two_faults = [hypothesis["fault"] for hypothesis in incident["hypotheses"][:2]]
     return FaultMark(
         expected=expected_fault,
-        answer=f"{best_answer['fault']} {best_answer['component']} ({best_answer['confidence']:.2f})",
-        component_right=_is_component_right(expected_fault, best_answer),
-        fault_right=_is_fault_right(expected_fault, best_answer["fault"]),
-        second_fault_right=any(_is_fault_right(expected_fault, f) for f in second),
-        detect_s=round(max(0.0, first - expected_fault.began), 2),
+        answer=f"{incident['fault']} {incident['component']} ({incident['confidence']:.2f})",
+        component_right=_is_component_right(expected_fault, incident),
+        fault_right=_is_fault_right(expected_fault, incident["fault"]),
+        second_fault_right=any(_is_fault_right(expected_fault, fault) for fault in top_two_faults),
+        detect_s=round(max(0.0, detected_s - expected_fault.began), 2),
     )
 
 
@@ -258,16 +307,20 @@ def _is_component_right(expected_fault: ExpectedFault, incident: Mapping[str, An
 
     A rolling restart has several targets, and the incident for the last one lists the earlier ones.
     """
-    rolled = {incident["component"], *incident.get("restarted_before", ())}
-    return incident["component"] == expected_fault.component or (
-        len(rolled) > 1 and set(expected_fault.component.split(",")) <= rolled
-    )
+    restarted = {incident["component"], *incident.get("restarted_before", ())}
+    if incident["component"] == expected_fault.component:
+        return True
+    return len(restarted) > 1 and set(expected_fault.component.split(",")) <= restarted
 
 
 def _is_fault_right(expected_fault: ExpectedFault, fault: str) -> bool:
-    is_rolling = FaultWord.PLANNED in expected_fault.faults and "," in expected_fault.component  # a rolling restart
-    words = (*expected_fault.faults, FaultWord.ROLLING_RESTART) if is_rolling else expected_fault.faults
-    return not words or any(is_correct_diagnosis(fault, word) for word in words)
+    accepted = expected_fault.faults
+    if not accepted:
+        return True
+    is_rolling_restart = FaultWord.PLANNED in accepted and "," in expected_fault.component
+    if is_rolling_restart:
+        accepted = (*accepted, FaultWord.ROLLING_RESTART)
+    return any(is_correct_diagnosis(fault, accepted_fault) for accepted_fault in accepted)
 
 
 def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
@@ -275,21 +328,27 @@ def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
 
     `score` is the points earned minus the false-incident penalties, as a fraction of the maximum. It is never negative.
     """
-    marks = [m for r in records for m in r.marks]
-    grey = [m for m in marks if not m.expected.plain]
-    plain = [m for m in marks if m.expected.plain]
-    false = [i for r in records for i in r.false_incidents]
-    hours = sum(r.seconds for r in records) / 3600
-    won = sum(m.points for m in marks) - sum(r.penalty for r in records)
+    marks: list[FaultMark] = []
+    false_incidents: list[Mapping[str, Any]] = []
+    excluded_by_reason = Counter[str]()
+    for record in records:
+        marks += record.marks
+        false_incidents += record.false_incidents
+        excluded_by_reason.update(fault.why for fault in record.left_out)
+
+    hours = sum(record.seconds for record in records) / 3600
+    points = sum(mark.points for mark in marks) - sum(record.penalty for record in records)
+    score = points / len(marks) if marks else 1.0 + points  # without faults, only the penalties count
+    false_per_hour = round(len(false_incidents) / hours, 2) if hours else None
     return {
-        "score": round(max(0.0, won / len(marks)) if marks else max(0.0, 1.0 + won), 3),
+        "score": round(max(0.0, score), 3),
         "hours": round(hours, 2),
-        "plain": _calculate_shares(plain),
-        "grey": _calculate_shares(grey),
-        "left_out": dict(Counter(e.why for r in records for e in r.left_out)),
-        "false": len(false),
-        "false_sure": sum(i["confidence"] > CONFIDENT_FROM for i in false),
-        "false_per_hour": round(len(false) / hours, 2) if hours else None,
+        "plain": _calculate_shares([mark for mark in marks if mark.expected.plain]),
+        "grey": _calculate_shares([mark for mark in marks if not mark.expected.plain]),
+        "left_out": dict(excluded_by_reason),
+        "false": len(false_incidents),
+        "false_sure": sum(incident["confidence"] > CONFIDENT_FROM for incident in false_incidents),
+        "false_per_hour": false_per_hour,
     }
 
 
@@ -298,38 +357,37 @@ def _calculate_shares(marks: Sequence[FaultMark]) -> RecordShares:
         return {"n": 0}
     n = len(marks)
     times = sorted(m.detect_s for m in marks if m.detect_s is not None)
+    median_s = times[len(times) // 2] if times else None
     return {
         "n": n,
         "component": round(sum(m.component_right for m in marks) / n, 3),
         "kind": round(sum(m.fault_right for m in marks) / n, 3),
         "kind_of_two": round(sum(m.second_fault_right for m in marks) / n, 3),
         "both": round(sum(m.fault_right and m.component_right for m in marks) / n, 3),
-        "detect_median_s": times[len(times) // 2] if times else None,
+        "detect_median_s": median_s,
     }
 
 
 def to_json(record: RecordScore) -> dict[str, Any]:
     """Return a recording's scored faults and false incidents as a JSON-serializable dict."""
-    return {
-        "file": record.name,
-        "marks": [
-            {
-                "expected": " or ".join(m.expected.faults) + f" {m.expected.component}",
-                "at_s": m.expected.began,
-                "said": m.answer or "nothing",
-                "points": round(m.points, 2),
-                "detect_s": m.detect_s,
-            }
-            for m in record.marks
-        ],
-        "left_out": [
-            {"injected": " ".join((*e.faults, e.component)), "at_s": e.began, "why": e.why} for e in record.left_out
-        ],
-        "false": [
-            {k: i[k] for k in ("fault", "component", "began_s", "over_s", "confidence", "severity")}
-            for i in record.false_incidents
-        ],
-    }
+    marks = [
+        {
+            "expected": " or ".join(mark.expected.faults) + f" {mark.expected.component}",
+            "at_s": mark.expected.began,
+            "said": mark.answer or "nothing",
+            "points": round(mark.points, 2),
+            "detect_s": mark.detect_s,
+        }
+        for mark in record.marks
+    ]
+    excluded = [
+        {"injected": " ".join((*fault.faults, fault.component)), "at_s": fault.began, "why": fault.why}
+        for fault in record.left_out
+    ]
+    false_incidents = []
+    for incident in record.false_incidents:
+        false_incidents.append({field: incident[field] for field in _FALSE_INCIDENT_FIELDS})
+    return {"file": record.name, "marks": marks, "left_out": excluded, "false": false_incidents}
 
 
 def format_result(result: Mapping[str, RecordsResult]) -> str:
@@ -340,26 +398,31 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
             f"{mode}: score {totals['score']:.2f} over {len(totals['records'])} recordings, {totals['hours']}h"
         )
         for family in ("plain", "grey"):
-            shares = totals[family]
-            if shares["n"]:
-                reported = ", ".join(
-                    f"{k.replace('_', ' ')} {shares[k]:.0%}" for k in ("component", "kind", "kind_of_two")
-                )
-                lines.append(
-                    f"  {family}: {shares['n']}, {reported}, detected after {shares['detect_median_s']}s (median)"
-                )
+            if totals[family]["n"]:
+                lines.append(f"  {family}: {_format_shares(totals[family])}")
         lines.append(
             f"  false incidents: {totals['false']}, {totals['false_sure']} of them "
             f"with a confidence above {CONFIDENT_FROM}"
         )
         lines.append(f"  injected faults excluded: {format_left_out(totals['left_out'])}")
         for record in totals["records"]:
-            lines += [
-                f"    {record['file']} {m['at_s']:.0f}s: {m['expected']}, diagnosed {m['said']}"
-                for m in record["marks"]
-                if m["points"] < 1
-            ]
-            for i in record["false"]:
-                message = f"{i['fault']} {i['component']} ({i['confidence']:.2f})"
-                lines.append(f"    {record['file']} {i['began_s']:.0f}s: false {message}")
+            lines += _format_mistakes(record)
     return "\n".join(lines)
+
+
+def _format_shares(shares: RecordShares) -> str:
+    return (
+        f"{shares['n']}, component {shares['component']:.0%}, kind {shares['kind']:.0%}, "
+        f"kind of two {shares['kind_of_two']:.0%}, detected after {shares['detect_median_s']}s (median)"
+    )
+
+
+def _format_mistakes(record: Mapping[str, Any]) -> list[str]:
+    lines = []
+    for mark in record["marks"]:
+        if mark["points"] < 1:
+            lines.append(f"    {record['file']} {mark['at_s']:.0f}s: {mark['expected']}, diagnosed {mark['said']}")
+    for incident in record["false"]:
+        diagnosis = f"{incident['fault']} {incident['component']} ({incident['confidence']:.2f})"
+        lines.append(f"    {record['file']} {incident['began_s']:.0f}s: false {diagnosis}")
+    return lines

@@ -25,7 +25,7 @@ from .figures import (
     TimeFigures,
     VantageFigures,
 )
-from .flight import FlightIncident, FlightResult
+from .flight import MAX_EARLY_S, FlightIncident, FlightResult, Ranking
 
 MAX_STEPS = 50
 FOLD_COUNT = 5
@@ -37,58 +37,84 @@ EvaluatedAnswer = tuple[float, bool]  # (confidence, is correct)
 
 def fit_line(answers: Sequence[EvaluatedAnswer]) -> Platt:
     """Fit Platt scaling by maximum likelihood, using Newton's method with step halving."""
-    right = sum(ok for _, ok in answers)
-    targets = {True: (right + 1) / (right + 2), False: 1 / (len(answers) - right + 2)}
-    points = [(calculate_log_odds(p), targets[ok]) for p, ok in answers]
-    a = 1.0
-    b = 0.0
+    correct_count = sum(is_correct for _, is_correct in answers)
+    wrong_count = len(answers) - correct_count
+    smoothed_targets = {True: (correct_count + 1) / (correct_count + 2), False: 1 / (wrong_count + 2)}
+    points = [(calculate_log_odds(confidence), smoothed_targets[is_correct]) for confidence, is_correct in answers]
+
+    slope = 1.0
+    intercept = 0.0
     for _ in range(MAX_STEPS):
-        ga = gb = haa = hab = hbb = 1e-9
-        for x, y in points:
-            p = (1 + math.tanh((a * x + b) / 2)) / 2
-            w = p * (1 - p)
-            ga = ga + (p - y) * x
-            gb = gb + (p - y)
-            haa = haa + w * x * x
-            hab = hab + w * x
-            hbb = hbb + w
-        det = haa * hbb - hab * hab
-        if abs(det) < 1e-12:
+        step = _calculate_newton_step(points, slope, intercept)
+        if step is None:
             break
-        da = (hbb * ga - hab * gb) / det
-        db = (haa * gb - hab * ga) / det
-        before = _calculate_loss(points, a, b)
-        while abs(da) + abs(db) >= MIN_STEP and _calculate_loss(points, a - da, b - db) > before:
-            da = da / 2
-            db = db / 2
-        if abs(da) + abs(db) < MIN_STEP:
+        slope_step, intercept_step = step
+
+        # Halve the step until it no longer increases the loss.
+        loss = _calculate_loss(points, slope, intercept)
+        while (
+            abs(slope_step) + abs(intercept_step) >= MIN_STEP
+            and _calculate_loss(points, slope - slope_step, intercept - intercept_step) > loss
+        ):
+            slope_step /= 2
+            intercept_step /= 2
+        if abs(slope_step) + abs(intercept_step) < MIN_STEP:
             break
-        a = a - da
-        b = b - db
-    return Platt(a, b)
+
+        slope -= slope_step
+        intercept -= intercept_step
+    return Platt(slope, intercept)
 
 
-def _calculate_loss(points: Sequence[tuple[float, float]], a: float, b: float) -> float:
-    """Return the negative log-likelihood for slope `a` and intercept `b`."""
-    lines = ((a * x + b, y) for x, y in points)
-    return sum(max(z, 0.0) + math.log1p(math.exp(-abs(z))) - y * z for z, y in lines)
+def _calculate_newton_step(
+    points: Sequence[tuple[float, float]], slope: float, intercept: float
+) -> tuple[float, float] | None:
+    """Return the amounts to subtract from the slope and the intercept, or None if the Hessian is singular."""
+    slope_gradient = intercept_gradient = 1e-9
+    slope_hessian = mixed_hessian = intercept_hessian = 1e-9
+    for log_odds, target in points:
+        predicted = (1 + math.tanh((slope * log_odds + intercept) / 2)) / 2  # a sigmoid that cannot overflow
+        weight = predicted * (1 - predicted)
+        slope_gradient += (predicted - target) * log_odds
+        intercept_gradient += predicted - target
+        slope_hessian += weight * log_odds * log_odds
+        mixed_hessian += weight * log_odds
+        intercept_hessian += weight
+
+    determinant = slope_hessian * intercept_hessian - mixed_hessian * mixed_hessian
+    if abs(determinant) < 1e-12:
+        return None
+    slope_step = (intercept_hessian * slope_gradient - mixed_hessian * intercept_gradient) / determinant
+    intercept_step = (slope_hessian * intercept_gradient - mixed_hessian * slope_gradient) / determinant
+    return slope_step, intercept_step
+
+
+def _calculate_loss(points: Sequence[tuple[float, float]], slope: float, intercept: float) -> float:
+    """Return the negative log-likelihood of the (log odds, target) points."""
+    losses = []
+    for log_odds, target in points:
+        z = slope * log_odds + intercept
+        softplus = max(z, 0.0) + math.log1p(math.exp(-abs(z)))  # log(1 + e^z) without overflow
+        losses.append(softplus - target * z)
+    return sum(losses)
 
 
 def calculate_brier(answers: Sequence[EvaluatedAnswer]) -> float:
     """Return the Brier score: the mean squared difference between confidence and outcome."""
-    return sum((p - ok) ** 2 for p, ok in answers) / len(answers)
+    return sum((confidence - is_correct) ** 2 for confidence, is_correct in answers) / len(answers)
 
 
 def cross_validate(answers: Sequence[EvaluatedAnswer]) -> float:
     """Return the Brier score after Platt scaling, using five-fold cross-validation."""
     corrected: list[EvaluatedAnswer] = []
     for fold in range(FOLD_COUNT):
-        line = fit_line([a for i, a in enumerate(answers) if i % FOLD_COUNT != fold])
-        corrected += [(line(p), ok) for i, (p, ok) in enumerate(answers) if i % FOLD_COUNT == fold]
+        training_set = [answer for index, answer in enumerate(answers) if index % FOLD_COUNT != fold]
+        test_set = answers[fold::FOLD_COUNT]
+        calibrate = fit_line(training_set)
+        corrected += [(calibrate(confidence), is_correct) for confidence, is_correct in test_set]
     return calculate_brier(corrected)
 
 
-MAX_EARLY_S = 0.5  # an incident opened more than this before the injection is a false alarm
 AFTERMATH_S = 10.0  # an alarm up to this long after the revert is still attributed to the fault
 DAY_S = 86_400.0
 RELIABILITY_BINS = 5
@@ -103,27 +129,29 @@ class FlightScore(Struct, frozen=True):
     load: str
     seed: int
     control: bool
-    wanted: tuple[str, ...]
+    wanted: tuple[str, ...]  # fault types that count as correct
     component: str
     detected: float | None
     per_vantage: dict[str, float]
     onset_error: float | None
-    said: str
+    said: str  # the diagnosed fault type; empty if none
     said_component: str
     confidence: float
     fault_top1: bool
     fault_top3: bool
     component_top1: bool
-    live_right: bool
+    live_right: bool  # the diagnosis was correct just before the revert
     false_alarms: int  # alarms that should not have been raised
-    needless: tuple[str, ...]
+    needless: tuple[str, ...]  # a description of each false alarm
     simulated_s: float
     busy: bool = False
 
     @property
     def faulty(self) -> bool:
         """Whether the run has a fault to diagnose. An undetected fault that is usually invisible does not count."""
-        return bool(self.wanted) and not (self.detected is None and all(is_usually_invisible(w) for w in self.wanted))
+        if not self.wanted:
+            return False
+        return self.detected is not None or not all(is_usually_invisible(fault) for fault in self.wanted)
 
     @property
     def right(self) -> bool:
@@ -135,21 +163,31 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     """Score one run in one mode."""
     case = flight.case
     view = flight.views[mode]
-    wanted = case.faults + (case.data_plane if mode == "data-plane" and case.faults else ())
-    during_fault = [s for s in view.incidents if -MAX_EARLY_S <= s.opened <= case.lasts_s + AFTERMATH_S]
-    correct_components = (flight.target, *case.elsewhere)
-    if any(s.rolled == flight.target for s in view.incidents):  # each step of a rolling restart has an incident
-        correct_components += tuple(flight.target.split(","))
-    # An `info` incident (busy host, planned operation) counts as the diagnosis only if there was no alarm.
-    alarms = [snapshot for snapshot in during_fault if snapshot.alarm]
-    first_alarm = next(iter(alarms or during_fault), None)
-    incident = first_alarm if wanted else None
-    others = [s for s in view.incidents if s is not incident and s.alarm]
+    accepted_faults = case.faults
+    if mode == "data-plane" and case.faults:
+        accepted_faults += case.data_plane
+    accepted_components = (flight.target, *case.elsewhere)
+    if any(step.rolled == flight.target for step in view.incidents):  # each step of a rolling restart has an incident
+        accepted_components += tuple(flight.target.split(","))
+
+    incident = _find_fault_incident(view.incidents, case.lasts_s) if accepted_faults else None
+    false_alarms = [other for other in view.incidents if other is not incident and other.alarm]
     if incident is not None and case.control and incident.alarm:
-        others.append(incident)
-    ranked = incident.ranked if incident else ()
-    answer = ranked[0] if ranked else ("", "", 0.0)
-    live = view.live_ranked[0] if view.live_ranked else ("", "", 0.0)
+        false_alarms.append(incident)
+
+    ranked: Ranking = ()
+    detected = None
+    onset_error = None
+    detected_by_source = {}
+    if incident is not None:
+        ranked = incident.ranked
+        detected = incident.opened
+        onset_error = incident.began
+        # Ignore sources that detected something only after the revert, because they saw the recovery.
+        detected_by_source = {source: t for source, t in incident.detected.items() if t <= case.lasts_s}
+
+    fault, component, confidence = _get_top_hypothesis(ranked)
+    live_fault, live_component, _ = _get_top_hypothesis(view.live_ranked)
     return FlightScore(
         name=case.name,
         family=case.family,
@@ -157,24 +195,39 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
         load=case.load,
         seed=case.seed,
         control=case.control,
-        wanted=wanted,
+        wanted=accepted_faults,
         component=flight.target,
-        detected=incident.opened if incident else None,
-        # Ignore sources that detected something only after the revert, because they saw the recovery.
-        per_vantage={k: v for k, v in incident.detected.items() if v <= case.lasts_s} if incident else {},
-        onset_error=incident.began if incident else None,
-        said=answer[0],
-        said_component=answer[1],
-        confidence=answer[2],
-        fault_top1=_is_correct_fault(answer[0], wanted),
-        fault_top3=any(_is_correct_fault(f, wanted) for f, _, _ in ranked[:3]),
-        component_top1=bool(ranked) and answer[1] in correct_components,
-        live_right=_is_correct_fault(live[0], wanted) and live[1] in correct_components,
-        false_alarms=len(others),
-        needless=tuple(_describe_false_alarm(s) for s in others),
+        detected=detected,
+        per_vantage=detected_by_source,
+        onset_error=onset_error,
+        said=fault,
+        said_component=component,
+        confidence=confidence,
+        fault_top1=_is_correct_fault(fault, accepted_faults),
+        fault_top3=any(_is_correct_fault(candidate, accepted_faults) for candidate, _, _ in ranked[:3]),
+        component_top1=bool(ranked) and component in accepted_components,
+        live_right=_is_correct_fault(live_fault, accepted_faults) and live_component in accepted_components,
+        false_alarms=len(false_alarms),
+        needless=tuple(_describe_false_alarm(alarm) for alarm in false_alarms),
         simulated_s=flight.simulated_s,
         busy=case.busy,
     )
+
+
+def _find_fault_incident(incidents: Sequence[FlightIncident], lasts_s: float) -> FlightIncident | None:
+    """Return the incident that counts as the diagnosis of the injected fault.
+
+    This is the first alarm. An `info` incident (busy host, planned operation) counts only if there was no alarm.
+    """
+    during_fault = [incident for incident in incidents if -MAX_EARLY_S <= incident.opened <= lasts_s + AFTERMATH_S]
+    for incident in during_fault:
+        if incident.alarm:
+            return incident
+    return during_fault[0] if during_fault else None
+
+
+def _get_top_hypothesis(ranked: Ranking) -> tuple[str, str, float]:
+    return ranked[0] if ranked else ("", "", 0.0)
 
 
 def _is_correct_fault(answer: str, accepted_words: Iterable[str]) -> bool:
@@ -194,21 +247,28 @@ def summarize_flights(rows: Sequence[FlightScore]) -> ModeFigures:
     faulty = [r for r in rows if r.faulty]
     expected = [r for r in faulty if not r.control]
     detected = [r for r in expected if r.detected is not None]
-    alarms = sum(r.false_alarms for r in rows)
+    false_alarms = sum(r.false_alarms for r in rows)
+
     quiet = [r for r in rows if not r.faulty]
-    days = sum(r.simulated_s for r in quiet) / DAY_S
-    in_quiet = sum(r.false_alarms for r in quiet)
+    quiet_days = sum(r.simulated_s for r in quiet) / DAY_S
+    quiet_alarms = sum(r.false_alarms for r in quiet)
+    alarms_per_day = None
+    alarms_per_day_upper_95 = None
+    if quiet_days != 0:
+        alarms_per_day = round(quiet_alarms / quiet_days, 2)
+        alarms_per_day_upper_95 = round(calculate_poisson_bound(quiet_alarms) / quiet_days, 1)
+
     return {
         "flights": len(rows),
         "controls": sum(r.control for r in rows),
-        "left_out": {"usually invisible, and not detected": sum(bool(r.wanted) and not r.faulty for r in rows)},
-        "precision": _calculate_share(len(detected), len(detected) + alarms),
+        "left_out": {"usually invisible, and not detected": sum(bool(r.wanted) for r in quiet)},
+        "precision": _calculate_share(len(detected), len(detected) + false_alarms),
         "recall": _calculate_share(len(detected), len(expected)),
-        "false_alarms": alarms,
-        "false_alarms_in_controls": in_quiet,
-        "quiet_days": round(days, 3),
-        "false_alarms_per_day": None if days == 0 else round(in_quiet / days, 2),
-        "false_alarms_per_day_upper_95": None if days == 0 else round(calculate_poisson_bound(in_quiet) / days, 1),
+        "false_alarms": false_alarms,
+        "false_alarms_in_controls": quiet_alarms,
+        "quiet_days": round(quiet_days, 3),
+        "false_alarms_per_day": alarms_per_day,
+        "false_alarms_per_day_upper_95": alarms_per_day_upper_95,
         "fault_top1": _calculate_true_share(r.fault_top1 for r in faulty),
         "fault_top3": _calculate_true_share(r.fault_top3 for r in faulty),
         "component_top1": _calculate_true_share(r.component_top1 for r in faulty),
@@ -226,21 +286,23 @@ def summarize_flights(rows: Sequence[FlightScore]) -> ModeFigures:
 
 
 def _summarize_times(rows: Sequence[FlightScore]) -> dict[str, TimeFigures]:
-    families = sorted({r.family for r in rows})
-    out = {"all": _summarize_values([math.inf if r.detected is None else r.detected for r in rows])}
-    for family in families:
-        out[family] = _summarize_values(
-            [math.inf if r.detected is None else r.detected for r in rows if r.family == family]
-        )
-    return out
+    summaries = {"all": _summarize_detection_times(row.detected for row in rows)}
+    for family in sorted({row.family for row in rows}):
+        summaries[family] = _summarize_detection_times(row.detected for row in rows if row.family == family)
+    return summaries
 
 
 def _summarize_vantages(rows: Sequence[FlightScore]) -> dict[str, VantageFigures]:
-    out: dict[str, VantageFigures] = {}
+    summaries: dict[str, VantageFigures] = {}
     for vantage in Vantage:
-        seen = [r.per_vantage[vantage] for r in rows if vantage in r.per_vantage]
-        out[vantage.value] = {**_summarize_values(seen), "saw": _calculate_share(len(seen), len(rows))}
-    return out
+        times = [row.per_vantage[vantage] for row in rows if vantage in row.per_vantage]
+        summaries[vantage.value] = {**_summarize_values(times), "saw": _calculate_share(len(times), len(rows))}
+    return summaries
+
+
+def _summarize_detection_times(times: Iterable[float | None]) -> TimeFigures:
+    """Summarize times to detect, where None is a missed detection."""
+    return _summarize_values([math.inf if seconds is None else seconds for seconds in times])
 
 
 def _summarize_values(values: Sequence[float]) -> TimeFigures:
@@ -249,13 +311,16 @@ def _summarize_values(values: Sequence[float]) -> TimeFigures:
         return {"n": 0, "median": None, "p95": None, "missed": 0}
     ordered = sorted(values)
     p95 = ordered[min(len(ordered) - 1, math.ceil(0.95 * len(ordered)) - 1)]
-    middle = median(ordered)
     return {
         "n": len(ordered),
-        "median": None if math.isinf(middle) else round(middle, 2),
-        "p95": None if math.isinf(p95) else round(p95, 2),
-        "missed": sum(math.isinf(v) for v in ordered),
+        "median": _round_if_finite(median(ordered)),
+        "p95": _round_if_finite(p95),
+        "missed": sum(math.isinf(value) for value in ordered),
     }
+
+
+def _round_if_finite(seconds: float) -> float | None:
+    return None if math.isinf(seconds) else round(seconds, 2)
 
 
 def _list_answers(rows: Sequence[FlightScore]) -> list[EvaluatedAnswer]:
@@ -273,39 +338,37 @@ def _fit_calibration(rows: Sequence[FlightScore]) -> Calibration | None:
     if len(answers) < MIN_ANSWERS:
         return None
     line = fit_line(answers)
-    better = cross_validate(answers)
-    return {"slope": round(line.slope, 2), "intercept": round(line.intercept, 2), "brier": round(better, 4)}
+    brier = cross_validate(answers)
+    return {"slope": round(line.slope, 2), "intercept": round(line.intercept, 2), "brier": round(brier, 4)}
 
 
 def _build_reliability(rows: Sequence[FlightScore]) -> list[ReliabilityBin]:
-    out: list[ReliabilityBin] = []
-    for n in range(RELIABILITY_BINS):
-        low = n / RELIABILITY_BINS
-        high = (n + 1) / RELIABILITY_BINS
-        inside = [
-            r
-            for r in rows
-            if r.detected is not None and low <= r.confidence and (r.confidence < high or n == RELIABILITY_BINS - 1)
-        ]
-        out.append(
-            {
-                "from": low,
-                "to": high,
-                "n": len(inside),
-                "said": None if not inside else round(sum(r.confidence for r in inside) / len(inside), 3),
-                "right": _calculate_true_share(r.right for r in inside),
-            }
-        )
-    return out
+    """Group the detected runs by confidence, and compare each bin's mean confidence with its accuracy."""
+    detected = [row for row in rows if row.detected is not None]
+    bins: list[ReliabilityBin] = []
+    for index in range(RELIABILITY_BINS):
+        low = index / RELIABILITY_BINS
+        high = (index + 1) / RELIABILITY_BINS
+        in_bin = [row for row in detected if row.confidence >= low]
+        if index < RELIABILITY_BINS - 1:  # the last bin includes a confidence of 1
+            in_bin = [row for row in in_bin if row.confidence < high]
+
+        mean_confidence = None
+        if in_bin:
+            mean_confidence = round(sum(row.confidence for row in in_bin) / len(in_bin), 3)
+        accuracy = _calculate_true_share(row.right for row in in_bin)
+        bins.append({"from": low, "to": high, "n": len(in_bin), "said": mean_confidence, "right": accuracy})
+    return bins
 
 
 def _count_answers(rows: Sequence[FlightScore]) -> dict[str, dict[str, int]]:
-    out: dict[str, Counter[str]] = {}
-    for r in rows:
-        out.setdefault(r.name, Counter())[
-            (r.said or "nothing") + ("" if r.component_top1 or not r.said else " elsewhere")
-        ] += 1
-    return {name: dict(counts.most_common()) for name, counts in sorted(out.items())}
+    counts_by_scenario: dict[str, Counter[str]] = {}
+    for row in rows:
+        label = row.said or "nothing"
+        suffix = " elsewhere" if row.said and not row.component_top1 else ""
+        counts = counts_by_scenario.setdefault(row.name, Counter())
+        counts[label + suffix] += 1
+    return {name: dict(counts.most_common()) for name, counts in sorted(counts_by_scenario.items())}
 
 
 def _calculate_share(part: int, total: int) -> float | None:
@@ -332,37 +395,57 @@ def calculate_poisson_bound(n: int) -> float:
     """Return the one-sided 95% upper bound for a Poisson mean after `n` events (3.0 for no events)."""
     low = 0.0
     high = 10.0 + 4.0 * n
-    for _ in range(60):
+    for _ in range(60):  # bisect for the mean at which `n` or fewer events have a probability of 5%
         mean = (low + high) / 2
-        below = (
-            sum(math.exp(-mean + k * math.log(mean) - math.lgamma(k + 1)) for k in range(n + 1)) if mean > 0 else 1.0
-        )
-        low, high = (mean, high) if below > 0.05 else (low, mean)
+        if _calculate_poisson_cdf(n, mean) > 0.05:
+            low = mean
+        else:
+            high = mean
     return high
+
+
+def _calculate_poisson_cdf(n: int, mean: float) -> float:
+    """Return the probability of `n` or fewer events."""
+    if mean <= 0:
+        return 1.0
+    return sum(math.exp(-mean + k * math.log(mean) - math.lgamma(k + 1)) for k in range(n + 1))
 
 
 def summarize_baselines(flights: Sequence[FlightResult]) -> dict[str, BaselineFigures]:
     """Calculate the metrics of each baseline method on the given runs."""
-    out: dict[str, BaselineFigures] = {}
-    if flights:
-        for name in flights[0].baselines:
-            faulty = [f for f in flights if f.case.faults]
-            guesses = [(f, f.baselines[name]) for f in faulty]
-            right = [(_is_correct_fault(g.fault, f.case.faults), g.component == f.target) for f, g in guesses]
-            expected = [f for f in faulty if not f.case.control]
-            quiet = [f for f in flights if not f.case.faults]
-            detected = [f for f in expected if f.baselines[name].alarm_s is not None]
-            alarms = sum(f.baselines[name].earlier_alarms for f in flights) + sum(
-                f.baselines[name].alarm_s is not None for f in quiet
-            )
-            out[name] = {
-                "recall": _calculate_share(len(detected), len(expected)),
-                "precision": _calculate_share(len(detected), len(detected) + alarms),
-                "fault_top1": _calculate_true_share(fault for fault, _ in right),
-                "component_top1": _calculate_true_share(component for _, component in right),
-                "both_top1": _calculate_true_share(fault and component for fault, component in right),
-                "time_to_detect_s": _summarize_values(
-                    [math.inf if (at := f.baselines[name].alarm_s) is None else at for f in expected]
-                ),
-            }
-    return out
+    if not flights:
+        return {}
+    return {name: _summarize_baseline(name, flights) for name in flights[0].baselines}
+
+
+def _summarize_baseline(name: str, flights: Sequence[FlightResult]) -> BaselineFigures:
+    false_alarms = 0
+    fault_results = []
+    component_results = []
+    both_results = []
+    detection_times = []
+    for flight in flights:
+        guess = flight.baselines[name]
+        false_alarms += guess.earlier_alarms
+        if not flight.case.faults:
+            if guess.alarm_s is not None:
+                false_alarms += 1
+            continue
+
+        is_fault_correct = _is_correct_fault(guess.fault, flight.case.faults)
+        is_component_correct = guess.component == flight.target
+        fault_results.append(is_fault_correct)
+        component_results.append(is_component_correct)
+        both_results.append(is_fault_correct and is_component_correct)
+        if not flight.case.control:
+            detection_times.append(guess.alarm_s)
+
+    detected_count = sum(seconds is not None for seconds in detection_times)
+    return {
+        "recall": _calculate_share(detected_count, len(detection_times)),
+        "precision": _calculate_share(detected_count, detected_count + false_alarms),
+        "fault_top1": _calculate_true_share(fault_results),
+        "component_top1": _calculate_true_share(component_results),
+        "both_top1": _calculate_true_share(both_results),
+        "time_to_detect_s": _summarize_detection_times(detection_times),
+    }

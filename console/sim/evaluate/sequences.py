@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import product
 from random import Random
 from statistics import fmean, median
 
@@ -47,7 +48,7 @@ FELT_SLOWDOWN = 2.0  # client impact threshold, as a multiple of baseline latenc
 _END_ACTS = ("crash", FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART)
 _OUTAGE_ACTS = (*_END_ACTS, FaultWord.PAUSE, FaultWord.PARTITION)
 _SETTING_ACTS = (FaultWord.EVICTION, FaultWord.STORE_LIMIT)
-_STATED_ACTS = (*_OUTAGE_ACTS, FaultWord.CPU, *_SETTING_ACTS)
+_STATED_ACTS = (*_OUTAGE_ACTS, FaultWord.CPU, *_SETTING_ACTS)  # explicit faults; all others are gray
 _CUT_ACTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ISOLATE_CLIENTS, FaultWord.FLAPPING)
 _SLOWDOWN_ACTS = (FaultWord.LATENCY, FaultWord.LOSS, FaultWord.BANDWIDTH, FaultWord.DISK_SLOW)
 _ALL_ACTS = (*_STATED_ACTS, *_CUT_ACTS, *_SLOWDOWN_ACTS, *LOAD_FAULTS)
@@ -74,8 +75,8 @@ class SequenceResult(Struct, frozen=True):
     """The score of one sequence."""
 
     seed: int
-    # Fault counts (`stated`, `stated_right`, `felt`, `felt_right`, `unfelt`, `unfelt_right`) and incident counts
-    # (`without_cause`, `renamed`).
+    # Fault counts: `stated` (explicit faults), `felt` (gray faults with client impact) and `unfelt` (without), each
+    # with a `_right` count of correct diagnoses. Incident counts: `without_cause` and `renamed` (diagnosis revised).
     counts: Counter[str]
     mistakes: tuple[str, ...]  # one description per mistake
     simulated_s: float
@@ -88,23 +89,29 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
     t = chance.uniform(*BEFORE_FAULT_S)
     while len(steps) < FAULTS_PER_SEQUENCE:
         act = chance.choice(_ALL_ACTS)
-        last = steps[-1].component if steps else ""
         if act in LOAD_FAULTS:
             allowed = [client]
         elif act in _OUTAGE_ACTS:
             allowed = [*stores, *members]
         else:
             allowed = list(stores)
-        name = last if last in allowed and chance.random() < SAME_COMPONENT_SHARE else chance.choice(allowed)
-        group = [SequenceStep(act, name, t, t + chance.uniform(*LASTS_S))]
+
+        previous_component = steps[-1].component if steps else ""
+        if previous_component in allowed and chance.random() < SAME_COMPONENT_SHARE:
+            component = previous_component
+        else:
+            component = chance.choice(allowed)
+
+        group = [SequenceStep(act, component, t, t + chance.uniform(*LASTS_S))]
         if chance.random() < PAIR_SHARE:
-            second = chance.choice(list(_list_partners(group[0], stores, members)))
+            second_act, second_component = chance.choice(list(_list_partners(group[0], stores, members)))
             began = t + chance.uniform(*PAIR_DELAYS_S)
-            group.append(SequenceStep(*second, began, began + chance.uniform(*LASTS_S)))
+            group.append(SequenceStep(second_act, second_component, began, began + chance.uniform(*LASTS_S)))
         steps += group
-        is_starting = any(step.act in _END_ACTS for step in group)
-        least_gap_s = START_S if is_starting else 0.0
-        t = max(step.until for step in group) + max(chance.uniform(*GAPS_S), least_gap_s)
+
+        starts_container = any(step.act in _END_ACTS for step in group)
+        min_gap_s = START_S if starts_container else 0.0
+        t = max(step.until for step in group) + max(chance.uniform(*GAPS_S), min_gap_s)
     return steps
 
 
@@ -113,33 +120,37 @@ def _list_partners(
 ) -> Iterator[tuple[str, str]]:
     """Yield the (fault, component) pairs that may overlap with `first_step`."""
     if first_step.component in members:
-        yield from ((act, name) for act in (*_OUTAGE_ACTS, *_SLOWDOWN_ACTS) for name in stores)
+        yield from product((*_OUTAGE_ACTS, *_SLOWDOWN_ACTS), stores)
         return
-    yield from ((act, name) for act in (FaultWord.KILL, FaultWord.PAUSE) for name in members)
+    yield from product((FaultWord.KILL, FaultWord.PAUSE), members)
     if first_step.act in (FaultWord.CPU, FaultWord.LATENCY, FaultWord.DISK_SLOW, *_SETTING_ACTS):
-        yield from ((act, name) for act in (FaultWord.PAUSE, FaultWord.CPU) if act != first_step.act for name in stores)
+        other_acts = [act for act in (FaultWord.PAUSE, FaultWord.CPU) if act != first_step.act]
+        yield from product(other_acts, stores)
 
 
 class _Run:
     """A world with its observer and pipeline. Tracks every high-confidence diagnosis made during the run."""
 
     def __init__(self, seed: int) -> None:
-        self.world = World(ClusterSpec(seed=seed, stores=3, regions=12, target=(3000, None)[seed % 2]))
+        target_ops = 3000 if seed % 2 == 0 else None  # None is unthrottled
+        self.world = World(ClusterSpec(seed=seed, stores=3, regions=12, target=target_ops))
         self.world.advance(WARMUP_S)
         self.pipeline = DiagnosisPipeline()
-        self.sure_names: dict[str, set[tuple[str, str]]] = {}
+        self.confident_diagnoses: dict[str, set[tuple[str, str]]] = {}  # (fault, component) by incident ID
         self.observer = SimObserver(self.world, self._feed, style="session")
 
     def _feed(self, obs: Observation) -> None:
         if self.pipeline.feed(obs) and obs.t > 0:  # at t=0 the observer is still being constructed
             self.observer.note_input()
-            for j in self.pipeline.diagnosed:
-                if j.diagnosis.confidence >= SURE_CONFIDENCE:
-                    self.sure_names.setdefault(j.incident.id, set()).add((j.diagnosis.fault, j.diagnosis.component))
+            for diagnosed in self.pipeline.diagnosed:
+                diagnosis = diagnosed.diagnosis
+                if diagnosis.confidence >= SURE_CONFIDENCE:
+                    history = self.confident_diagnoses.setdefault(diagnosed.incident.id, set())
+                    history.add((diagnosis.fault, diagnosis.component))
 
     def stage_step(self, step: SequenceStep) -> None:
-        target = next(c for c in self.world.engine.containers.values() if c.service == step.component)
-        undo = ACT_BY_NAME[step.act](self.world, [target], 1.0)
+        containers = [c for c in self.world.engine.containers.values() if c.service == step.component]
+        undo = ACT_BY_NAME[step.act](self.world, [containers[0]], 1.0)
         self.world.kernel.call_later(step.until - step.began, undo)
 
 
@@ -157,61 +168,81 @@ def play_sequence(seed: int) -> tuple[list[SequenceStep], _Run]:
 def run_sequence(seed: int) -> SequenceResult:
     """Run and score one sequence. The result depends only on the seed."""
     steps, run = play_sequence(seed)
-    left = [j for j in run.pipeline.diagnosed if not j.incident.flicker]
+    unmatched = [diagnosed for diagnosed in run.pipeline.diagnosed if not diagnosed.incident.flicker]
     counts = Counter[str]()
     mistakes = []
-    for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):
-        near = [j for j in left if _is_about(j, step)]
-        correct = [
-            diagnosed_incident
-            for diagnosed_incident in near
-            if is_correct_diagnosis(diagnosed_incident.diagnosis.fault, step.fault)
-        ]
-        reported = next(iter(correct or near), None)
-        left = [j for j in left if j is not reported]
-        is_named = reported is not None and is_correct_diagnosis(reported.diagnosis.fault, step.fault)
+    for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):  # explicit faults are matched first
+        match = _find_matching_incident(unmatched, step)
+        unmatched = [diagnosed for diagnosed in unmatched if diagnosed is not match]
+
         if step.act in _STATED_ACTS:
-            limit_s = MAX_POLLED_ERROR_S if step.act in _SETTING_ACTS else MAX_START_ERROR_S
-            kind = "stated"
-            is_right = is_named and reported is not None and abs(reported.incident.began - step.began) <= limit_s
+            category = "stated"
+        elif _affects_clients(step, steps[0].began, run.pipeline.cluster.workload.intervals):
+            category = "felt"
         else:
-            is_felt = _affects_clients(step, steps[0].began, run.pipeline.cluster.workload.intervals)
-            kind = "felt" if is_felt else "unfelt"
-            is_right = is_named
-        counts.update((kind, f"{kind}_right") if is_right else (kind,))
-        if not is_right and kind != "unfelt":
-            mistakes.append(f"{step}: {_describe_incident(reported) if reported else 'no incident'}")
-    left = [j for j in left if not is_hold_of_pd(j, run.world)]
-    renamed = [names for names in run.sure_names.values() if len(names) > 1]
-    counts.update(without_cause=len(left), renamed=len(renamed))
-    mistakes += [f"without a cause: {_describe_incident(j)}" for j in left]
-    mistakes += [f"confident diagnosis revised: {sorted(map(' '.join, names))}" for names in renamed]
+            category = "unfelt"
+        counts[category] += 1
+
+        if match is not None and _is_diagnosed_correctly(match, step):
+            counts[f"{category}_right"] += 1
+        elif category != "unfelt":
+            description = _describe_incident(match) if match else "no incident"
+            mistakes.append(f"{step}: {description}")
+
+    unexplained = [diagnosed for diagnosed in unmatched if not is_hold_of_pd(diagnosed, run.world)]
+    revised = [history for history in run.confident_diagnoses.values() if len(history) > 1]
+    counts.update(without_cause=len(unexplained), renamed=len(revised))
+    mistakes += [f"without a cause: {_describe_incident(diagnosed)}" for diagnosed in unexplained]
+    mistakes += [f"confident diagnosis revised: {sorted(map(' '.join, history))}" for history in revised]
     return SequenceResult(seed, counts, tuple(mistakes), run.observer.t)
 
 
-def _is_about(diagnosed_incident: DiagnosedIncident, step: SequenceStep) -> bool:
-    is_there = diagnosed_incident.diagnosis.component in (step.component, "cluster", WHOLE_PD)
-    return is_there and abs(diagnosed_incident.incident.began - step.began) <= MAX_GREY_ERROR_S
+def _find_matching_incident(incidents: Sequence[DiagnosedIncident], step: SequenceStep) -> DiagnosedIncident | None:
+    """Return the first incident that matches the step's component and onset, preferring the correct fault type."""
+    candidates = [diagnosed for diagnosed in incidents if _matches_component_and_onset(diagnosed, step)]
+    for diagnosed in candidates:
+        if is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault):
+            return diagnosed
+    return candidates[0] if candidates else None
 
 
-def _describe_incident(diagnosed_incident: DiagnosedIncident) -> str:
-    d = diagnosed_incident.diagnosis
-    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {diagnosed_incident.incident.began:.1f}s"
+def _matches_component_and_onset(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
+    matches_component = diagnosed.diagnosis.component in (step.component, "cluster", WHOLE_PD)
+    return matches_component and abs(diagnosed.incident.began - step.began) <= MAX_GREY_ERROR_S
+
+
+def _is_diagnosed_correctly(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
+    """Return whether the fault type is correct. An explicit fault also needs an accurate onset."""
+    if not is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault):
+        return False
+    if step.act not in _STATED_ACTS:
+        return True
+    max_error_s = MAX_POLLED_ERROR_S if step.act in _SETTING_ACTS else MAX_START_ERROR_S
+    return abs(diagnosed.incident.began - step.began) <= max_error_s
+
+
+def _describe_incident(diagnosed: DiagnosedIncident) -> str:
+    diagnosis = diagnosed.diagnosis
+    return f"{diagnosis.fault} {diagnosis.component} ({diagnosis.confidence:.2f}) from {diagnosed.incident.began:.1f}s"
 
 
 def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:
     """Return whether throughput or latency in the second half of the fault was worse than the baseline."""
     before = [i for i in intervals if i.t < first_fault_t]
     during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]
-    is_fewer = fmean(i.ops for i in during) < FELT_THROUGHPUT * median(i.ops for i in before)
+    is_throughput_low = fmean(i.ops for i in during) < FELT_THROUGHPUT * median(i.ops for i in before)
     mean_us = median(interval.mean_us or 0.0 for interval in during)
     baseline_us = median(interval.mean_us or 0.0 for interval in before)
-    return is_fewer or mean_us > FELT_SLOWDOWN * baseline_us
+    return is_throughput_low or mean_us > FELT_SLOWDOWN * baseline_us
 
 
 def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:
     """Aggregate the results of all sequences. Gray faults without client impact are excluded from `felt_named`."""
-    counts = sum((r.counts for r in results), Counter[str]())
+    counts = Counter[str]()
+    mistakes = []
+    for result in results:
+        counts += result.counts
+        mistakes += [f"seed {result.seed}: {mistake}" for mistake in result.mistakes]
     return {
         "sequences": len(results),
         "stated": counts["stated"],
@@ -222,5 +253,5 @@ def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:
         "left_out_named": counts["unfelt_right"],
         "without_cause": counts["without_cause"],
         "renamed": counts["renamed"],
-        "mistakes": [f"seed {r.seed}: {line}" for r in results for line in r.mistakes],
+        "mistakes": mistakes,
     }

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from msgspec import Struct
 
@@ -37,19 +37,25 @@ from .simulated_reader import SimReader
 MIN_PAUSE_S = 0.01  # minimum pause between a response and the next poll
 
 
+class _ScheduledAction(NamedTuple):
+    began: float  # when the previous run started
+    get_period_s: Callable[[], float]
+    run: Callable[[], None]
+
+
 class RepeatedActions:
     """Schedules periodic polls, and reschedules them when `pace` shortens their periods."""
 
     def __init__(self, world: World, pace: Pace) -> None:
         self._world = world
         self._pace = pace
-        self._scheduled_actions: dict[int, tuple[float, Callable[[], float], Callable[[], None]]] = {}
+        self._scheduled_actions: dict[int, _ScheduledAction] = {}
         self._numbers = count()
 
     def schedule_next(self, began: float, period_s: Callable[[], float], action: Callable[[], None]) -> None:
         """Schedule `action` to run again one period after `began`."""
         number = next(self._numbers)
-        self._scheduled_actions[number] = began, period_s, action
+        self._scheduled_actions[number] = _ScheduledAction(began, period_s, action)
         self._plan_action(number)
 
     def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
@@ -71,15 +77,15 @@ class RepeatedActions:
             self._plan_action(number)
 
     def _plan_action(self, number: int) -> None:
-        began, period_s, _ = self._scheduled_actions[number]
-        self._world.kernel.call_later(
-            max(MIN_PAUSE_S, began + period_s() - self._world.now), lambda: self._run_action(number)
-        )
+        scheduled = self._scheduled_actions[number]
+        delay_s = max(MIN_PAUSE_S, scheduled.began + scheduled.get_period_s() - self._world.now)
+        self._world.kernel.call_later(delay_s, lambda: self._run_action(number))
 
     def _run_action(self, number: int) -> None:
         """Run the action, unless it was rescheduled and has already run."""
-        if (resting := self._scheduled_actions.pop(number, None)) is not None:
-            resting[2]()
+        scheduled = self._scheduled_actions.pop(number, None)
+        if scheduled is not None:
+            scheduled.run()
 
 
 Style = Literal["session", "at-rest", "recorder"]
@@ -102,14 +108,18 @@ class _ObserverPoll(Struct, frozen=True):
 
 
 def _build_request(path: str, headers: Mapping[str, str] | None = None, post: bool = False) -> WireRequest:
-    lower = {k.lower(): v for k, v in (headers or {}).items()}
-    return WireRequest("POST" if post else "GET", path, {}, lower, b"{}" if post else b"")
+    lowercase_headers = {name.lower(): value for name, value in (headers or {}).items()}
+    if post:
+        return WireRequest("POST", path, {}, lowercase_headers, b"{}")
+    return WireRequest("GET", path, {}, lowercase_headers, b"")
 
 
-def _build_polls(asks: tuple[pd.PdPoll, ...]) -> tuple[_ObserverPoll, ...]:
-    return tuple(
-        _ObserverPoll(a.kind, _build_request(a.path, a.headers, a.post is not None), a, DEADLINE_S) for a in asks
-    )
+def _build_polls(pd_polls: tuple[pd.PdPoll, ...]) -> tuple[_ObserverPoll, ...]:
+    polls = []
+    for pd_poll in pd_polls:
+        request = _build_request(pd_poll.path, pd_poll.headers, post=pd_poll.post is not None)
+        polls.append(_ObserverPoll(pd_poll.kind, request, pd_poll, DEADLINE_S))
+    return tuple(polls)
 
 
 _PING_POLLS = (_ObserverPoll("ping", _build_request(PD_PING), None, pd.PING_DEADLINE_S),)
@@ -138,7 +148,8 @@ class SimObserver:
         self._pace = FIXED_PACE if style == "recorder" else Pace(lambda: len(world.stores))
         self._repeated_actions = RepeatedActions(world, self._pace)
         self._noise = world.kernel.chance("observer")
-        self.stalls = ObserverStalls(self._noise, stalls and world.spec.noise > 0 and style != "recorder")
+        has_random_stalls = stalls and world.spec.noise > 0 and style != "recorder"
+        self.stalls = ObserverStalls(self._noise, has_random_stalls)
         self._watch_cluster()
         if style == "at-rest":
             self._call_later(REST_AFTER_S, lambda: self._repeated_actions.set_operator_idle(idle=True))
@@ -152,12 +163,15 @@ class SimObserver:
         """Emit an observation, delayed until the end of any observer stall."""
         if self.style == "recorder":
             data = _reduce_as_recorder(kind, data)
-            if kind not in ("line", "event") and not kind.startswith("stats/"):
+            is_stream = kind in ("line", "event") or kind.startswith("stats/")
+            if not is_stream:  # the recorder omits unchanged responses
                 if self._last_data.get((src, kind)) == data:
                     return
                 self._last_data[(src, kind)] = data
+
         if kind == "members" and isinstance(data, dict) and isinstance(data.get("body"), dict):
             self._pd_leader = data["body"].get("leader") or self._pd_leader
+
         wait = self.stalls.get_time_left(self.t)
         if wait > 0:  # a stalled observer receives the backlog when it resumes
             self._call_later(wait, lambda: self._send(Observation(round(self.t, 3), src, kind, data)))
@@ -171,13 +185,13 @@ class SimObserver:
     # -- polling ---------------------------------------------------------------------------------------------------
 
     def _watch_cluster(self) -> None:
-        session = self.style != "recorder"
+        is_session = self.style != "recorder"
         for member in self.world.pd.members.values():
             self._watch_member(member)
         for node in self.world.stores.values():
             self._watch_store(node)
-        EngineView(self.world, self.emit, self.stalls, self._pace, full=session).start()
-        if session:
+        EngineView(self.world, self.emit, self.stalls, self._pace, full=is_session).start()
+        if is_session:
             self._call_later(PERIODS[Poll.TICK].full, self._emit_tick)
             self._repeat(HEALTH_REPEAT_S, self._emit_source_health)
             SimReader(self.world, self.emit).start()
@@ -187,20 +201,20 @@ class SimObserver:
             views = _build_polls((*pd.STORE_POLLS, *pd.VIEW_POLLS))
             self._request_repeatedly(member, lambda: RECORDER_PERIOD_S, views)
             if member.name == min(self.world.pd.members):
-                checks = _build_polls(tuple(a for a in pd.SLOW_POLLS if a.kind.startswith("check")))
+                checks = _build_polls(tuple(poll for poll in pd.SLOW_POLLS if poll.kind.startswith("check")))
                 self._request_repeatedly(member, lambda: RECORDER_SLOW_PERIOD_S, checks)
             return
         self._request_repeatedly(member, lambda: self._pace.get_period(Poll.PUBLISHED_PORT), _PING_POLLS)
         self._request_repeatedly(member, lambda: self._get_own_address_period(member.name), _DIRECT_POLLS, direct=True)
-        _IdleConnectionWatch(self, member.container, CLIENT_PORT, lambda answered: self._request_ping(member, answered))
+        _IdleConnectionWatch(self, member.container, CLIENT_PORT, partial(self._request_ping, member))
         self._request_repeatedly(member, lambda: self._pace.get_period(Poll.PD_MEMBER), _build_polls(pd.LOCAL_POLLS))
-        for poll, asks in (
+        for poll, pd_polls in (
             (Poll.PD_STORES, pd.STORE_POLLS),
             (Poll.PD_STORES, pd.VIEW_POLLS),
             (Poll.PD_DETAILS, pd.SLOW_POLLS),
         ):
             period_s = partial(self._pace.get_period, poll, unit_s=POLL_PERIOD_S)
-            self._request_repeatedly(member, period_s, _build_polls(asks), leader_only=asks is pd.SLOW_POLLS)
+            self._request_repeatedly(member, period_s, _build_polls(pd_polls), leader_only=pd_polls is pd.SLOW_POLLS)
 
     def _watch_store(self, node: StoreNode) -> None:
         if self.style == "recorder":
@@ -208,9 +222,9 @@ class SimObserver:
             return
         self._probe_repeatedly(node, "status", tikv.DEADLINE_S, PERIODS[Poll.PUBLISHED_PORT].full)
         self._probe_repeatedly(node, "direct", tikv.DEADLINE_S, PERIODS[Poll.OWN_ADDRESS].full)
-        first = self._noise.uniform(0, PERIODS[Poll.STORE_METRICS].full * self._pace.get_share())
-        self._call_later(first, lambda: self._read_metrics(node))
-        _IdleConnectionWatch(self, node.container, STATUS_PORT, lambda answered: self._request_status(node, answered))
+        first_delay_s = self._noise.uniform(0, PERIODS[Poll.STORE_METRICS].full * self._pace.get_share())
+        self._call_later(first_delay_s, lambda: self._read_metrics(node))
+        _IdleConnectionWatch(self, node.container, STATUS_PORT, partial(self._request_status, node))
 
     def _request_repeatedly(
         self,
@@ -227,9 +241,9 @@ class SimObserver:
         client = self._direct_client if direct else self._client
 
         def schedule_next(began: float) -> None:
-            self._repeated_actions.schedule_next(began, period_s, ask_first)
+            self._repeated_actions.schedule_next(began, period_s, start_round)
 
-        def ask_first() -> None:
+        def start_round() -> None:
             if leader_only and self._pd_leader not in (None, member.name):
                 schedule_next(self.world.now)
                 return
@@ -256,7 +270,7 @@ class SimObserver:
                 lambda o: self._delay_by_stall(poll.deadline_s, o, handle_outcome),
             )
 
-        self._call_later(self._noise.uniform(0, period_s()), ask_first)
+        self._call_later(self._noise.uniform(0, period_s()), start_round)
 
     def _emit_election_settings(self, member: PdMember, rtt_ms: float) -> None:
         """Emit PD's election settings once.
@@ -349,7 +363,7 @@ class SimObserver:
         self.world.kernel.call_later(delay, action)
 
 
-_STORE_FIELDS = ("id", "addr", "state", "last_heartbeat", "leaders", "regions", "slow_score")
+_STORE_FIELDS = ("id", "addr", "state", "last_heartbeat", "leaders", "regions")
 
 
 def _reduce_as_recorder(kind: str, data: Any) -> Any:
@@ -358,9 +372,15 @@ def _reduce_as_recorder(kind: str, data: Any) -> Any:
         return data
     kept = {k: v for k, v in data.items() if k != "rtt_ms"}
     if kind == "stores" and isinstance(kept.get("body"), list):
-        rows = sorted(kept["body"], key=lambda r: int(r["id"]))
-        kept["body"] = [{k: None if k == "slow_score" else r[k] for k in _STORE_FIELDS} for r in rows]
+        rows = sorted(kept["body"], key=lambda row: int(row["id"]))
+        kept["body"] = [_reduce_store_row(row) for row in rows]
     return kept
+
+
+def _reduce_store_row(row: Mapping[str, Any]) -> dict[str, Any]:
+    reduced = {field: row[field] for field in _STORE_FIELDS}
+    reduced["slow_score"] = None
+    return reduced
 
 
 def _reduce_response(poll: _ObserverPoll, outcome: Outcome) -> dict[str, Any]:
@@ -389,7 +409,7 @@ class _IdleConnectionWatch:
         self._container = container
         self._port = port
         self._request = send_request
-        self._port_state = self._get_port_state()[0]
+        self._port_state, _ = self._get_port_state()
         observer.world.kernel.refreshers.append(self._check_port)
 
     def _get_port_state(self) -> tuple[PortState, float]:
@@ -397,15 +417,14 @@ class _IdleConnectionWatch:
 
     def _check_port(self) -> None:
         state, linger = self._get_port_state()
-        before = self._port_state
+        was_connected = self._port_state in (PortState.OPEN, PortState.FROZEN)
         self._port_state = state
-        if (
-            state is not before
-            and state in (PortState.REFUSED, PortState.RESET)
-            and before in (PortState.OPEN, PortState.FROZEN)
-        ):
+        if was_connected and state in (PortState.REFUSED, PortState.RESET):
             self._observer.world.kernel.call_later(linger + 0.002, lambda: self._request(self._emit_outcome))
 
     def _emit_outcome(self, outcome: Outcome) -> None:
-        closed = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": outcome["rtt_ms"]}
-        self._observer.emit(self._container.service, "tcp", {**outcome, "body": ""} if "status" in outcome else closed)
+        if "status" in outcome:
+            data = {**outcome, "body": ""}
+        else:
+            data = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": outcome["rtt_ms"]}
+        self._observer.emit(self._container.service, "tcp", data)

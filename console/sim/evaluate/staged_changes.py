@@ -8,12 +8,16 @@ from functools import partial
 from console.sim.physics import destructive_faults
 from console.sim.physics.client.other_clients import ForeignLoad
 from console.sim.physics.engine.containers import SimContainer
-from console.sim.physics.kernel.kernel import GIB
+from console.sim.physics.kernel.kernel import GIB, MIB
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 
 Undo = Callable[[], None]
 Act = Callable[[World, Sequence[SimContainer], float], Undo]
+
+MIN_MEMORY_LIMIT_BYTES = 16 * MIB
+TIGHT_MEMORY_LIMIT_BYTES = 620 * MIB
+DEFAULT_MEMORY_LIMIT_BYTES = 4 * GIB  # set by the undo if the container had no limit
 
 
 class UnstageableError(Exception):
@@ -36,7 +40,12 @@ def combine_undos(undos: Sequence[Undo]) -> Undo:
 
 def build_start(world: World, target: SimContainer) -> Undo:
     """Return a function that starts the container if it is not running."""
-    return lambda: None if target.alive else discard_result(world.calls.start(target))
+
+    def start() -> None:
+        if not target.alive:
+            world.calls.start(target)
+
+    return start
 
 
 def discard_result(_op: object) -> None:
@@ -68,14 +77,14 @@ def limit_cpu(world: World, targets: Sequence[SimContainer], severity: float) ->
 
 def limit_memory(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Set a memory limit below current usage to trigger an OOM kill."""
-    before = [(t, t.limits.memory) for t in targets]
+    before = [(target, target.limits.memory) for target in targets]
     for target in targets:
-        limit = max(16 << 20, world.usages[target.id].measure_memory() * 8 // 10)
-        world.calls.update(target, {"memory": limit, "memory_swap": limit})
+        usage = world.usages[target.id].measure_memory()
+        _set_memory_limit(world, target, max(MIN_MEMORY_LIMIT_BYTES, usage * 8 // 10))
 
     def undo() -> None:
         for target, limit in before:
-            world.calls.update(target, {"memory": limit or 4 * GIB, "memory_swap": limit or 4 * GIB})
+            _set_memory_limit(world, target, limit or DEFAULT_MEMORY_LIMIT_BYTES)
             world.kernel.call_later(0.5, build_start(world, target))
 
     return undo
@@ -83,19 +92,27 @@ def limit_memory(world: World, targets: Sequence[SimContainer], _severity: float
 
 def limit_memory_tightly(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Set a memory limit just above peak usage, which slows the process without killing it."""
-    before = [(t, t.limits.memory) for t in targets]
+    before = [(target, target.limits.memory) for target in targets]
     for target in targets:
-        world.calls.update(target, {"memory": 620 << 20, "memory_swap": 620 << 20})
+        _set_memory_limit(world, target, TIGHT_MEMORY_LIMIT_BYTES)
 
     def undo() -> None:
         for target, limit in before:
-            world.calls.update(target, {"memory": limit or 4 * GIB, "memory_swap": limit or 4 * GIB})
+            _set_memory_limit(world, target, limit or DEFAULT_MEMORY_LIMIT_BYTES)
 
     return undo
 
 
+def _set_memory_limit(world: World, target: SimContainer, limit: int) -> None:
+    world.calls.update(target, {"memory": limit, "memory_swap": limit})
+
+
 def _find_stores(world: World, targets: Sequence[SimContainer]) -> list[StoreNode]:
-    nodes = [n for t in targets if (n := world.find_store(t)) is not None]
+    nodes = []
+    for target in targets:
+        node = world.find_store(target)
+        if node is not None:
+            nodes.append(node)
     if not nodes:
         raise UnstageableError("none of the targets is a store")
     return nodes
@@ -106,13 +123,15 @@ def build_disk_act(**changes: float | bool) -> Act:
 
     def act(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
         nodes = _find_stores(world, targets)
-        before = [(n, {k: getattr(n.disk, k) for k in changes}) for n in nodes]
+        before = []
+        for node in nodes:
+            before.append((node, {name: getattr(node.disk, name) for name in changes}))
         for node in nodes:
             node.set_disk(**changes)
 
         def undo() -> None:
-            for node, old_value in before:
-                node.set_disk(**old_value)
+            for node, old_values in before:
+                node.set_disk(**old_values)
 
         return undo
 
@@ -132,7 +151,7 @@ def slow_disk(world: World, targets: Sequence[SimContainer], severity: float) ->
 def fill_disk(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
     """Fill the volume completely."""
     nodes = _find_stores(world, targets)
-    before = [(n, n.disk.filler) for n in nodes]
+    before = [(node, node.disk.filler) for node in nodes]
     for node in nodes:
         node.set_disk(filler=node.disk.filler + node.disk.available)
     del severity
@@ -172,8 +191,8 @@ _SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-s
 
 def stop_scheduling(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
     """Set all schedule limits to 0. The mild variant uses a temporary override, which the config does not show."""
-    part = world.pd.config.parts["schedule"]
-    before = {f"schedule.{k}": part[k] for k in _SCHEDULE_LIMITS if k in part}
+    schedule = world.pd.config.parts["schedule"]
+    before = {f"schedule.{name}": schedule[name] for name in _SCHEDULE_LIMITS if name in schedule}
     zero: dict[str, object] = dict.fromkeys(before, 0)
     if severity >= 1:
         world.pd.config.update_values(zero)
@@ -192,8 +211,10 @@ def limit_store_moves(world: World, targets: Sequence[SimContainer], severity: f
     """Lower the targets' store limits so that almost no peers can be added or removed."""
     metas = [world.pd.stores.metas[node.id] for node in _find_stores(world, targets)]
     before = [(meta, meta.add_limit, meta.remove_limit) for meta in metas]
+    limit = 0.1 if severity >= 1 else 1.0
     for meta in metas:
-        meta.add_limit = meta.remove_limit = 0.1 if severity >= 1 else 1.0
+        meta.add_limit = limit
+        meta.remove_limit = limit
     world.kernel.note_change()
 
     def undo() -> None:
@@ -227,8 +248,8 @@ def build_load_act(threads: int, hot: bool) -> Act:
     """
 
     def act(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
-        wanted = threads if severity >= 1 else threads // 2
-        return _add_load(world, ForeignLoad(wanted, 0.0, hot))
+        thread_count = threads if severity >= 1 else threads // 2
+        return _add_load(world, ForeignLoad(thread_count, 0.0, hot))
 
     return act
 
@@ -254,15 +275,18 @@ def _add_load(world: World, load: ForeignLoad) -> Undo:
 
 def lose_synced_writes(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
     """Simulate a power failure on stores whose disks acknowledged recent syncs without persisting them."""
-    end = destructive_faults.lose_synced_writes(world, _find_stores(world, targets), 5.0 if severity >= 1 else 1.0)
-    return combine_undos([end, *(build_start(world, target) for target in targets)])
+    lost_s = 5.0 if severity >= 1 else 1.0
+    end_fault = destructive_faults.lose_synced_writes(world, _find_stores(world, targets), lost_s)
+    starts = [build_start(world, target) for target in targets]
+    return combine_undos([end_fault, *starts])
 
 
 def build_destructive_act(damage_store: Callable[[World, StoreNode], Undo]) -> Act:
     """Return a fault function that applies `damage_store` to each target store."""
 
     def act(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-        ends = [damage_store(world, store) for store in _find_stores(world, targets)]
-        return combine_undos([*ends, *(build_start(world, target) for target in targets)])
+        undos = [damage_store(world, store) for store in _find_stores(world, targets)]
+        undos += [build_start(world, target) for target in targets]
+        return combine_undos(undos)
 
     return act

@@ -49,18 +49,21 @@ from .staged_changes import (
 
 HELPER_HOLD_S = "600"
 SHORT_LOG_ENTRIES = 20
+STOP_TIMEOUT_S = 30.0
+SIGKILL_EXIT_CODE = 137
 
 
 def choose_targets(world: World, word: str, chance: Random) -> list[SimContainer]:
     """Choose the containers for a target selector (see `TARGET_NAMES` in `scenarios/scenario.py`)."""
-    stores = sorted(world.stores.values(), key=lambda n: natural_sort_key(n.name))
+    stores = sorted(world.stores.values(), key=lambda node: natural_sort_key(node.name))
     leader = world.pd.elections.leader
     members = sorted(world.pd.members)
     if word in ("store", "two-stores"):
         chosen = chance.sample(stores, 1 if word == "store" else 2)
-        return [n.container for n in sorted(chosen, key=lambda n: natural_sort_key(n.name))]
+        chosen.sort(key=lambda node: natural_sort_key(node.name))
+        return [node.container for node in chosen]
     if word == "all-stores":
-        return [n.container for n in stores]
+        return [node.container for node in stores]
     if word == "load":
         return [world.load.container]
     if word == "observer":
@@ -68,10 +71,10 @@ def choose_targets(world: World, word: str, chance: Random) -> list[SimContainer
     if word == "pd-leader":
         names = [leader or members[0]]
     elif word == "pd-follower":
-        names = [chance.choice([m for m in members if m != leader])]
+        names = [chance.choice([name for name in members if name != leader])]
     else:
         names = sorted(chance.sample(members, 2))
-    return [world.pd.members[n].container for n in names]
+    return [world.pd.members[name].container for name in names]
 
 
 def _kill_if_alive(world: World, target: SimContainer) -> None:
@@ -79,8 +82,8 @@ def _kill_if_alive(world: World, target: SimContainer) -> None:
         world.calls.kill(target)
 
 
-def _restart_in_order(world: World, target: SimContainer) -> None:
-    world.calls.restart(target, 30.0)
+def _restart_gracefully(world: World, target: SimContainer) -> None:
+    world.calls.restart(target, STOP_TIMEOUT_S)
 
 
 # -- processes -----------------------------------------------------------------------------------------------------
@@ -108,14 +111,14 @@ def kill_with_short_logs(world: World, targets: Sequence[SimContainer], severity
 def crash(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Crash the targets, which produces a `die` event without a preceding `kill` event."""
     for target in targets:
-        world.crash(target, 137)
+        world.crash(target, SIGKILL_EXIT_CODE)
     return combine_undos([build_start(world, t) for t in targets])
 
 
 def stop(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Stop the targets gracefully, like `docker stop`."""
     for target in targets:
-        world.calls.stop(target, 30.0)
+        world.calls.stop(target, STOP_TIMEOUT_S)
     return combine_undos([build_start(world, t) for t in targets])
 
 
@@ -135,32 +138,39 @@ def pause(world: World, targets: Sequence[SimContainer], _severity: float) -> Un
 def restart(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Restart the targets, like `docker restart`. There is nothing to undo."""
     for target in targets:
-        world.calls.restart(target, 30.0)
+        world.calls.restart(target, STOP_TIMEOUT_S)
     return leave_as_it_is
 
 
 def crash_loop(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
     """Repeatedly kill and start the targets. The undo cancels the remaining kills and starts the targets."""
-    times, period_s = (5, 4.0) if severity >= 1 else (4, 8.0)
-    to_come: list[Undo] = []
+    if severity >= 1:
+        kill_count = 5
+        period_s = 4.0
+    else:
+        kill_count = 4
+        period_s = 8.0
+
+    cancellations: list[Undo] = []
     for target in targets:
-        for n in range(times):
-            death = world.kernel.call_later(n * period_s, partial(_kill_if_alive, world, target))
-            to_come.append(death.cancel)
-            if n < times - 1:
+        for n in range(kill_count):
+            kill_timer = world.kernel.call_later(n * period_s, partial(_kill_if_alive, world, target))
+            cancellations.append(kill_timer.cancel)
+            if n < kill_count - 1:
                 world.kernel.call_later(n * period_s + 0.5, build_start(world, target))
 
     def start_again() -> None:  # the last kill may still be in progress
         for target in targets:
             world.kernel.call_later(0.5, build_start(world, target))
 
-    return combine_undos([*to_come, start_again])
+    return combine_undos([*cancellations, start_again])
 
 
 def restart_in_turn(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
     """Restart the targets gracefully one at a time, with time to recover in between."""
+    interval_s = 18.0 + 12.0 * severity
     for n, target in enumerate(targets):
-        world.kernel.call_later(n * (18.0 + 12.0 * severity), partial(_restart_in_order, world, target))
+        world.kernel.call_later(n * interval_s, partial(_restart_gracefully, world, target))
     return leave_as_it_is
 
 
@@ -169,32 +179,57 @@ def restart_in_turn(world: World, targets: Sequence[SimContainer], severity: flo
 
 def disconnect_networks(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Disconnect the targets from their networks. The undo reconnects them with their previous aliases."""
-    kept = [(t, name, e.aliases) for t in targets for name, e in t.endpoints.items()]
-    for target, name, _ in kept:
+    connections = []
+    for target in targets:
+        for name, endpoint in target.endpoints.items():
+            connections.append((target, name, endpoint.aliases))
+    for target, name, _ in connections:
         world.network_calls.disconnect(world.find_network(name), target)
 
     def undo() -> None:
-        for target, name, aliases in kept:
+        for target, name, aliases in connections:
             if name not in target.endpoints:
                 world.network_calls.connect(world.find_network(name), target, aliases)
 
     return undo
 
 
-def _hold_fault(world: World, target: SimContainer, words: Sequence[str]) -> Undo:
+def _hold_fault(world: World, target: SimContainer, args: Sequence[str]) -> Undo:
     """Apply a fault by running `chx hold` in the target's namespace."""
-    result = run_chx(world, target, ["chx", "hold", f"e{target.id[:8]}", HELPER_HOLD_S, *words])
+    result = run_chx(world, target, ["chx", "hold", f"e{target.id[:8]}", HELPER_HOLD_S, *args])
     if result.code or result.on_finish is None:
         raise UnstageableError(result.err.strip() or "the helper rejected the fault")
     finish = result.on_finish
     return lambda: discard_result(finish())
 
 
-def _build_helper_act(words: Callable[[World, SimContainer, float], Sequence[str]]) -> Act:
+def _build_helper_act(build_args: Callable[[World, SimContainer, float], Sequence[str]]) -> Act:
+    """Return a fault function that runs the fault helper on each target, with the arguments from `build_args`."""
+
     def act(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
-        return combine_undos([_hold_fault(world, t, words(world, t, severity)) for t in targets])
+        undos = [_hold_fault(world, target, build_args(world, target, severity)) for target in targets]
+        return combine_undos(undos)
 
     return act
+
+
+def _build_graded_act(*, full: str, mild: str) -> Act:
+    """Return a fault function that runs the fault helper with one of two command lines, depending on the severity."""
+
+    def build_args(_world: World, _target: SimContainer, severity: float) -> list[str]:
+        command_line = full if severity >= 1 else mild
+        return command_line.split()
+
+    return _build_helper_act(build_args)
+
+
+def _build_reorder_args(_world: World, _target: SimContainer, severity: float) -> list[str]:
+    return ["netem", "delay", f"{20 * severity:g}ms", "reorder", "25%", "50%"]
+
+
+def _build_single_peer_drop_args(world: World, target: SimContainer, _severity: float) -> list[str]:
+    peer_addresses = _list_addresses(world, partial(_is_other_peer, target))
+    return ["drop", "both", peer_addresses.split(",")[0]]
 
 
 def _list_addresses(world: World, is_selected: Callable[[SimContainer], bool]) -> str:
@@ -213,17 +248,19 @@ def _is_other_peer(target: SimContainer, other_container: SimContainer) -> bool:
 
 
 def _build_isolation(sides: str, is_isolated_from: Callable[[SimContainer, SimContainer], bool]) -> Act:
-    return _build_helper_act(lambda w, t, _s: ["drop", sides, _list_addresses(w, lambda c: is_isolated_from(t, c))])
+    def build_args(world: World, target: SimContainer, _severity: float) -> list[str]:
+        return ["drop", sides, _list_addresses(world, partial(is_isolated_from, target))]
+
+    return _build_helper_act(build_args)
 
 
 def isolate_clients(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Partition the targets from the load generator."""
-    return combine_undos(
-        [
-            _hold_fault(world, t, ["drop", "both", _list_addresses(world, lambda c: c.process is world.load)])
-            for t in targets
-        ]
-    )
+    undos = []
+    for target in targets:
+        client_addresses = _list_addresses(world, lambda container: container.process is world.load)
+        undos.append(_hold_fault(world, target, ["drop", "both", client_addresses]))
+    return combine_undos(undos)
 
 
 def block_one_direction(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
@@ -281,28 +318,22 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.ROLLING_RESTART: restart_in_turn,
     "rolling": restart_in_turn,
     FaultWord.PARTITION: disconnect_networks,
-    "cut": _build_helper_act(lambda _w, _t, _s: ["drop", "both", "all"]),
+    "cut": _build_helper_act(lambda _world, _target, _severity: ["drop", "both", "all"]),
     FaultWord.ISOLATE_PD: _build_isolation("both", _is_pd_member),
     FaultWord.ISOLATE_PEERS: _build_isolation("both", _is_other_peer),
     FaultWord.ISOLATE_CLIENTS: isolate_clients,
-    FaultWord.CUT_BETWEEN: _build_helper_act(
-        lambda w, t, _s: ["drop", "both", _list_addresses(w, lambda c: _is_other_peer(t, c)).split(",")[0]]
-    ),
+    FaultWord.CUT_BETWEEN: _build_helper_act(_build_single_peer_drop_args),
     FaultWord.ONE_WAY: block_one_direction,
-    FaultWord.LOSS: _build_helper_act(lambda _w, _t, s: ["loss", "both", "30" if s >= 1 else "10"]),
-    FaultWord.LATENCY: _build_helper_act(
-        lambda _w, _t, s: ["netem", "delay", *(("50ms", "5ms") if s >= 1 else ("15ms", "2ms"))]
-    ),
-    FaultWord.CORRUPT: _build_helper_act(lambda _w, _t, s: ["netem", "corrupt", "20%" if s >= 1 else "10%"]),
-    FaultWord.DUPLICATE: _build_helper_act(lambda _w, _t, s: ["netem", "duplicate", "20%" if s >= 1 else "10%"]),
-    FaultWord.REORDER: _build_helper_act(
-        lambda _w, _t, s: ["netem", "delay", f"{20 * s:g}ms", "reorder", "25%", "50%"]
-    ),
-    FaultWord.BANDWIDTH: _build_helper_act(lambda _w, _t, s: ["rate", "256" if s >= 1 else "512"]),
-    FaultWord.FLAPPING: _build_helper_act(lambda _w, _t, s: ["flap", "4" if s >= 1 else "6", "6"]),
+    FaultWord.LOSS: _build_graded_act(full="loss both 30", mild="loss both 10"),
+    FaultWord.LATENCY: _build_graded_act(full="netem delay 50ms 5ms", mild="netem delay 15ms 2ms"),
+    FaultWord.CORRUPT: _build_graded_act(full="netem corrupt 20%", mild="netem corrupt 10%"),
+    FaultWord.DUPLICATE: _build_graded_act(full="netem duplicate 20%", mild="netem duplicate 10%"),
+    FaultWord.REORDER: _build_helper_act(_build_reorder_args),
+    FaultWord.BANDWIDTH: _build_graded_act(full="rate 256", mild="rate 512"),
+    FaultWord.FLAPPING: _build_graded_act(full="flap 4 6", mild="flap 6 6"),
     FaultWord.DNS: block_dns,
     FaultWord.CPU: limit_cpu,
-    FaultWord.CPU_STRESS: _build_helper_act(lambda _w, _t, s: ["burn", "4" if s >= 1 else "2"]),
+    FaultWord.CPU_STRESS: _build_graded_act(full="burn 4", mild="burn 2"),
     FaultWord.MEMORY: limit_memory,
     FaultWord.DISK_SLOW: slow_disk,
     FaultWord.DISK_FULL: fill_disk,
