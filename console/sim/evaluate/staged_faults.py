@@ -14,6 +14,7 @@ from random import Random
 from console.model.component import natural_sort_key
 from console.model.vocabulary import FaultWord
 from console.sim.physics.destructive_faults import damage_raft_log, fill_snapshot_folder
+from console.sim.physics.engine.calls import SIGKILL_EXIT_CODE
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.panics import SYNC_ERROR, panic
@@ -50,7 +51,6 @@ from .staged_changes import (
 HELPER_HOLD_S = "600"
 SHORT_LOG_ENTRIES = 20
 STOP_TIMEOUT_S = 30.0
-SIGKILL_EXIT_CODE = 137
 
 
 def choose_targets(world: World, word: str, chance: Random) -> list[SimContainer]:

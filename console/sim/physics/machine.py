@@ -73,7 +73,10 @@ class Machine:
         if isinstance(owner.process, StoreNode):
             return owner.process
         shared_volumes = set(container.volumes.values())
-        return next((n for n in self.stores.values() if shared_volumes & set(n.container.volumes.values())), None)
+        for node in self.stores.values():
+            if shared_volumes & set(node.container.volumes.values()):
+                return node
+        return None
 
     def hang_disk(self, container: SimContainer) -> Callable[[], None]:
         """Block all disk syncs of the server in a container, and return a function that unblocks them."""
@@ -88,9 +91,9 @@ class Machine:
     def _locate_file(self, container: SimContainer, path: str) -> tuple[str, str]:
         """Resolve a container path to (volume, path in the volume), or to (container ID, path) outside of volumes."""
         owner = self.engine.containers.get(container.volumes_from, container)
-        for place, volume in owner.volumes.items():
-            if path.startswith(f"{place}/"):
-                return volume, path.removeprefix(place)
+        for mount_point, volume in owner.volumes.items():
+            if path.startswith(f"{mount_point}/"):
+                return volume, path.removeprefix(mount_point)
         return owner.id, path
 
     def write_file(self, container: SimContainer, path: str, size: int) -> None:
@@ -108,8 +111,8 @@ class Machine:
 
     def list_files(self, container: SimContainer, folder: str) -> list[str]:
         """Return the sorted names of the files created in a directory."""
-        disk, inner = self._locate_file(container, f"{folder.rstrip('/')}/")
-        return sorted(p.removeprefix(inner) for p in self.files.get(disk, {}) if p.startswith(inner))
+        disk, prefix = self._locate_file(container, f"{folder.rstrip('/')}/")
+        return sorted(path.removeprefix(prefix) for path in self.files.get(disk, {}) if path.startswith(prefix))
 
     def remove_file(self, container: SimContainer, path: str) -> bool:
         """Remove the file, or return False if it does not exist."""
@@ -125,8 +128,7 @@ class Machine:
 
     def burn_cpu(self, container: SimContainer, workers: int) -> Callable[[], None]:
         """Start CPU stress workers in the target container's cgroup, and return a function that stops them."""
-        parent = next((c for c in self.engine.containers.values() if c.id in container.cgroup_parent), container)
-        usage = self.usages.get(parent.id)
+        usage = self.usages.get(self._find_cgroup_owner(container).id)
         if usage is None:
             return lambda: None
         with self.kernel.change():
@@ -136,18 +138,31 @@ class Machine:
             nonlocal workers
             with self.kernel.change():
                 usage.burners = max(0, usage.burners - workers)
-            workers = 0
+            workers = 0  # a second call has no effect
 
         return stop_burning
+
+    def _find_cgroup_owner(self, container: SimContainer) -> SimContainer:
+        """Return the container whose cgroup this one runs in, which by default is its own."""
+        for candidate in self.engine.containers.values():
+            if candidate.id in container.cgroup_parent:
+                return candidate
+        return container
 
     def write_control_file(self, file: str, text: str) -> None:
         """Write to a cgroup file. Only a store's disk throttle has any effect."""
         throttle = parse_throttle(file, text)
-        none = throttle is not None and throttle[1] == float("inf")
-        self.control_files[file] = "" if none else text
-        node = next((n for n in self.stores.values() if throttle and n.container.id.startswith(throttle[0])), None)
-        if throttle is not None and node is not None:
-            node.set_disk(write_rate=throttle[1])
+        if throttle is None:
+            self.control_files[file] = text
+            return
+
+        id_prefix, write_rate = throttle
+        is_unlimited = write_rate == float("inf")
+        self.control_files[file] = "" if is_unlimited else text
+        for node in self.stores.values():
+            if node.container.id.startswith(id_prefix):
+                node.set_disk(write_rate=write_rate)
+                return
 
 
 def run_program(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:

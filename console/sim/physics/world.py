@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 
 from console.model.election_settings import RaftSettings
 from console.model.ycsb_keys import find_split_keys
 from console.sim.physics.client.ycsb_process import LoadProcess
+from console.sim.physics.engine.calls import SIGKILL_EXIT_CODE
 from console.sim.physics.engine.containers import ContainerLimits, Image, Network, NetworkEndpoint, SimContainer
 from console.sim.physics.engine.execs import ExecRegistry
 from console.sim.physics.engine.networks import build_mac_address, list_addresses
@@ -142,7 +144,7 @@ class World(Machine):
 
     # -- faults that have no engine call -----------------------------------------------------------------------------
 
-    def crash(self, container: SimContainer, code: int = 137, oom: bool = False) -> None:
+    def crash(self, container: SimContainer, code: int = SIGKILL_EXIT_CODE, oom: bool = False) -> None:
         """Terminate a process outside of the engine's control.
 
         No `kill` event is sent, and the restart policy applies.
@@ -152,17 +154,27 @@ class World(Machine):
     # -- updates -----------------------------------------------------------------------------------------------------
 
     def _update_containers(self) -> None:
-        for id_ in [i for i in self.usages if i not in self.engine.containers]:
+        """Drop the state of removed containers and exited cgroups, and refresh the usage of the rest."""
+        removed_ids = [id_ for id_ in self.usages if id_ not in self.engine.containers]
+        for id_ in removed_ids:
             del self.usages[id_]
             self.files.pop(id_, None)
+
         for file in list(self.control_files):  # a cgroup is removed when its process exits
-            owner = next((c for c in self.engine.containers.values() if c.id in file), None)
+            owner = self._find_control_file_owner(file)
             if owner is None or not owner.alive:
                 del self.control_files[file]
                 if owner is not None and isinstance(owner.process, StoreNode):
                     owner.process.set_disk(write_rate=float("inf"))
+
         for usage in self.usages.values():
             usage.refresh()
+
+    def _find_control_file_owner(self, file: str) -> SimContainer | None:
+        for container in self.engine.containers.values():
+            if container.id in file:
+                return container
+        return None
 
     def _schedule_oom_kills(self) -> None:
         for usage in self.usages.values():
@@ -178,13 +190,15 @@ class World(Machine):
             if wait > 0.1 or not container.running:
                 self.kernel.call_later(max(0.5, wait), kill_if_out_of_memory)
             else:
-                self.engine.end_process(container, 137, oom=True)
+                self.engine.end_process(container, SIGKILL_EXIT_CODE, oom=True)
 
         return kill_if_out_of_memory
 
 
 PD_PORT = 2379
-# Published ports are placeholders here. The wire layer replaces them with real ports.
+UNASSIGNED_PORT = 0  # placeholder for a published port, which the wire layer replaces with a real one
+STOP_GRACE_S = 30.0
+# Tag, size in bytes and entrypoint.
 IMAGE_SPECS = (
     ("pingcap/pd:v8.5.5", 214_000_000, ("/pd-server",)),
     ("pingcap/tikv:v8.5.5", 612_000_000, ("/tikv-server",)),
@@ -193,6 +207,7 @@ IMAGE_SPECS = (
     ("chaos-console/nettools:1", 21_000_000, ("/usr/local/bin/chx",)),
 )
 FIRST_REGION_ID = 1000  # as in tests/records/pd-api-samples
+FIRST_PEER_ID = 100_000
 
 
 def _build_cluster(world: World) -> None:
@@ -210,18 +225,23 @@ def _build_cluster(world: World) -> None:
 
 
 def _add_images(world: World) -> None:
-    for tag, size, entry in IMAGE_SPECS:
+    for tag, size, entrypoint in IMAGE_SPECS:
         id_ = "sha256:" + world.engine.new_id()
-        world.engine.images[id_] = Image(id_, tag, world.now - 86_400, size, entrypoint=entry)
+        world.engine.images[id_] = Image(id_, tag, world.now - 86_400, size, entrypoint=entrypoint)
 
 
 def _add_networks(world: World) -> Network:
+    """Create Docker's default networks and the Compose project network, and return the project network."""
     spec = world.spec
-    for name, driver in (("bridge", "bridge"), ("host", "host"), ("none", "null")):
-        subnet, gateway = ("172.17.0", "172.17.0.1") if name == "bridge" else ("", "")
+    for name, driver, subnet, gateway in (
+        ("bridge", "bridge", "172.17.0", "172.17.0.1"),
+        ("host", "host", "", ""),
+        ("none", "null", "", ""),
+    ):
         world.engine.networks[name] = Network(
             id=world.engine.new_id(), name=name, driver=driver, created=world.now, subnet=subnet, gateway=gateway
         )
+
     name = f"{spec.project}_chaos"
     labels = {
         "com.docker.compose.network": "chaos",
@@ -272,15 +292,19 @@ def _mark_running(world: World, network: Network, container: SimContainer, servi
 
 
 def _find_image(world: World, tag_part: str) -> Image:
-    return next(i for i in world.engine.images.values() if tag_part in i.tag)
+    for image in world.engine.images.values():
+        if tag_part in image.tag:
+            return image
+    raise LookupError(f"no image tag contains {tag_part!r}")
 
 
 def _add_members(world: World, network: Network, next_address: Callable[[], str]) -> None:
-    ids = world.kernel.chance("pd-id")
+    chance = world.kernel.chance("pd-id")
     names = [f"pd{i}" for i in range(world.spec.members)]
-    cluster = ",".join(f"{n}=http://{n}:2380" for n in names)
+    initial_cluster = ",".join(f"{name}=http://{name}:2380" for name in names)
     for number, name in enumerate(names):
-        member = PdMember(world.kernel, world.engine, name, ids.getrandbits(63) | 1 << 62)
+        member_id = chance.getrandbits(63) | (1 << 62)  # always 63 bits long
+        member = PdMember(world.kernel, world.engine, name, member_id)
         container = world.register_container(
             _build_container_name(world, name),
             _find_image(world, "/pd:"),
@@ -296,11 +320,11 @@ def _add_members(world: World, network: Network, next_address: Callable[[], str]
             f"--advertise-client-urls=http://{name}:2379",
             "--peer-urls=http://0.0.0.0:2380",
             f"--advertise-peer-urls=http://{name}:2380",
-            f"--initial-cluster={cluster}",
+            f"--initial-cluster={initial_cluster}",
         )
-        container.ports[PD_PORT] = 0
+        container.ports[PD_PORT] = UNASSIGNED_PORT
         _mount_volume(world, container, name)
-        container.stop_grace = 30.0
+        container.stop_grace = STOP_GRACE_S
         member.container = container
         member.on_stop = world.pd.handle_stop
         world.pd.members[name] = member
@@ -336,9 +360,11 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
             f"--pd-endpoints={endpoints}",
             "--labels=" + ",".join(f"{key}={value}" for key, value in labels.items()),
         )
-        container.ports[STATUS_PORT] = container.ports[STORE_PORT] = 0
+        container.ports[STATUS_PORT] = UNASSIGNED_PORT
+        container.ports[STORE_PORT] = UNASSIGNED_PORT
         _mount_volume(world, container, name)
-        container.stop_grace = 30.0
+        container.stop_grace = STOP_GRACE_S
+
         node.on_join.append(lambda joined: world.inspections.reset_store(joined.id, world.now))
         node.container = container
         node.pd = world.pd
@@ -346,38 +372,49 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
         world.stores[id_] = node
         _mark_running(world, network, container, name, next_address())
         node.start_joined(phases.uniform(0.0, HEARTBEAT_PERIOD_S))
+
         meta = world.pd.stores.register_store(node)
-        meta.last_heartbeat = meta.persisted_heartbeat = world.now
+        meta.last_heartbeat = world.now
+        meta.persisted_heartbeat = world.now
         meta.labels = labels
         world.pd.stores.update_disk(meta, node)
 
 
 def _place_replicas(region: int, stores: int, zones: int, replicas: int) -> list[int]:
     """Return the indexes of a region's stores: adjacent ones, in distinct zones where possible."""
-    ring = [(region + k) % stores for k in range(min(stores, 2 * max(zones, replicas)))]
+    candidate_count = min(stores, 2 * max(zones, replicas))
+    candidates = [(region + offset) % stores for offset in range(candidate_count)]
     if zones:
-        ring.sort(key={n: sum(m % zones == n % zones for m in ring[:k]) for k, n in enumerate(ring)}.__getitem__)
-    return ring[:replicas]
+        # Take the first candidate of every zone, then the second of every zone, and so on.
+        count_by_zone = Counter[int]()
+        rank_in_zone = {}
+        for store in candidates:
+            zone = store % zones
+            rank_in_zone[store] = count_by_zone[zone]
+            count_by_zone[zone] += 1
+        candidates.sort(key=lambda store: rank_in_zone[store])
+    return candidates[:replicas]
 
 
 def _add_regions(world: World) -> None:
     spec = world.spec
-    ids = sorted(world.stores)
-    cuts = find_split_keys(spec.records, spec.regions)
-    peers_each = min(spec.replicas, len(ids))
+    store_ids = sorted(world.stores)
+    split_keys = find_split_keys(spec.records, spec.regions)
+    replicas = min(spec.replicas, len(store_ids))
     for i in range(spec.regions):
-        chosen_ids = [ids[n] for n in _place_replicas(i, len(ids), spec.zones, peers_each)]
-        region = Region(
-            FIRST_REGION_ID + i,
-            cuts[i - 1] if i else b"",
-            cuts[i] if i < len(cuts) else b"",
-            {store: 100_000 + 10 * i + k for k, store in enumerate(chosen_ids)},
-        )
+        chosen_ids = [store_ids[index] for index in _place_replicas(i, len(store_ids), spec.zones, replicas)]
+        peers = {store: FIRST_PEER_ID + 10 * i + position for position, store in enumerate(chosen_ids)}
+        start = split_keys[i - 1] if i > 0 else b""
+        end = split_keys[i] if i < len(split_keys) else b""
+        region = Region(FIRST_REGION_ID + i, start, end, peers)
         region.weight = 1.0 / spec.regions
         region.version = spec.regions + 1
         region.keys = max(1, spec.records // spec.regions)
-        is_first_leading = not spec.balanced and ids[0] in chosen_ids
-        world.raft.add_region(region, ids[0] if is_first_leading else chosen_ids[0])
+
+        leader = chosen_ids[0]
+        if not spec.balanced and store_ids[0] in chosen_ids:  # the first store leads every region that it can
+            leader = store_ids[0]
+        world.raft.add_region(region, leader)
         world.pd.stores.add_region(region)
 
 
@@ -392,14 +429,14 @@ def _add_load(world: World, network: Network, next_address: Callable[[], str]) -
         process=process,
         kind="load",
     )
-    pd = ",".join(f"pd{i}:2379" for i in range(world.spec.members))
+    endpoints = ",".join(f"pd{i}:2379" for i in range(world.spec.members))
     container.command = (
         "run",
         "tikv",
         "-P",
         "/workloads/workloada",
         "-p",
-        f"tikv.pd={pd}",
+        f"tikv.pd={endpoints}",
         "-p",
         f"tikv.type={world.spec.mode}",
         "-p",

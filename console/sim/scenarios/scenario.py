@@ -92,9 +92,9 @@ def load_scenarios(folder: Path = SCENARIO_FOLDER) -> dict[str, Scenario]:
             raise ScenarioError(f"{path.name}: id {scenario.id!r} is already used by another file")
         by_id[scenario.id] = scenario
     for scenario in by_id.values():
-        unknown_id = next((i for i in scenario.look_alikes if i not in by_id), None)
-        if unknown_id is not None:
-            raise ScenarioError(f"{scenario.id}: look_alikes names {unknown_id!r}, which does not exist")
+        for similar_id in scenario.look_alikes:
+            if similar_id not in by_id:
+                raise ScenarioError(f"{scenario.id}: look_alikes names {similar_id!r}, which does not exist")
     return dict(sorted(by_id.items(), key=lambda item: item[1].number))
 
 
@@ -108,7 +108,10 @@ def read_scenario(path: Path) -> Scenario:
 
 
 class _Table:
-    """A TOML table with typed accessors whose errors include the file and key."""
+    """A TOML table with typed accessors whose errors include the file and key.
+
+    A key whose default is None is required.
+    """
 
     def __init__(self, location: str, data: Mapping[str, Any]) -> None:
         self.where = location
@@ -143,11 +146,9 @@ class _Table:
         value = self._get_value(key, default)
         if not isinstance(value, (list, tuple)) or not all(isinstance(v, str) for v in value):
             raise ScenarioError(f"{self.where}: {key} must be a list of strings")
-        unknown_word = next((v for v in value if choices and v not in choices), None)
-        if unknown_word is not None:
-            raise ScenarioError(
-                f"{self.where}: {key} contains {unknown_word!r}, which is not one of {', '.join(choices)}"
-            )
+        for word in value:
+            if choices and word not in choices:
+                raise ScenarioError(f"{self.where}: {key} contains {word!r}, which is not one of {', '.join(choices)}")
         return tuple(value)
 
     def read_flag(self, key: str, default: bool) -> bool:
@@ -169,9 +170,9 @@ class _Table:
         return {key: self.read_text(key) for key in self._data}
 
     def check_all_read(self) -> None:
-        unknown_key = next((k for k in self._data if k not in self._read_keys), None)
-        if unknown_key is not None:
-            raise ScenarioError(f"{self.where}: unknown key {unknown_key!r}")
+        for key in self._data:
+            if key not in self._read_keys:
+                raise ScenarioError(f"{self.where}: unknown key {key!r}")
 
 
 def _build_scenario(file: _Table) -> Scenario:

@@ -44,17 +44,15 @@ class YcsbRun:
         self._pending_operations.clear()
         self.align_total()
 
+    def _find_largest_batch(self, op: str) -> tuple[str, float, float] | None:
+        """Return the (operation, median, sigma) key that has the most buffered operations of this type."""
+        keys = (key for key in self._pending_operations if key[0] == op)
+        return max(keys, key=self._pending_operations.__getitem__, default=None)
+
     def _randomize_mix(self, chance: Random, read_share: float) -> None:
         """Add binomial noise to the read/update ratio, because go-ycsb picks each operation type at random."""
-        bulk = [
-            max(
-                (k for k in self._pending_operations if k[0] == op),
-                key=self._pending_operations.__getitem__,
-                default=None,
-            )
-            for op in ("READ", "UPDATE")
-        ]
-        read, update = bulk
+        read = self._find_largest_batch("READ")
+        update = self._find_largest_batch("UPDATE")
         if read is None or update is None:
             return
         total = self._pending_operations[read] + self._pending_operations[update]

@@ -77,9 +77,10 @@ def format_exhausted_backoff(region: int) -> str:
 
 def format_pd_switch(new_leader: str, old_leader: str) -> str:
     """Format the log line for switching to a new PD leader."""
+    old_url = f"http://{old_leader}:2379" if old_leader else ""
     return (
         f'[INFO] [base_client.go:350] ["[pd] switch leader"] [new-leader=http://{new_leader}:2379] '
-        f"[old-leader={f'http://{old_leader}:2379' if old_leader else ''}]"
+        f"[old-leader={old_url}]"
     )
 
 

@@ -54,7 +54,10 @@ def parse_foreign_load(argv: Sequence[str]) -> ForeignLoad | None:
 def find_hot_region(raft: Raft) -> int:
     """Return the ID of the region that contains record 0, or 0 if there is none."""
     key = build_key(0).encode()
-    return next((r.id for r in raft.regions.values() if r.holds(key)), 0)
+    for region in raft.regions.values():
+        if region.holds(key):
+            return region.id
+    return 0
 
 
 class ForeignLoads:

@@ -53,23 +53,24 @@ class UsageBooking:
     def book_store(self, store: int, ops: float, writes: float) -> None:
         """Add the usage of `ops` operations to a leader store, and that of replicating `writes` to its followers."""
         stores = self.raft.stores
-        copies = max(0, min(self.spec.replicas, len(stores)) - 1)
+        follower_count = max(0, min(self.spec.replicas, len(stores)) - 1)
         usage = self.usages[stores[store].container.id].meters
         usage["cpu"].add(ops * CPU_PER_OP)
         usage["rx"].add(ops * BYTES_IN)
-        usage["tx"].add(ops * BYTES_OUT + writes * copies * COPY_BYTES)
+        usage["tx"].add(ops * BYTES_OUT + writes * follower_count * COPY_BYTES)
         usage["write"].add(writes * DISK_BYTES_PER_UPDATE)
+
         if len(stores) > MAX_BOOKED_FOLLOWERS or len(stores) < 2:
             return
-        share = writes * copies / (len(stores) - 1)
+        writes_per_store = writes * follower_count / (len(stores) - 1)
         for peer, node in stores.items():
             if peer != store and node.serving:
                 follower = self.usages[node.container.id].meters
-                follower["cpu"].add(share * CPU_PER_COPY)
-                follower["rx"].add(share * COPY_BYTES)
-                follower["write"].add(share * DISK_BYTES_PER_UPDATE)
+                follower["cpu"].add(writes_per_store * CPU_PER_COPY)
+                follower["rx"].add(writes_per_store * COPY_BYTES)
+                follower["write"].add(writes_per_store * DISK_BYTES_PER_UPDATE)
                 if not node.disk.hung:
-                    node.counters.append.add(share, node.disk.sync_s)
+                    node.counters.append.add(writes_per_store, node.disk.sync_s)
 
     def book_client(self, client: SimContainer, ops: float) -> None:
         """Add the usage of `ops` operations to the load generator's container."""
@@ -105,23 +106,31 @@ def calculate_speed(
         others: The ops/s demanded by other clients.
         delay_factor: The current injected delays as a multiple of their mean.
     """
-    usable = sum(share for share, _ in stores)
-    r = spec.read_share
-    txn = TXN_FACTOR if spec.mode == "txn" else 1.0
-    base = (r * READ_US * READ_MEAN_FACTOR + (1 - r) * UPDATE_US * UPDATE_MEAN_FACTOR) * 1e-6 * txn / factor
-    extra = delay_factor * sum(share / usable * s.get_mean_delay(r) for share, s in stores)
-    free = active / (base + extra)
-    cap = min((s.max_ops * usable / share for share, s in stores if share > 0), default=float("inf"))
-    machine = MACHINE_OPS * factor
-    if others > 0 and free + others > machine:
-        machine *= free / (free + others)  # each client gets a share in proportion to its demand
-    speed = min(free, cap, machine, client_cap)
+    usable_share = sum(share for share, _ in stores)
+    read_share = spec.read_share
+    txn_factor = TXN_FACTOR if spec.mode == "txn" else 1.0
+    mean_us = read_share * READ_US * READ_MEAN_FACTOR + (1 - read_share) * UPDATE_US * UPDATE_MEAN_FACTOR
+    base_latency_s = mean_us * 1e-6 * txn_factor / factor
+    added_latency_s = delay_factor * sum(
+        share / usable_share * service.get_mean_delay(read_share) for share, service in stores
+    )
+    uncapped_ops = active / (base_latency_s + added_latency_s)
+
+    store_caps = [service.max_ops * usable_share / share for share, service in stores if share > 0]
+    store_cap = min(store_caps, default=float("inf"))
+    host_cap = MACHINE_OPS * factor
+    if others > 0 and uncapped_ops + others > host_cap:
+        host_cap *= uncapped_ops / (uncapped_ops + others)  # each client gets a share in proportion to its demand
+    speed = min(uncapped_ops, store_cap, host_cap, client_cap)
     if speed <= 0:
         return 0.0, 1.0
-    wanted_ops = min(speed, spec.target) if spec.target else speed
-    stretch = max(1.0, (active / speed - extra) / base)
-    scale = (IDLE_FACTOR + (1 - IDLE_FACTOR) * min(1.0, wanted_ops / free)) * stretch * txn / max(0.3, factor)
-    return speed, scale
+
+    # Latency rises with utilization, and again when a cap makes requests queue.
+    actual_ops = min(speed, spec.target) if spec.target else speed
+    utilization = min(1.0, actual_ops / uncapped_ops)
+    load_factor = IDLE_FACTOR + (1 - IDLE_FACTOR) * utilization
+    queueing_factor = max(1.0, (active / speed - added_latency_s) / base_latency_s)
+    return speed, load_factor * queueing_factor * txn_factor / max(0.3, factor)
 
 
 class SimWorkload:
@@ -151,7 +160,7 @@ class SimWorkload:
         self._write_log = write_log
         self.foreign_loads = ForeignLoads(raft)
         routes.on_change.append(self._resume_threads)
-        self._traffic = UsageBooking(kernel.spec, raft, usages)
+        self._usage_booking = UsageBooking(kernel.spec, raft, usages)
         self.run: YcsbRun | None = None
         self.threads: LoadThreads | None = None
         self.capacity = Capacity(kernel.chance("capacity"), kernel.spec.noise)
@@ -162,12 +171,12 @@ class SimWorkload:
         self.served_ops: dict[int, float] = {}  # store -> ops/s over the last whole second
         self._ops_this_second: dict[int, float] = {}
         self.foreign_ops = 0.0  # ops/s of other clients over the last whole second
-        self._rate = 0.0
+        self._thread_rate = 0.0  # ops/s that one thread could do now
         self._caught_up_at = 0.0
-        self._pause_left = 0.0
-        self._scale = 1.0
+        self._pause_left_s = 0.0
+        self._latency_scale = 1.0
         self._unusable_share = 0.0
-        self._stores: dict[int, tuple[float, StoreService]] = {}
+        self._stores: dict[int, tuple[float, StoreService]] = {}  # store -> (fraction of all operations, service)
         self._services: dict[int, StoreService] = {}  # cached until the world changes, for at most 1s
         self._services_version = -1
 
@@ -195,7 +204,8 @@ class SimWorkload:
         """End the run when the process exits."""
         if self.threads:
             self.threads.stop()
-        self.run = self.threads = None
+        self.run = None
+        self.threads = None
         self.ops_rate = 0.0
         self.served_ops = {}
 
@@ -212,7 +222,7 @@ class SimWorkload:
         strain = self.kernel.strain
         now = self.kernel.now
         self.factor = self.capacity.draw_factor(now) * strain.get_speed(now)
-        self._pause_left = self.capacity.draw_pause(now) + strain.get_freeze_left(now)
+        self._pause_left_s = self.capacity.draw_pause(now) + strain.get_freeze_left(now)
         self._services.clear()
         self._update_pace()
         if self._unusable_share > 0:
@@ -220,13 +230,15 @@ class SimWorkload:
 
     def _serve_foreign_loads(self) -> None:
         """Calculate the external load served in the last second, and add it to the store counters."""
-        self.foreign_ops = min(
-            self.foreign_loads.demand, max(0.0, MACHINE_OPS * self.factor - sum(self.served_ops.values()))
-        )
+        spare_ops = max(0.0, MACHINE_OPS * self.factor - sum(self.served_ops.values()))
+        self.foreign_ops = min(self.foreign_loads.demand, spare_ops)
         for store, ops in self.foreign_loads.distribute_to_stores(self.foreign_ops).items():
             self.served_ops[store] = self.served_ops.get(store, 0.0) + ops
-            service = self._stores.get(store)
-            self._book_operations(store, self._get_service(store) if service is None else service[1], ops)
+            if store in self._stores:
+                _, service = self._stores[store]
+            else:
+                service = self._get_service(store)
+            self._book_operations(store, service, ops)
 
     # -- work ------------------------------------------------------------------------------------------------------
 
@@ -238,33 +250,38 @@ class SimWorkload:
         now = self.kernel.now
         seconds = now - self._caught_up_at
         self._caught_up_at = now
-        if seconds <= 0 or self.threads is None or self.run is None or not self._client().running:
+        if self.threads is None or self.run is None:
             return
-        lost_s = min(seconds, self._pause_left)
-        self._pause_left -= lost_s
-        ops = self.threads.run_operations(seconds - lost_s, self._rate)
+        if seconds <= 0 or not self._client().running:
+            return
+
+        paused_s = min(seconds, self._pause_left_s)
+        self._pause_left_s -= paused_s
+        ops = self.threads.run_operations(seconds - paused_s, self._thread_rate)
         if ops <= 0:
             return
-        usable = sum(share for share, _ in self._stores.values()) or 1.0
+
+        usable_share = sum(share for share, _ in self._stores.values()) or 1.0
         for store, (share, service) in self._stores.items():
-            part = ops * share / usable
-            self._ops_this_second[store] = self._ops_this_second.get(store, 0.0) + part
-            self._count_operations(self.run, store, service, part)
-        self._traffic.book_client(self._client(), ops)
+            store_ops = ops * share / usable_share
+            self._ops_this_second[store] = self._ops_this_second.get(store, 0.0) + store_ops
+            self._count_operations(self.run, store, service, store_ops)
+        self._usage_booking.book_client(self._client(), ops)
 
     def _count_operations(self, run: YcsbRun, store: int, service: StoreService, ops: float) -> None:
+        """Add a store's operations to the histograms, split into stalled, normal and tail latencies."""
         reads = ops * self.kernel.spec.read_share
-        for op, n in (("READ", reads), ("UPDATE", ops - reads)):
-            median, sigma, extra = self._get_latency(op, service)
-            median += extra * 1e6
-            remaining_count = n * (1 - TAIL_SHARE)
+        for op, count in (("READ", reads), ("UPDATE", ops - reads)):
+            median_us, sigma, added_s = self._get_latency(op, service)
+            median_us += added_s * 1e6
+            remaining_count = count * (1 - TAIL_SHARE)
             stalls = service.stalls if op == "READ" else service.stalls + service.write_stalls
-            for share, wait in stalls:
-                stalled_count = min(remaining_count, n * share)
+            for share, wait_s in stalls:
+                stalled_count = min(remaining_count, count * share)
                 remaining_count -= stalled_count
-                run.add(op, median + wait * 1e6 / STALL_MEAN, STALL_SIGMA, stalled_count)
-            run.add(op, median, sigma, remaining_count)
-            run.add(op, median * TAIL_FACTOR, TAIL_SIGMA, n * TAIL_SHARE)
+                run.add(op, median_us + wait_s * 1e6 / STALL_MEAN, STALL_SIGMA, stalled_count)
+            run.add(op, median_us, sigma, remaining_count)
+            run.add(op, median_us * TAIL_FACTOR, TAIL_SIGMA, count * TAIL_SHARE)
         self._book_operations(store, service, ops)
 
     def _book_operations(self, store: int, service: StoreService, ops: float) -> None:
@@ -276,18 +293,19 @@ class SimWorkload:
         node.counters.add_operations(
             reads,
             ops - reads,
-            read_s=READ_US * self._scale * 1e-6,
-            write_s=UPDATE_US * self._scale * 1e-6,
+            read_s=READ_US * self._latency_scale * 1e-6,
+            write_s=UPDATE_US * self._latency_scale * 1e-6,
             stall_s=service.cpu_wait_s,
             commit_s=service.commit_wait_s,
             sync_s=node.disk.sync_s,
         )
-        self._traffic.book_store(store, ops, ops - reads)
+        self._usage_booking.book_store(store, ops, ops - reads)
 
     def _get_latency(self, op: str, service: StoreService) -> tuple[float, float, float]:
+        """Return the median latency in microseconds, its sigma, and the added delay in seconds."""
         if op == "READ":
-            return READ_US * self._scale, READ_SIGMA, service.read_extra
-        return UPDATE_US * self._scale, UPDATE_SIGMA, service.update_extra
+            return READ_US * self._latency_scale, READ_SIGMA, service.read_extra
+        return UPDATE_US * self._latency_scale, UPDATE_SIGMA, service.update_extra
 
     def flush_histograms(self) -> YcsbRun | None:
         """Bring the histograms up to date and return the run, or None if no run is active."""
@@ -319,34 +337,48 @@ class SimWorkload:
 
     def _plan_blocks(self) -> None:
         if self.threads is not None:
-            self.threads.plan_blocks(self._unusable_share if self._client().running else 0.0, self._rate)
+            self.threads.plan_blocks(self._unusable_share if self._client().running else 0.0, self._thread_rate)
+
+    def _lacks_timestamps(self) -> bool:
+        """Return whether all transactions are blocked because PD is not issuing timestamps."""
+        return self.pd.uses_transactions and not self.pd.has_timestamps
 
     def _is_usable(self, region: int, write: bool) -> bool:
-        if not self._client().running or (self.pd.uses_transactions and not self.pd.has_timestamps):
+        """Return whether an operation that is blocked on the region can now complete."""
+        if not self._client().running or self._lacks_timestamps():
             return False
         if region == NO_TIMESTAMP_REGION:
             return True
         raft_region = self.raft.regions.get(region)
-        if raft_region is None or region in self.routes.lost_regions:
-            return raft_region is None
-        service = self._stores.get(raft_region.leader)
-        return not write or service is None or service[1].writable
+        if raft_region is None:
+            return True
+        if region in self.routes.lost_regions:
+            return False
+        if not write or raft_region.leader not in self._stores:
+            return True
+        _, service = self._stores[raft_region.leader]
+        return service.writable
 
     def _update_pace(self) -> None:
         """Recalculate the per-thread rate and the fraction of operations that cannot complete."""
         if self.threads is None:
-            self._rate = self.ops_rate = 0.0
+            self._thread_rate = 0.0
+            self.ops_rate = 0.0
             return
-        self._stores = {s: (share, self._get_service(s)) for s, share in self.routes.shares.items()}
+        self._stores = {store: (share, self._get_service(store)) for store, share in self.routes.shares.items()}
         self._unusable_share = self._calculate_unusable_share()
         active = len(self.threads.active)
-        if not active or not self._client().running or not self._stores or self._unusable_share >= 1:
-            self._rate = self.ops_rate = 0.0
-            if active and self._unusable_share >= 1:
-                self._rate = 1000.0  # each thread blocks on its first operation
+        has_running_threads = active > 0 and self._client().running
+        is_fully_blocked = self._unusable_share >= 1
+        if not has_running_threads or not self._stores or is_fully_blocked:
+            self._thread_rate = 0.0
+            self.ops_rate = 0.0
+            if active and is_fully_blocked:
+                self._thread_rate = 1000.0  # each thread blocks on its first operation
             return
+
         cores = self._client().limits.calculate_cores(self.kernel.spec.host_cores)
-        self.ops_rate, self._scale = calculate_speed(
+        self.ops_rate, self._latency_scale = calculate_speed(
             self.kernel.spec,
             self._stores.values(),
             factor=self.factor,
@@ -355,7 +387,7 @@ class SimWorkload:
             others=self.foreign_loads.demand,
             delay_factor=self.delay_factor,
         )
-        self._rate = self.ops_rate / active
+        self._thread_rate = self.ops_rate / active
 
     def _get_service(self, store: int) -> StoreService:
         if self._services_version != self.kernel.version:
@@ -375,11 +407,11 @@ class SimWorkload:
         return service
 
     def _calculate_unusable_share(self) -> float:
-        if self.pd.uses_transactions and not self.pd.has_timestamps:
+        if self._lacks_timestamps():
             return 1.0
         write_share = 1 - self.kernel.spec.read_share
-        stuck = sum(share * write_share for share, service in self._stores.values() if not service.writable)
-        return min(1.0, self.routes.unusable_share + stuck)
+        blocked_writes = sum(share * write_share for share, service in self._stores.values() if not service.writable)
+        return min(1.0, self.routes.unusable_share + blocked_writes)
 
     # -- waiting operations ------------------------------------------------------------------------------------------
 
@@ -387,16 +419,21 @@ class SimWorkload:
         """Choose the operation that blocks a thread, and return its region ID and whether it is a write."""
         chance = self.kernel.chance("threads")
         write = chance.random() >= self.kernel.spec.read_share
-        if self.pd.uses_transactions and not self.pd.has_timestamps:
+        if self._lacks_timestamps():
             return NO_TIMESTAMP_REGION, write
-        regions = [self.raft.regions[r] for r in self.routes.lost_regions if r in self.raft.regions]
-        stuck = [s for s, (_, service) in self._stores.items() if not service.writable]
-        if not regions and stuck:
-            led_regions = [r for r in self.raft.regions.values() if r.leader in stuck]
-            return (chance.choice(led_regions).id, True) if led_regions else (NO_TIMESTAMP_REGION, True)
-        if not regions:
+
+        lost_regions = [self.raft.regions[id_] for id_ in self.routes.lost_regions if id_ in self.raft.regions]
+        if lost_regions:
+            weights = [max(1e-9, region.weight) for region in lost_regions]
+            return chance.choices(lost_regions, weights)[0].id, write
+
+        unwritable_stores = [store for store, (_, service) in self._stores.items() if not service.writable]
+        if not unwritable_stores:
             return NO_TIMESTAMP_REGION, write
-        return chance.choices(regions, [max(1e-9, r.weight) for r in regions])[0].id, write
+        unwritable_regions = [region for region in self.raft.regions.values() if region.leader in unwritable_stores]
+        if not unwritable_regions:
+            return NO_TIMESTAMP_REGION, True
+        return chance.choice(unwritable_regions).id, True
 
     def _finish_operation(self, thread: LoadThread, latency: float, failed: bool) -> None:
         """Record a blocked operation that has completed or exhausted its backoff budget."""
@@ -408,7 +445,8 @@ class SimWorkload:
         raft_region = self.raft.regions.get(region)
         is_lost = region in self.routes.lost_regions or raft_region is None
         # docs/facts/tikv.md 0.4: in raw mode an update whose read fails counts as a success.
-        error = failed and (self.pd.uses_transactions or not thread.write or not is_lost)
+        is_error_hidden = not self.pd.uses_transactions and thread.write and is_lost
+        error = failed and not is_error_hidden
         if failed:
             self._log_failure(region, error)
         row_names = (f"{op}_ERROR",) if error else (op, "TOTAL")

@@ -124,7 +124,12 @@ class LoadProcess:
         if not paused and self._missed_interval:
             self._missed_interval = False
             generation = self._generation
-            self.kernel.call_later(0.005, lambda: self._print_block() if generation == self._generation else None)
+
+            def print_if_current() -> None:
+                if generation == self._generation:
+                    self._print_block()
+
+            self.kernel.call_later(0.005, print_if_current)
 
     # -- results ---------------------------------------------------------------------------------------------------
 

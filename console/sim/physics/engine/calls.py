@@ -15,6 +15,8 @@ from console.sim.physics.kernel.event_queue import Action, SimOperation
 from .containers import SimContainer
 from .engine import SIGKILL_NUMBER, EngineRefusalError, SimEngine
 
+SIGKILL_EXIT_CODE = 137
+MAX_SIGNAL_NUMBER = 64
 MIN_MEMORY_BYTES = 6 << 20
 MIN_CPU_QUOTA_US = 1_000
 _CANNOT_UPDATE = "Cannot update container"
@@ -53,23 +55,24 @@ def _check_memory(container: SimContainer, changes: Mapping[str, int | str]) -> 
 
 
 def _check_cpu(container: SimContainer, changes: Mapping[str, int | str], host_cores: int) -> None:
-    nano = _get_number(changes, "nano_cpus")
+    nano_cpus = _get_number(changes, "nano_cpus")
     quota = _get_number(changes, "cpu_quota")
     if 0 < quota < MIN_CPU_QUOTA_US:
         raise EngineRefusalError(400, "CPU cfs quota can not be less than 1ms (i.e. 1000)")
-    if nano < 0 or nano > host_cores * 1e9:
+    if nano_cpus < 0 or nano_cpus > host_cores * 1e9:
         raise EngineRefusalError(
             400, f"Range of CPUs is from 0.01 to {host_cores}.00, as there are only {host_cores} CPUs available"
         )
-    if nano > 0 and quota > 0:
+    if nano_cpus > 0 and quota > 0:
         raise EngineRefusalError(400, "Conflicting options: Nano CPUs and CPU Quota cannot both be set")
-    text = f"{_CANNOT_UPDATE} {container.id}: Conflicting options: "
+
+    prefix = f"{_CANNOT_UPDATE} {container.id}: Conflicting options: "
     if container.limits.nano_cpus > 0:
         for name, label in (("cpu_period", "CPU Period"), ("cpu_quota", "CPU Quota")):
             if _get_number(changes, name):
-                raise EngineRefusalError(409, f"{text}{label} cannot be updated as NanoCPUs has already been set")
-    if nano > 0 and container.limits.cpu_quota > 0:
-        raise EngineRefusalError(409, f"{text}Nano CPUs cannot be updated as CPU Quota has already been set")
+                raise EngineRefusalError(409, f"{prefix}{label} cannot be updated as NanoCPUs has already been set")
+    if nano_cpus > 0 and container.limits.cpu_quota > 0:
+        raise EngineRefusalError(409, f"{prefix}Nano CPUs cannot be updated as CPU Quota has already been set")
 
 
 RECEIVED_S = (0.02, 0.09)  # request to effect
@@ -80,6 +83,7 @@ START_S = (0.15, 0.26)  # network connect to start event
 HELD_DISK_START_S = (12.0, 24.0)
 FREEZE_S = (0.015, 0.12)
 UPDATE_S = (0.02, 0.3)
+REMOVE_S = (0.005, 0.02)
 
 
 def parse_signal(text: str) -> int:
@@ -89,9 +93,9 @@ def parse_signal(text: str) -> int:
     """
     if not text:
         return SIGKILL_NUMBER
-    if text.isdecimal() and 0 < int(text) < 65:
+    if text.isdecimal() and 0 < int(text) <= MAX_SIGNAL_NUMBER:
         return int(text)
-    name = text.upper() if text.upper().startswith("SIG") else f"SIG{text.upper()}"
+    name = "SIG" + text.upper().removeprefix("SIG")
     try:
         return int(signals.Signals[name])
     except KeyError:
@@ -115,6 +119,14 @@ class EngineCalls:
     def _finish_later(self, op: SimOperation, value: int = 0) -> None:
         self._call_later(RETURN_S, lambda: op.finish(value))
 
+    def _call_after_exit(self, container: SimContainer, exit_op: SimOperation, action: Action) -> None:
+        """Run `action` once the process has exited and the container has then left its networks."""
+
+        def wait_for_network_exit() -> None:
+            self.engine.watch_network_exit(container).on_done(action)
+
+        exit_op.on_done(wait_for_network_exit)
+
     # -- kill ------------------------------------------------------------------------------------------------------
 
     def kill(self, container: SimContainer, number: int = SIGKILL_NUMBER) -> SimOperation:
@@ -136,8 +148,8 @@ class EngineCalls:
             op.finish()
             return
         exit_op = self.engine.watch_exit(container)
-        self._call_later(DIE_S, lambda: self.engine.end_process(container, 137))
-        exit_op.on_done(lambda: self.engine.watch_network_exit(container).on_done(lambda: self._finish_later(op)))
+        self._call_later(DIE_S, lambda: self.engine.end_process(container, SIGKILL_EXIT_CODE))
+        self._call_after_exit(container, exit_op, lambda: self._finish_later(op))
 
     # -- stop ------------------------------------------------------------------------------------------------------
 
@@ -162,26 +174,30 @@ class EngineCalls:
             op.finish()
             return
         number = container.stop_signal
-        wait = container.stop_grace if grace is None else grace
+        grace_s = container.stop_grace if grace is None else grace
         self.engine.emit(container, "kill", signal=str(number))
         exit_op = self.engine.watch_exit(container)
         if container.status == "paused":
             self._thaw(container)
         if number == SIGKILL_NUMBER:
-            self._call_later(DIE_S, lambda: self.engine.end_process(container, 137))
+            self._call_later(DIE_S, lambda: self.engine.end_process(container, SIGKILL_EXIT_CODE))
         else:
             container.process.handle_signal(number)
-        if wait >= 0:
-            self.kernel.call_later(max(wait, 0.01), lambda: self._kill_after_grace(container, exit_op))
-        exit_op.on_done(
-            lambda: self.engine.watch_network_exit(container).on_done(lambda: self._finish_stop(container, op))
-        )
+
+        if grace_s >= 0:  # a negative grace period waits forever
+            self.kernel.call_later(max(grace_s, 0.01), lambda: self._kill_after_grace(container, exit_op))
+        self._call_after_exit(container, exit_op, lambda: self._finish_stop(container, op))
 
     def _kill_after_grace(self, container: SimContainer, exit_op: SimOperation) -> None:
         if exit_op.done:
             return
         self.engine.emit(container, "kill", signal=str(SIGKILL_NUMBER))
-        self._call_later(DIE_S, lambda: None if exit_op.done else self.engine.end_process(container, 137))
+
+        def end_unless_exited() -> None:
+            if not exit_op.done:
+                self.engine.end_process(container, SIGKILL_EXIT_CODE)
+
+        self._call_later(DIE_S, end_unless_exited)
 
     def _finish_stop(self, container: SimContainer, op: SimOperation) -> None:
         self.engine.emit(container, "stop")
@@ -307,7 +323,7 @@ class EngineCalls:
             op.finish()
 
         if not container.alive and container.status != "restarting":
-            self._call_later((0.005, 0.02), remove_container)
+            self._call_later(REMOVE_S, remove_container)
             return op
         if not force:
             advice = "Unpause and then stop" if container.status == "paused" else "Stop"
@@ -318,7 +334,7 @@ class EngineCalls:
             )
         container.auto_remove = False
         if container.status == "restarting":
-            self._call_later((0.005, 0.02), remove_container)
+            self._call_later(REMOVE_S, remove_container)
         else:
             self.kill(container).on_done(remove_container)
         return op

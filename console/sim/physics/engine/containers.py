@@ -215,4 +215,7 @@ class SimContainer(Struct, eq=False):
     @property
     def address(self) -> str:
         """The container's first network address, or an empty string if it has none."""
-        return next((e.address for e in self.endpoints.values() if e.address), "")
+        for endpoint in self.endpoints.values():
+            if endpoint.address:
+                return endpoint.address
+        return ""

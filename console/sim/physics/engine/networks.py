@@ -7,14 +7,16 @@ from console.sim.physics.kernel.event_queue import SimOperation
 from .containers import Network, NetworkEndpoint, SimContainer
 from .engine import EngineRefusalError, SimEngine
 
-# Measured on Docker 20.10.24: disconnect takes 0.1s and connect 0.05s, or 0.7s on the busy host in tests/records/.
 _SHARED_NETNS_ERROR = (
     "container sharing network namespace with another container or host cannot be connected to any other network"
 )
+# Measured on Docker 20.10.24: disconnect takes 0.1s and connect 0.05s, or 0.7s on the busy host in tests/records/.
 DISCONNECT_S = (0.03, 0.15)  # request to disconnection
 DISCONNECT_EVENT_S = (0.08, 0.15)  # disconnection to the two events
 DISCONNECT_RETURN_S = (0.01, 0.4)
 CONNECT_S = (0.03, 0.09)
+ADDRESSES_PER_BLOCK = 250
+MAX_BLOCKS = 10
 
 
 class NetworkCalls:
@@ -37,7 +39,8 @@ class NetworkCalls:
         op = SimOperation()
 
         def remove_endpoint() -> None:
-            was_up = bool(container.endpoints[network.name].address) if network.name in container.endpoints else False
+            endpoint = container.endpoints.get(network.name)
+            was_up = endpoint is not None and bool(endpoint.address)
             with self.kernel.change():
                 container.endpoints.pop(network.name, None)
                 network.members.discard(container.id)
@@ -102,21 +105,31 @@ class NetworkCalls:
             raise EngineRefusalError(403, "Address already in use")
 
     def _list_taken_addresses(self, network: Network) -> set[str]:
-        seats = (e for c in self.engine.containers.values() for e in c.endpoints.values())
-        return {e.reserved for e in seats if e.network == network.name} | {network.gateway}
+        addresses = {network.gateway}
+        for container in self.engine.containers.values():
+            for endpoint in container.endpoints.values():
+                if endpoint.network == network.name:
+                    addresses.add(endpoint.reserved)
+        return addresses
 
     def _find_free_address(self, network: Network) -> str:
         """Return the lowest free address. If no lower address is free, a reconnected container keeps its old one."""
         taken_addresses = self._list_taken_addresses(network)
-        return next(a for a in list_addresses(network.subnet) if a not in taken_addresses)
+        free_addresses = (address for address in list_addresses(network.subnet) if address not in taken_addresses)
+        return next(free_addresses)
 
 
 def list_addresses(subnet: str) -> list[str]:
     """List the container addresses in `a.b.c` and the following /24 blocks, starting at .2 (.1 is the gateway)."""
-    a, b, c = (int(x) for x in subnet.split(".")[:3])
-    return [f"{a}.{b}.{min(255, c + i // 250)}.{2 + i % 250}" for i in range(250 * max(1, min(10, 255 - c)))]
+    a, b, c = (int(octet) for octet in subnet.split(".")[:3])
+    block_count = max(1, min(MAX_BLOCKS, 255 - c))
+    addresses = []
+    for block in range(block_count):
+        prefix = f"{a}.{b}.{min(255, c + block)}"
+        addresses += [f"{prefix}.{2 + host}" for host in range(ADDRESSES_PER_BLOCK)]
+    return addresses
 
 
 def build_mac_address(address: str) -> str:
     """Return the MAC address that a bridge network derives from an IPv4 address."""
-    return "02:42:" + ":".join(f"{int(x):02x}" for x in address.split("."))
+    return "02:42:" + ":".join(f"{int(octet):02x}" for octet in address.split("."))

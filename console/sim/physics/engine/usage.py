@@ -122,7 +122,8 @@ class ContainerUsage:
     def schedule_oom_kill(self, kill: object) -> None:
         """Schedule `kill` for when memory reaches the limit, replacing any previously scheduled OOM kill."""
         key = (self.container.limits.memory, self.extra_memory, self.container.started_at)
-        if key == self._oom_key and (self._oom is None or self._oom.pending):
+        is_timer_spent = self._oom is not None and not self._oom.pending
+        if key == self._oom_key and not is_timer_spent:
             return
         self._oom_key = key
         if self._oom:

@@ -208,7 +208,9 @@ class Fabric:
     def _find_by_name(self, name: str) -> SimContainer | None:
         for container in self.engine.containers.values():
             for endpoint in container.endpoints.values():
-                if endpoint.address and (name in endpoint.aliases or name in (container.name, container.id[:12])):
+                if not endpoint.address:
+                    continue
+                if name in endpoint.aliases or name in (container.name, container.id[:12]):
                     return container
         return None
 

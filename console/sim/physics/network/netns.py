@@ -118,11 +118,9 @@ class Netns:
 
     def is_dns_blocked(self, resolver: str = "127.0.0.11") -> bool:
         """Return whether DNS queries to the resolver are blocked."""
-        return any(
-            r.action in ("drop", "reject")
-            and r.direction == "out"
-            and r.probability >= 1
-            and r.port == 53
-            and r.peer in (None, resolver)
-            for r in self._rules
-        )
+        for rule in self._rules:
+            blocks_every_packet = rule.action in ("drop", "reject") and rule.probability >= 1
+            matches_queries = rule.direction == "out" and rule.port == 53 and rule.peer in (None, resolver)
+            if blocks_every_packet and matches_queries:
+                return True
+        return False

@@ -59,13 +59,12 @@ class Elections:
 
     def has_quorum(self, member: PdMember) -> bool:
         """Return whether the member can reach a majority, counting itself."""
-        return sum(self.is_linked(member, other_member) for other_member in self.members.values()) * 2 > len(
-            self.members
-        )
+        reachable_count = sum(self.is_linked(member, other_member) for other_member in self.members.values())
+        return reachable_count * 2 > len(self.members)
 
     def list_candidates(self) -> list[PdMember]:
         """List the members that have quorum and could become the etcd leader."""
-        return [m for m in self.members.values() if self.has_quorum(m)]
+        return [member for member in self.members.values() if self.has_quorum(member)]
 
     @property
     def serving_leader(self) -> PdMember | None:
@@ -101,15 +100,21 @@ class Elections:
             self._watch_member_view(member)
 
     def _watch_etcd_leader(self) -> None:
-        old = self.members.get(self.etcd_leader or "")
+        """Start an etcd election if there is no working leader, or cancel it if the leader has recovered."""
         if self._find_etcd_leader() is not None:
             self._etcd_timer = _cancel_timer(self._etcd_timer)
-        elif self._etcd_timer is None and (old is not None or self.list_candidates()):
-            if old is None:
-                wait = self._draw_etcd_delay(ETCD_QUORUM_BACK_S)
-            else:
-                wait = self._draw_etcd_delay(ETCD_FROZEN_S if old.container.alive else ETCD_KILLED_S)
-            self._etcd_timer = self.kernel.call_later(wait, self._elect_etcd_leader)
+            return
+        if self._etcd_timer is not None:
+            return
+
+        old_leader = self.members.get(self.etcd_leader or "")
+        if old_leader is not None:
+            limits = ETCD_FROZEN_S if old_leader.container.alive else ETCD_KILLED_S
+        elif self.list_candidates():
+            limits = ETCD_QUORUM_BACK_S
+        else:
+            return
+        self._etcd_timer = self.kernel.call_later(self._draw_etcd_delay(limits), self._elect_etcd_leader)
 
     def _elect_etcd_leader(self) -> None:
         self._etcd_timer = None
@@ -128,6 +133,7 @@ class Elections:
         self._etcd_generation = member.generation
 
     def _watch_pd_leader(self) -> None:
+        """Schedule a PD leader election: soon if nobody holds the lease, or on lease expiry if its holder is lost."""
         if self.leader is None:
             if self._lease_timer is None and self._find_etcd_leader() is not None:
                 self._lease_timer = self.kernel.call_later(self._draw_delay(ORDERLY_CHANGE_S), self._elect_pd_leader)
@@ -144,6 +150,7 @@ class Elections:
                 self.kernel.call_later(self._step_down_s, lambda: self._step_down(holder))
 
     def _keep_or_resign(self, holder: PdMember) -> None:
+        """Handle a lease holder that has recovered before its lease expired."""
         if self.lost_at is None:
             return
         self.lost_at = None
@@ -155,15 +162,18 @@ class Elections:
     def _step_down(self, holder: PdMember, always: bool = False) -> None:
         if not holder.serving or holder.leader != holder.name:
             return
-        if always or (self.lost_at is not None and not self.has_quorum(holder)):
+        if always or self._is_still_without_quorum(holder):
             with self.kernel.change():
                 holder.leader = None
 
+    def _is_still_without_quorum(self, holder: PdMember) -> bool:
+        return self.lost_at is not None and not self.has_quorum(holder)
+
     def _elect_pd_leader(self) -> None:
         self._lease_timer = None
-        chief = self._find_etcd_leader()
-        if chief is not None:
-            self.install_leader(chief)
+        etcd_leader = self._find_etcd_leader()
+        if etcd_leader is not None:
+            self.install_leader(etcd_leader)
             return
         with self.kernel.change():
             self.leader = None
@@ -190,18 +200,18 @@ class Elections:
 
         Returns False if no member is eligible.
         """
-        old = self.leader
-        candidates = [
-            m for m in self.list_candidates() if m.name != old and (target_name is None or m.name == target_name)
-        ]
+        old_leader = self.leader
+        candidates = [member for member in self.list_candidates() if member.name != old_leader]
+        if target_name is not None:
+            candidates = [member for member in candidates if member.name == target_name]
         if not candidates:
             return False
         successor = self.kernel.chance("pd").choice(candidates)
         with self.kernel.change():
             self.term += 1
             self._set_etcd_leader(successor)
-            if old is not None:
-                self.members[old].leader = None
+            if old_leader is not None:
+                self.members[old_leader].leader = None
             self.leader = None
             self.lost_at = None
             self._lease_timer = _cancel_timer(self._lease_timer)
@@ -216,16 +226,20 @@ class Elections:
         if self.leader is not None and self.lost_at is None:
             member.leader = self.leader
 
+    def _is_view_stale(self, member: PdMember) -> bool:
+        if member.term != self.term or member.etcd_leader != self.etcd_leader:
+            return True
+        has_pd_leader = self.leader is not None and self.lost_at is None
+        return has_pd_leader and member.leader != self.leader
+
     def _watch_member_view(self, member: PdMember) -> None:
         """Schedule an update of the member's view. Noticing an unreachable etcd leader takes several seconds."""
         if not member.serving:
             return
-        chief = self._find_etcd_leader()
-        if chief is not None and self.is_linked(member, chief):
-            self._loss_timers.pop(member.name, SimTimer(0, lambda: None)).cancel()
-            stale = (member.term, member.etcd_leader) != (self.term, self.etcd_leader)
-            stale = stale or (self.leader is not None and self.lost_at is None and member.leader != self.leader)
-            if stale and member.name not in self._view_timers:
+        etcd_leader = self._find_etcd_leader()
+        if etcd_leader is not None and self.is_linked(member, etcd_leader):
+            _cancel_timer(self._loss_timers.pop(member.name, None))
+            if self._is_view_stale(member) and member.name not in self._view_timers:
                 self._view_timers[member.name] = self.kernel.call_later(
                     self._draw_delay(VIEW_UPDATE_S), lambda: self._refresh_view(member)
                 )
@@ -236,8 +250,8 @@ class Elections:
 
     def _refresh_view(self, member: PdMember) -> None:
         self._view_timers.pop(member.name, None)
-        chief = self._find_etcd_leader()
-        if member.serving and chief is not None and self.is_linked(member, chief):
+        etcd_leader = self._find_etcd_leader()
+        if member.serving and etcd_leader is not None and self.is_linked(member, etcd_leader):
             with self.kernel.change():
                 self._update_view(member)
                 member.knows_regions = True

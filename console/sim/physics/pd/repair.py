@@ -14,6 +14,8 @@ REPAIR_PERIOD_S = 1.0
 TOMBSTONE_CHECK_S = 10.0  # docs/facts/tikv.md 2.1
 # Estimated time to move one peer: a snapshot of about 20 MiB plus two membership changes.
 PEER_MOVE_S = (1.0, 4.0)
+STORE_LIMIT_WINDOW_S = 60  # store limits are in peers per minute
+CONF_CHANGES_PER_MOVE = 4  # joint consensus: add learner, enter joint, leave joint, remove old peer
 
 
 class ReplicaRepair:
@@ -31,30 +33,34 @@ class ReplicaRepair:
         kernel.repeat(TOMBSTONE_CHECK_S, TOMBSTONE_CHECK_S, self._check_stores)
 
     def _check_stores(self) -> None:
-        bad = self._list_lost_stores()
-        if bad and self.schedule.get_leader_uptime() is not None:
-            self._repair_regions(bad)
+        lost_stores = self._list_lost_stores()
+        if lost_stores and self.schedule.get_leader_uptime() is not None:
+            self._repair_regions(lost_stores)
         for meta in self.stores.metas.values():
-            empty = self.stores.region_counts[meta.id] <= 0
-            if meta.state is StoreState.OFFLINE and empty:
+            is_empty = self.stores.region_counts[meta.id] <= 0
+            if meta.state is StoreState.OFFLINE and is_empty:
                 meta.state = StoreState.TOMBSTONE
                 meta.node_state = NodeState.REMOVED
 
     def _list_lost_stores(self) -> list[StoreMeta]:
-        now = self.kernel.now
-        bad = []
+        """List the Down and Offline stores that still have peers to replace."""
+        lost_stores = []
         for meta in self.stores.metas.values():
-            is_down = (
-                self.stores.get_state_name(meta) == "Down"
-                and any(meta.id in self.stores.find_down_peers(r) for r in self.raft.regions.values())
-                and self.config.is_enabled("enable-remove-down-replica", now)
-            )
-            is_leaving = meta.state is StoreState.OFFLINE and self.config.is_enabled(
-                "enable-replace-offline-replica", now
-            )
-            if (is_down or is_leaving) and self.stores.region_counts[meta.id] > 0:
-                bad.append(meta)
-        return bad
+            needs_repair = self._needs_down_repair(meta) or self._needs_offline_repair(meta)
+            if needs_repair and self.stores.region_counts[meta.id] > 0:
+                lost_stores.append(meta)
+        return lost_stores
+
+    def _needs_down_repair(self, meta: StoreMeta) -> bool:
+        if self.stores.get_state_name(meta) != "Down":
+            return False
+        has_down_peer = any(meta.id in self.stores.find_down_peers(region) for region in self.raft.regions.values())
+        return has_down_peer and self.config.is_enabled("enable-remove-down-replica", self.kernel.now)
+
+    def _needs_offline_repair(self, meta: StoreMeta) -> bool:
+        if meta.state is not StoreState.OFFLINE:
+            return False
+        return self.config.is_enabled("enable-replace-offline-replica", self.kernel.now)
 
     def _repair_regions(self, lost_stores: list[StoreMeta]) -> None:
         now = self.kernel.now
@@ -73,8 +79,10 @@ class ReplicaRepair:
         if target is None:
             self.unplaced_count += 1
             return
-        if region.leader == lost_store.id:
-            candidates = [s for s in region.peers if s != lost_store.id and self.raft.is_linked(region.leader, s)]
+        if region.leader == lost_store.id:  # transfer the leader now, and move the peer in a later round
+            candidates = [
+                store for store in region.peers if store != lost_store.id and self.raft.is_linked(region.leader, store)
+            ]
             if candidates:
                 self.schedule.transfer_leader(region, candidates[0], "replace-offline-leader-replica")
             return
@@ -93,28 +101,25 @@ class ReplicaRepair:
         self._peer_add_times.setdefault(target.id, []).append(self.kernel.now)
 
         def finish_move() -> None:
-            ok = (
-                region.healthy
-                and source.id in region.peers
-                and source.id != region.leader
-                and target.id not in region.peers
-                and self.raft.is_up(target.id)
-            )
-            if ok:
+            is_source_follower = source.id in region.peers and source.id != region.leader
+            is_target_ready = target.id not in region.peers and self.raft.is_up(target.id)
+            can_move = region.healthy and is_source_follower and is_target_ready
+            if can_move:
                 self._swap_peer(region, source.id, target.id)
-            self.schedule.close_operator(op, ok)
+            self.schedule.close_operator(op, can_move)
 
         self.kernel.call_later(self.kernel.chance("repair").uniform(*PEER_MOVE_S), finish_move)
 
     def _choose_store(self, region: Region) -> StoreMeta | None:
+        """Return the store with the fewest regions that can take a new peer within its store limit."""
         now = self.kernel.now
         candidates = []
         for meta in self.stores.metas.values():
-            recent = [t for t in self._peer_add_times.get(meta.id, []) if now - t < 60]
-            self._peer_add_times[meta.id] = recent
-            if meta.id not in region.peers and self.stores.is_available(meta) and len(recent) < meta.add_limit:
+            recent_adds = [t for t in self._peer_add_times.get(meta.id, []) if now - t < STORE_LIMIT_WINDOW_S]
+            self._peer_add_times[meta.id] = recent_adds
+            if meta.id not in region.peers and self.stores.is_available(meta) and len(recent_adds) < meta.add_limit:
                 candidates.append(meta)
-        return min(candidates, key=lambda m: (self.stores.region_counts[m.id], m.id), default=None)
+        return min(candidates, key=lambda meta: (self.stores.region_counts[meta.id], meta.id), default=None)
 
     def set_voters(self, region: Region, stores: set[int]) -> None:
         """Move the region to these stores immediately."""
@@ -125,12 +130,13 @@ class ReplicaRepair:
                 self.stores.region_counts[store] += 1
             removed_stores = region.peers.keys() - stores
             if region.leader in removed_stores:
-                self.raft.install_leader(region, max(sorted(stores), key=self.raft.is_up))
+                new_leader = max(sorted(stores), key=self.raft.is_up)  # the lowest ID, preferring stores that are up
+                self.raft.install_leader(region, new_leader)
             for store in removed_stores:
                 del region.peers[store]
                 region.pending.discard(store)
                 self.stores.region_counts[store] -= 1
-            region.conf_ver += 4
+            region.conf_ver += CONF_CHANGES_PER_MOVE
             self.stores.receive_region_report(region)
 
     def _swap_peer(self, region: Region, old_store_id: int, new_store_id: int) -> None:
@@ -138,7 +144,7 @@ class ReplicaRepair:
             self.peer_ids += 1
             del region.peers[old_store_id]
             region.peers[new_store_id] = self.peer_ids
-            region.conf_ver += 4  # joint consensus: add learner, enter joint, leave joint, remove old peer
+            region.conf_ver += CONF_CHANGES_PER_MOVE
             region.pending.discard(old_store_id)
             self.stores.region_counts[old_store_id] -= 1
             self.stores.region_counts[new_store_id] += 1

@@ -40,13 +40,15 @@ class SlowStoreHold:
         The store is released once it has been healthy for `recovery-duration`.
         """
         if self.store is None:
-            slow = [m for m in metas.values() if m.slow_score >= HIGH_SCORE]
+            slow = [meta for meta in metas.values() if meta.slow_score >= HIGH_SCORE]
             if len(slow) == 1 and slow[0].slow_score >= EVICTED_SCORE:
                 self.store = slow[0].id
                 self._slow_at = now
-        elif self.store in metas and metas[self.store].slow_score > HEALTHY_SCORE:
+        elif self.store not in metas:
+            self.store = None
+        elif metas[self.store].slow_score > HEALTHY_SCORE:
             self._slow_at = now
-        elif self.store not in metas or now - self._slow_at >= self.settings["recovery-duration"]:
+        elif now - self._slow_at >= self.settings["recovery-duration"]:
             self.store = None
 
 
@@ -55,6 +57,11 @@ UNHEALTHY_S = 600.0
 PERSIST_PERIOD_S = 300.0  # PD writes last_heartbeat to etcd every 5 minutes (docs/facts/tikv.md 0.8)
 DOWN_PEER_S = 600.0  # docs/facts/tikv.md 2.2: max-peer-down-duration
 DISK_REPORT_PERIOD_S = 60.0  # docs/facts/tikv.md 3.4
+REGION_REPORT_WAIT_S = 10.0  # how long a PD leader without a region cache waits before scheduling
+# Region sizes for `/regions/check`.
+EMPTY_REGION_MIB = 1
+MIN_REGION_MIB = 54
+MAX_REGION_MIB = 384
 
 
 class StoreState(IntEnum):
@@ -140,7 +147,7 @@ class PdStores:
 
     def is_available(self, meta: StoreMeta) -> bool:
         """Return whether the store can receive leaders."""
-        return self.get_state_name(meta) == "Up" and not meta.stopping and meta.slow_score < 80
+        return self.get_state_name(meta) == "Up" and not meta.stopping and meta.slow_score < HIGH_SCORE
 
     # -- reports -----------------------------------------------------------------------------------------------------
 
@@ -162,8 +169,11 @@ class PdStores:
         meta.start_wall = node.started_wall
         if now - meta.disk_reported_at >= DISK_REPORT_PERIOD_S:
             self.update_disk(meta, node)
-        for region_id in [r for r in self.unreported if self.raft.regions[r].leader == node.id]:
-            self.receive_region_report(self.raft.regions[region_id])
+
+        for region_id in list(self.unreported):  # a copy, because each report removes an ID
+            region = self.raft.regions[region_id]
+            if region.leader == node.id:
+                self.receive_region_report(region)
 
     def update_disk(self, meta: StoreMeta, node: StoreNode) -> None:
         """Copy the store's disk usage, which TiKV measures once per minute."""
@@ -177,7 +187,8 @@ class PdStores:
         """Register a store. An existing store gets a new start time and keeps its last heartbeat."""
         meta = self.metas.get(node.id)
         if meta is None:
-            meta = self.metas[node.id] = StoreMeta(node.id, node.address, node.status_address)
+            meta = StoreMeta(node.id, node.address, node.status_address)
+            self.metas[node.id] = meta
         meta.labels = {**meta.labels, **node.labels}
         meta.start_wall = node.started_wall
         return meta
@@ -216,7 +227,7 @@ class PdStores:
             region.reported = 0
             region.reported_pending = frozenset()
             self.unreported.add(region.id)
-        self.ready_at = self.kernel.now + 10.0
+        self.ready_at = self.kernel.now + REGION_REPORT_WAIT_S
 
     # -- regions -----------------------------------------------------------------------------------------------------
 
@@ -233,15 +244,20 @@ class PdStores:
         down_peers = {}
         after_s = self._read_down_peer_s(region.reported)
         for store in region.peers:
-            since = self.metas[store].unreachable_since if store in self.metas else None
-            if since is not None and store != region.reported and self.kernel.now - since >= after_s:
+            if store == region.reported or store not in self.metas:
+                continue
+            since = self.metas[store].unreachable_since
+            if since is not None and self.kernel.now - since >= after_s:
                 down_peers[store] = int(self.kernel.now - since)
         return down_peers
 
     def _read_down_peer_s(self, leader: int) -> float:
-        changes = getattr(self.raft.stores.get(leader), "config", {})
+        """Return the leader's `max-peer-down-duration`, or the default if it has not been changed."""
+        node = self.raft.stores.get(leader)
+        if node is None:
+            return DOWN_PEER_S
         try:
-            return parse_go_duration(str(changes["raftstore.max-peer-down-duration"]))
+            return parse_go_duration(str(node.config["raftstore.max-peer-down-duration"]))
         except (KeyError, ConfigError):
             return DOWN_PEER_S
 
@@ -251,19 +267,30 @@ class PdStores:
         if kind == "pending-peer":
             return [r for r in regions if r.reported_pending]
         if kind == "down-peer":
-            absent = any(m.unreachable_since is not None for m in self.metas.values())
-            return [r for r in regions if self.find_down_peers(r)] if absent else []
+            return self._list_regions_with_down_peers()
         if kind == "miss-peer":
             return [r for r in regions if len(r.peers) < self.config.replicas]
         if kind == "extra-peer":
             return [r for r in regions if len(r.peers) > self.config.replicas]
         if kind == "offline-peer":
-            leaving_ids = {m.id for m in self.metas.values() if m.state is StoreState.OFFLINE}
-            return [r for r in regions if leaving_ids & r.peers.keys()] if leaving_ids else []
+            return self._list_regions_with_offline_peers()
         if kind == "undersized-region":
-            return [r for r in regions if r.size < 54]
+            return [r for r in regions if r.size < MIN_REGION_MIB]
         if kind == "oversized-region":
-            return [r for r in regions if r.size > 384]
+            return [r for r in regions if r.size > MAX_REGION_MIB]
         if kind == "empty-region":
-            return [r for r in regions if r.size <= 1]
-        return [] if kind == "learner-peer" else None
+            return [r for r in regions if r.size <= EMPTY_REGION_MIB]
+        if kind == "learner-peer":
+            return []
+        return None
+
+    def _list_regions_with_down_peers(self) -> list[Region]:
+        if all(meta.unreachable_since is None for meta in self.metas.values()):
+            return []
+        return [region for region in self.raft.regions.values() if self.find_down_peers(region)]
+
+    def _list_regions_with_offline_peers(self) -> list[Region]:
+        offline_ids = {meta.id for meta in self.metas.values() if meta.state is StoreState.OFFLINE}
+        if not offline_ids:
+            return []
+        return [region for region in self.raft.regions.values() if offline_ids & region.peers.keys()]

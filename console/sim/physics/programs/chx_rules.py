@@ -67,8 +67,9 @@ def _build_rate_rules(args: Sequence[str]) -> Iterator[Rule]:
 
 
 def _build_delay_rules(args: Sequence[str]) -> Iterator[Rule]:
+    """Parse `DELAY [JITTER [REORDER_PERCENT]]`."""
     delay = parse_number(args[0], "ms") / 1000
-    jitter = parse_number(args[1] if len(args) > 1 else "0", "ms") / 1000
+    jitter = parse_number(args[1], "ms") / 1000 if len(args) > 1 else 0.0
     yield Rule("out", "delay", delay_s=delay, jitter_s=jitter)
     share = parse_number(args[2], "%") / 100 if len(args) > 2 else 0.0
     if share > 0:
@@ -79,27 +80,37 @@ _NETEM_WORDS = ("delay", "loss", "reorder", "duplicate", "corrupt", "rate")
 
 
 def _build_netem_rules(args: Sequence[str]) -> Iterator[Rule]:
-    at = 0
-    while at < len(args):
-        word = args[at]
-        if word not in _NETEM_WORDS:
+    """Parse netem options, such as `delay 50ms 5ms loss 10%`. Each keyword is followed by its values."""
+    start = 0
+    while start < len(args):
+        end = start + 1
+        while end < len(args) and args[end] not in _NETEM_WORDS:
+            end += 1
+        keyword, *values = args[start:end]
+        if keyword not in _NETEM_WORDS or not values:
             raise ArgumentsError("netem")
-        end = next((i for i in range(at + 1, len(args)) if args[i] in _NETEM_WORDS), len(args))
-        values = list(args[at + 1 : end])
-        if not values:
-            raise ArgumentsError("netem")
-        if word == "delay":
-            yield from _build_delay_rules(values[:2])
-        elif word == "rate":
-            yield Rule("out", "limit", rate=parse_number(values[0], "kbit") * BYTES_PER_KBIT)
-        else:
-            share = min(1.0, parse_number(values[0], "%") / 100)
-            # TCP treats a corrupt packet as a lost one; duplicates have almost no effect
-            is_loss = word in ("loss", "corrupt")
-            yield Rule("out", "drop" if is_loss else "shake", probability=share if word != "duplicate" else share / 10)
-        at = end
+        yield from _build_netem_option_rules(keyword, values)
+        start = end
 
 
+def _build_netem_option_rules(keyword: str, values: Sequence[str]) -> Iterator[Rule]:
+    if keyword == "delay":
+        yield from _build_delay_rules(values[:2])
+        return
+    if keyword == "rate":
+        yield Rule("out", "limit", rate=parse_number(values[0], "kbit") * BYTES_PER_KBIT)
+        return
+
+    share = min(1.0, parse_number(values[0], "%") / 100)
+    if keyword in ("loss", "corrupt"):  # TCP treats a corrupt packet as a lost one
+        yield Rule("out", "drop", probability=share)
+    elif keyword == "duplicate":  # duplicates have almost no effect
+        yield Rule("out", "shake", probability=share / 10)
+    else:
+        yield Rule("out", "shake", probability=share)
+
+
+# Fault name -> (minimum number of arguments, rule builder).
 RULE_BUILDERS: dict[str, tuple[int, Callable[[Sequence[str]], Iterator[Rule]]]] = {
     "drop": (2, _build_drop_rules),
     "dns": (0, _build_dns_rules),
@@ -119,9 +130,9 @@ def parse_throttle(file: str, text: str) -> tuple[str, float] | None:
     """
     if not _THROTTLE_FILE.search(file):
         return None
-    id_ = re.search(r"[0-9a-f]{12,64}", file)
+    container_id = re.search(r"[0-9a-f]{12,64}", file)
     rate = re.search(r"(?:wbps=|\d+:\d+ )(\d+|max)", text)
-    if id_ is None or rate is None:
+    if container_id is None or rate is None:
         return None
     value = float("inf") if rate[1] in ("max", "0") else float(rate[1])
-    return id_[0], value
+    return container_id[0], value

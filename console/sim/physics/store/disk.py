@@ -76,7 +76,8 @@ class SlowScore:
 
     def start_scoring(self) -> None:
         """Schedule a scoring round if the disk is slow or the score is still elevated."""
-        if (self._disk.timing_out or self.value > 1) and not self._is_running:
+        needs_scoring = self._disk.timing_out or self.value > 1
+        if needs_scoring and not self._is_running:
             self._is_running = True
             self._kernel.call_later(SCORE_PERIOD_S, self._update_score)
 

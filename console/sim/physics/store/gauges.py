@@ -40,23 +40,27 @@ def write_gauges(node: GaugedStore, raft: RaftGroups, pd_regions: int, spec: Clu
     Args:
         pd_regions: The store's region count according to PD.
     """
-    numbers = node.counters
-    numbers.gauges = _collect_gauges(node, raft, pd_regions, spec)
-    if not numbers.sizes or now - numbers.sizes["at"] >= SIZE_PERIOD_S - 0.5:
-        numbers.sizes = _collect_sizes(node.disk, now)
+    counters = node.counters
+    counters.gauges = _collect_gauges(node, raft, pd_regions, spec)
+    if not counters.sizes or now - counters.sizes["at"] >= SIZE_PERIOD_S - 0.5:
+        counters.sizes = _collect_sizes(node.disk, now)
 
 
 def _collect_gauges(node: GaugedStore, raft: RaftGroups, pd_regions: int, spec: ClusterSpec) -> dict[str, float]:
-    has_few_regions = len(raft.regions) <= MAX_COUNTED_REGIONS
-    own_regions = [r for r in raft.regions.values() if node.id in r.peers] if has_few_regions else []
+    own_regions = []
+    if len(raft.regions) <= MAX_COUNTED_REGIONS:
+        own_regions = [region for region in raft.regions.values() if node.id in region.peers]
+    now = raft.kernel.now
+    leaderless_count = sum(1 for region in own_regions if not region.leader)
+    hibernated_count = sum(1 for region in own_regions if region.healthy and not region.is_awake(now))
     return {
         "leader": float(max(0, raft.leaders[node.id])),
         "region": float(len(own_regions) or pd_regions),
-        "leader_missing": float(sum(1 for r in own_regions if not r.leader)),
+        "leader_missing": float(leaderless_count),
         "cores": node.container.limits.calculate_cores(spec.host_cores),
         "memory_quota": float(node.container.limits.memory or spec.host_memory),
-        "awake": float(sum(1 for r in own_regions if r.is_awake(raft.kernel.now) or not r.healthy)),
-        "hibernated": float(sum(1 for r in own_regions if not r.is_awake(raft.kernel.now) and r.healthy)),
+        "awake": float(len(own_regions) - hibernated_count),
+        "hibernated": float(hibernated_count),
     }
 
 

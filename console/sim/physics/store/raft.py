@@ -18,10 +18,7 @@ RAFT_KEEPALIVE_S = 13.0
 FIRST_SPLIT_ID = 5_000_000  # above all initial region and peer IDs
 TRANSFER_S = (0.02, 0.15)
 # In tests/records/, pending peers clear after 0.5-1.0s (kill, pause) or 7.6-13.6s (partition).
-CATCH_UP_DURATION_S = (
-    0.5,
-    8.0,
-)
+CATCH_UP_DURATION_S = (0.5, 8.0)
 
 
 class Raft:
@@ -39,16 +36,19 @@ class Raft:
         self.unhealthy: set[int] = set()
         self.on_leader: list[Callable[[Region, int], None]] = []
         self.on_report: list[Callable[[Region], None]] = []
-        self._links: dict[tuple[int, int], bool] = {}
-        self._version = -1
-        self._was_calm = False
+        self._links: dict[tuple[int, int], bool] = {}  # `is_linked` results, cached until the world changes
+        self._links_version = -1
+        self._was_undisturbed = False
         self._last_id = FIRST_SPLIT_ID
 
     # -- links -------------------------------------------------------------------------------------------------------
 
     def find_region(self, key: bytes) -> Region:
         """Return the region that contains the key. Such a region must exist."""
-        return next(region for region in self.regions.values() if region.holds(key))
+        for region in self.regions.values():
+            if region.holds(key):
+                return region
+        raise LookupError(f"no region contains the key {key!r}")
 
     def is_up(self, store: int) -> bool:
         """Return whether the store exists and is serving."""
@@ -62,13 +62,14 @@ class Raft:
         """
         if a == b:
             return self.is_up(a)
-        if self._version != self.kernel.version:
-            self._version = self.kernel.version
+        if self._links_version != self.kernel.version:
+            self._links_version = self.kernel.version
             self._links.clear()
         key = (a, b) if a < b else (b, a)
         link = self._links.get(key)
         if link is None:
-            link = self._links[key] = self._check_link(*key)
+            link = self._check_link(*key)
+            self._links[key] = link
         return link
 
     def _check_link(self, a: int, b: int) -> bool:
@@ -96,10 +97,10 @@ class Raft:
 
     def refresh(self) -> None:
         """Reevaluate every region after the world has changed. Skipped while all stores and regions stay healthy."""
-        calm = all(node.undisturbed for node in self.stores.values())
-        if calm and self._was_calm and not self.unhealthy:
+        is_undisturbed = all(node.undisturbed for node in self.stores.values())
+        if is_undisturbed and self._was_undisturbed and not self.unhealthy:
             return
-        self._was_calm = calm
+        self._was_undisturbed = is_undisturbed
         for region in self.regions.values():
             self._check_region(region)
 
@@ -115,7 +116,8 @@ class Raft:
             region.lost_at = self.kernel.now
             self.unhealthy.add(region.id)
             self._plan_election(region, self._draw_first_timeout(region))
-        elif any(self.can_commit(region, s) for s in region.peers) and region.election is not None:
+        elif any(self.can_commit(region, store) for store in region.peers) and region.election is not None:
+            # A peer has quorum, so the planned election may happen sooner.
             wait = self._draw_election_timeout()
             if self.kernel.now + wait < region.election.when:
                 self._plan_election(region, wait)
@@ -129,7 +131,8 @@ class Raft:
 
     def _catch_up_peers(self, region: Region) -> None:
         """Remove reachable peers from the pending set, and report the region when they have caught up."""
-        for store in [s for s in region.pending if self._can_copy(region.leader, s)]:
+        reachable_stores = [store for store in region.pending if self._can_copy(region.leader, store)]
+        for store in reachable_stores:
             region.pending.discard(store)
             self.kernel.call_later(self._draw_delay(CATCH_UP_DURATION_S), lambda: self._report_region(region))
 
@@ -149,13 +152,16 @@ class Raft:
 
     def _draw_first_timeout(self, region: Region) -> float:
         """Sample the seconds from the loss of the leader until the first follower starts an election."""
-        followers = [s for s in region.peers if s != region.leader and self.is_up(s)]
-        draws = [self._draw_election_timeout() for _ in followers] or [self._draw_election_timeout()]
-        if region.is_awake(self.kernel.now):
-            return min(draws) - self._draw_delay((0.0, self.kernel.raft_settings.heartbeat_s))
-        old = self.stores.get(region.leader)
-        silent = old is not None and old.container.alive
-        return min(draws) + (RAFT_KEEPALIVE_S if silent else 0.0)
+        follower_count = sum(1 for store in region.peers if store != region.leader and self.is_up(store))
+        timeout_s = min(self._draw_election_timeout() for _ in range(max(1, follower_count)))
+        if region.is_awake(self.kernel.now):  # the election timers have been running since the last heartbeat
+            return timeout_s - self._draw_delay((0.0, self.kernel.raft_settings.heartbeat_s))
+
+        old_leader = self.stores.get(region.leader)
+        is_connection_hung = old_leader is not None and old_leader.container.alive
+        if is_connection_hung:
+            return timeout_s + RAFT_KEEPALIVE_S
+        return timeout_s
 
     def _plan_election(self, region: Region, wait: float) -> None:
         if region.election:
@@ -166,7 +172,7 @@ class Raft:
         region.election = None
         if region.id not in self.regions:
             return
-        candidates = [s for s in sorted(region.peers) if self.can_commit(region, s)]
+        candidates = [store for store in sorted(region.peers) if self.can_commit(region, store)]
         for store in region.peers:
             if store != region.leader and self.is_up(store):
                 self.stores[store].counters.prevotes += 1
@@ -185,19 +191,21 @@ class Raft:
         This calls only the `on_leader` callbacks, not the kernel's refreshers, because no other region is affected.
         """
         self.kernel.update_counters()
-        old = region.leader
-        if old:
-            self.leaders[old] -= 1
+        old_leader = region.leader
+        if old_leader:
+            self.leaders[old_leader] -= 1
         self.leaders[store] += 1
         self.stores[store].counters.votes += 1
         region.leader = store
-        region.term = region.term + 1
-        leadership = f"[term={region.term}] [raft_id={region.peers[store]}] [region_id={region.id}"
-        self.stores[store].write_log("INFO", f'raft.rs:1223] ["became leader at term {region.term}"] {leadership}')
-        region.pending = {s for s in region.peers if not self._can_copy(store, s)}
+        region.term += 1
+
+        log_fields = f"[term={region.term}] [raft_id={region.peers[store]}] [region_id={region.id}"
+        self.stores[store].write_log("INFO", f'raft.rs:1223] ["became leader at term {region.term}"] {log_fields}')
+
+        region.pending = {peer for peer in region.peers if not self._can_copy(store, peer)}
         self._mark_healthy(region)
         for hook in self.on_leader:
-            hook(region, old)
+            hook(region, old_leader)
 
     def transfer_leader(
         self, region: Region, target_id: int, on_result: Callable[[bool], None] = lambda _: None
@@ -205,19 +213,19 @@ class Raft:
         """Start a leader transfer to `target_id`. `on_result` receives whether it succeeded."""
 
         def try_transfer() -> None:
-            ok = (
-                region.id in self.regions
-                and bool(region.leader)
-                and self.can_commit(region, region.leader)
-                and self.is_linked(region.leader, target_id)
-                and self.can_commit(region, target_id)
-                and target_id not in region.pending
-            )
-            if ok and region.leader != target_id:
+            can_transfer = self._can_transfer(region, target_id)
+            if can_transfer and region.leader != target_id:
                 self.install_leader(region, target_id)
-            on_result(ok)
+            on_result(can_transfer)
 
         self.kernel.call_later(self._draw_delay(TRANSFER_S), try_transfer)
+
+    def _can_transfer(self, region: Region, target_id: int) -> bool:
+        if region.id not in self.regions or not region.leader:
+            return False
+        if not self.can_commit(region, region.leader) or not self.is_linked(region.leader, target_id):
+            return False
+        return self.can_commit(region, target_id) and target_id not in region.pending
 
     # -- building ----------------------------------------------------------------------------------------------------
 
@@ -236,7 +244,7 @@ class Raft:
         peers = {store: self._last_id - n for n, store in enumerate(region.peers, 1)}
         left_region = Region(self._last_id, region.start, key, peers)
         region.start = key
-        region.version = region.version + 1
+        region.version += 1
         left_region.version = region.version
         left_region.conf_ver = region.conf_ver
         left_region.pending = set(region.pending)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
 from enum import StrEnum
+from typing import NamedTuple
 
 from msgspec import Struct, field
 
@@ -55,6 +56,14 @@ class RawResponse(Struct, frozen=True):
     leader: tuple[int, int] | None = None  # (store ID, peer ID), if known
 
 
+class _Write(NamedTuple):
+    """A committed write, with the value that it replaced."""
+
+    at: float
+    key: bytes
+    old_value: bytes | None
+
+
 class RawData:
     """Serves RawKV requests. It schedules no events and draws no random numbers until the first request."""
 
@@ -65,10 +74,9 @@ class RawData:
         self.committed: dict[bytes, bytes] = {}
         # Stale values held by each lagging store.
         self._outdated_values: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)
-        self._newest_writes: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
+        self._newest_writes: dict[int, _Write] = {}  # by region
         self._deposed_leaders: dict[int, int] = {}  # region -> former leader that is unaware of the election
-        # (time, key, old value) entries by region.
-        self._unreplicated_writes: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(deque)
+        self._unreplicated_writes: dict[int, deque[_Write]] = defaultdict(deque)  # by region
         self._lost_keys: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # missing keys by store
         raft.on_leader.append(self._handle_new_leader)
 
@@ -80,29 +88,54 @@ class RawData:
         """
         counters = self.raft.stores[store].counters
         if request.is_load:
-            (counters.get if request.changes is None else counters.put).add(1, SERVICE_S)
-        if (error := self._check_route(store, request)) is not None:
-            return reply(RawResponse(error))
+            counter = counters.get if request.changes is None else counters.put
+            counter.add(1, SERVICE_S)
+
+        error = self._check_route(store, request)
+        if error is not None:
+            reply(RawResponse(error))
+            return
+
         region = self.raft.regions[request.region]
         region.awake_until = self.kernel.now + AWAKE_S
-        if request.changes is None and (request.is_stale or self._reads_as_deposed(region, store)):
-            return reply(self._read_own_data(region, store, request))
-        if request.changes is None and request.is_replica_read and region.leader != store:
-            return reply(self._read_as_follower(region, store, request))
+        if request.changes is None:
+            response = self._serve_read_locally(region, store, request)
+        else:
+            response = self._serve_write_locally(region, store, request)
+
+        if response is None:
+            self._propose(region, request, reply)
+        else:
+            reply(response)
+
+    def _serve_read_locally(self, region: Region, store: int, request: RawRequest) -> RawResponse | None:
+        """Return the response to a read, or None if it has to go through Raft."""
+        if request.is_stale or self._reads_as_deposed(region, store):
+            return self._read_own_data(region, store, request)
         if region.leader != store:
-            is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
-            leader = (region.leader, region.peers[region.leader]) if is_known else None
-            return reply(RawResponse(RegionError.NOT_LEADER, leader=leader))
+            if request.is_replica_read:
+                return self._read_as_follower(region, store, request)
+            return self._build_not_leader_response(region, store)
         # A leader that lost quorum keeps serving reads until its lease expires.
-        if request.changes is None and (
-            region.healthy or self.kernel.now < region.lost_at + self.kernel.raft_settings.lease_s
-        ):
-            return reply(self._apply(region, request))
-        if request.changes and any(request.changes.values()) and self.raft.stores[store].disk.full:
-            return reply(RawResponse(RegionError.DISK_FULL))
-        if request.changes is not None and self.bug is PlantedBug.LOST_WRITE:
-            return reply(self._apply(region, request))
-        return self._propose(region, request, reply)
+        if region.healthy or self.kernel.now < region.lost_at + self.kernel.raft_settings.lease_s:
+            return self._apply(region, request)
+        return None
+
+    def _serve_write_locally(self, region: Region, store: int, request: RawRequest) -> RawResponse | None:
+        """Return the response to a write, or None if it has to go through Raft."""
+        if region.leader != store:
+            return self._build_not_leader_response(region, store)
+        adds_data = request.changes is not None and any(request.changes.values())
+        if adds_data and self.raft.stores[store].disk.full:
+            return RawResponse(RegionError.DISK_FULL)
+        if self.bug is PlantedBug.LOST_WRITE:  # acknowledged before it is replicated
+            return self._apply(region, request)
+        return None
+
+    def _build_not_leader_response(self, region: Region, store: int) -> RawResponse:
+        if region.leader and self.raft.is_linked(store, region.leader):
+            return RawResponse(RegionError.NOT_LEADER, leader=(region.leader, region.peers[region.leader]))
+        return RawResponse(RegionError.NOT_LEADER)
 
     def _check_route(self, store: int, request: RawRequest) -> RegionError | None:
         region = self.raft.regions.get(request.region)
@@ -112,7 +145,10 @@ class RawData:
             return RegionError.REGION_NOT_FOUND
         if request.version != region.version:
             return RegionError.EPOCH_NOT_MATCH
-        return None if all(map(region.holds, request.changes or [request.start])) else RegionError.KEY_NOT_IN_REGION
+        keys = request.changes or [request.start]
+        if not all(region.holds(key) for key in keys):
+            return RegionError.KEY_NOT_IN_REGION
+        return None
 
     def _propose(self, region: Region, request: RawRequest, reply: Callable[[RawResponse], None]) -> None:
         """Propose a request and commit it once the leader has quorum.
@@ -142,42 +178,47 @@ class RawData:
         """Return the seconds until the leader and the fastest majority have persisted an entry."""
         raft = self.raft
         leader = region.leader
-        delays = sorted(
-            raft.stores[store].disk.sync_s + (raft.get_wire_delay(leader, store) if store != leader else 0.0)
-            for store in region.peers
-            if raft.is_linked(leader, store)
-        )
+        delays = []
+        for store in region.peers:
+            if raft.is_linked(leader, store):
+                wire_s = 0.0 if store == leader else raft.get_wire_delay(leader, store)
+                delays.append(raft.stores[store].disk.sync_s + wire_s)
+        delays.sort()
         return max([raft.stores[leader].disk.sync_s, *delays[: region.majority]])
 
     def _apply(self, region: Region, request: RawRequest) -> RawResponse:
         if request.changes is None:
             return RawResponse(found=_select_range(self.committed, region, request, self._lost_keys[region.leader]))
         current_value = self.committed.get(request.start)
-        if request.expected in ((), (current_value,)):
+        is_swap = bool(request.expected)
+        if not is_swap or request.expected == (current_value,):
             for key, value in request.changes.items():
                 self._commit(region, key, value)
-            is_doubled = request.expected and self.bug is PlantedBug.DOUBLE_SWAP
-            if is_doubled and self.kernel.chance("raw").random() < DOUBLED_SHARE:
+            may_double = is_swap and self.bug is PlantedBug.DOUBLE_SWAP
+            if may_double and self.kernel.chance("raw").random() < DOUBLED_SHARE:
                 return self._apply(region, request)  # the client receives the second response
         return RawResponse(found={} if current_value is None else {request.start: current_value})
 
     def _commit(self, region: Region, key: bytes, value: bytes | None) -> None:
-        old = self.committed.get(key)
+        old_value = self.committed.get(key)
         for store in region.peers:
             if not self._catch_up(region, store):
-                self._outdated_values[store].setdefault(key, old)
-        self._newest_writes[region.id] = self.kernel.now, key, old
+                self._outdated_values[store].setdefault(key, old_value)
+
+        write = _Write(self.kernel.now, key, old_value)
+        self._newest_writes[region.id] = write
         if self.bug is PlantedBug.LOST_WRITE:
-            uncopied_keys = self._unreplicated_writes[region.id]
-            uncopied_keys.append(self._newest_writes[region.id])
-            while region.healthy and uncopied_keys[0][0] < self.kernel.now - LATE_COPY_S:
-                uncopied_keys.popleft()
+            unreplicated = self._unreplicated_writes[region.id]
+            unreplicated.append(write)
+            while region.healthy and unreplicated[0].at < self.kernel.now - LATE_COPY_S:
+                unreplicated.popleft()
         self._set_value(key, value)
 
     def set_back(self, region: Region, earlier_values: Mapping[bytes, bytes]) -> None:
         """Roll a region back to `earlier_values`, an earlier copy of `committed`."""
-        for key in [key for key in {*self.committed, *earlier_values} if region.holds(key)]:
-            self._set_value(key, earlier_values.get(key))
+        for key in {*self.committed, *earlier_values}:
+            if region.holds(key):
+                self._set_value(key, earlier_values.get(key))
 
     def _set_value(self, key: bytes, value: bytes | None) -> None:
         for lost_keys in self._lost_keys.values():
@@ -194,12 +235,10 @@ class RawData:
         missed_keys = [key for key in self._outdated_values[store] if region.holds(key)]
         for key in missed_keys:
             del self._outdated_values[store][key]
-        if (
-            missed_keys
-            and self.bug is PlantedBug.LOST_ROW
-            and (region_keys := list(filter(region.holds, self.committed)))
-        ):
-            self._lost_keys[store][region_keys[0]] = None
+        if missed_keys and self.bug is PlantedBug.LOST_ROW:
+            region_keys = [key for key in self.committed if region.holds(key)]
+            if region_keys:
+                self._lost_keys[store][region_keys[0]] = None
         if self._deposed_leaders.get(region.id) == store:
             del self._deposed_leaders[region.id]
         return True
@@ -215,8 +254,9 @@ class RawData:
         """Read from the local replica. A follower sees the latest write only after the next write or heartbeat."""
         outdated_values = self._outdated_values[store]
         if self._catch_up(region, store) and store != region.leader and region.id in self._newest_writes:
-            at, key, old = self._newest_writes[region.id]
-            outdated_values = {key: old} if self.kernel.now < at + self.kernel.raft_settings.heartbeat_s else {}
+            write = self._newest_writes[region.id]
+            is_before_heartbeat = self.kernel.now < write.at + self.kernel.raft_settings.heartbeat_s
+            outdated_values = {write.key: write.old_value} if is_before_heartbeat else {}
         return RawResponse(found=_select_range(self.committed, region, request, outdated_values))
 
     def _reads_as_deposed(self, region: Region, store: int) -> bool:
@@ -224,13 +264,14 @@ class RawData:
         return is_deposed and not self._catch_up(region, store)
 
     def _handle_new_leader(self, region: Region, old_leader: int) -> None:
-        uncopied_keys = self._unreplicated_writes.pop(region.id, ())
+        """With a planted bug, remember an unreachable old leader and roll back the writes that only it had."""
+        unreplicated = self._unreplicated_writes.pop(region.id, ())
         if self.bug is None or not old_leader or self.raft.is_linked(old_leader, region.leader):
             return
         self._deposed_leaders[region.id] = old_leader
-        for written_at, key, value in reversed(uncopied_keys):
-            if written_at >= region.lost_at - LATE_COPY_S:
-                self._set_value(key, value)
+        for write in reversed(unreplicated):
+            if write.at >= region.lost_at - LATE_COPY_S:
+                self._set_value(write.key, write.old_value)
 
 
 def _select_range(
@@ -243,6 +284,16 @@ def _select_range(
     start = request.start
     end = request.end
     outdated_values = outdated_values or {}
-    known_keys = [start] if end == start + b"\0" else {*committed_values, *outdated_values}
-    keys = sorted(key for key in known_keys if start <= key and (not end or key < end) and region.holds(key))
-    return {key: value for key in keys if (value := outdated_values.get(key, committed_values.get(key))) is not None}
+    is_single_key = end == start + b"\0"
+    known_keys = [start] if is_single_key else {*committed_values, *outdated_values}
+
+    keys = [key for key in known_keys if start <= key and region.holds(key)]
+    if end:
+        keys = [key for key in keys if key < end]
+
+    pairs = {}
+    for key in sorted(keys):
+        value = outdated_values.get(key, committed_values.get(key))
+        if value is not None:
+            pairs[key] = value
+    return pairs

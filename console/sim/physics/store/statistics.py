@@ -76,13 +76,16 @@ class Inspections:
             self.seconds[key] = Meter(now)
             self.buckets[key] = [Meter(now) for _ in RTT_BOUNDS_S]
             self._scores[key] = LinkScore()
+
         is_linked = raft.is_linked(source, target)
         rtt = CUT_LINK_S
         if is_linked:
             rtt = RTT_S + raft.get_wire_delay(source, target)
         is_cut = not is_linked and raft.is_up(source) and raft.is_up(target)
-        rate = INSPECT_HZ if is_cut or (is_linked and rtt >= MIN_COUNTED_S) else 0.0
+        is_slow = is_linked and rtt >= MIN_COUNTED_S
+        rate = INSPECT_HZ if is_cut or is_slow else 0.0
         self._scores[key].set_late(now, is_cut)
+
         if not is_linked and key not in self._lost_links and raft.is_up(source):
             failures = raft.stores[source].counters.unreachable
             failures[target] = failures.get(target, 0) + 1
@@ -90,11 +93,14 @@ class Inspections:
             self._lost_links.discard(key)
         else:
             self._lost_links.add(key)
+
         self.count[key].set_rate(now, rate)
         self.seconds[key].set_rate(now, rate * rtt)
-        middle = math.log(rtt)
+        log_rtt = math.log(rtt)
         for bound, meter in zip(RTT_BOUNDS_S, self.buckets[key], strict=True):
-            meter.set_rate(now, rate * 0.5 * (1 + math.erf((math.log(bound) - middle) / (0.4 * math.sqrt(2)))))
+            # The cumulative distribution function of a log-normal distribution around `rtt`, with a sigma of 0.4.
+            erf = math.erf((math.log(bound) - log_rtt) / (0.4 * math.sqrt(2)))
+            meter.set_rate(now, rate * 0.5 * (1 + erf))
 
     def reset_store(self, source: int, now: float) -> None:
         """Reset the counters of a restarted store."""

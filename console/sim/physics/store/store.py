@@ -92,11 +92,9 @@ class StoreNode:
     def undisturbed(self) -> bool:
         """Whether the store is replicating and has no network faults, so connection checks can be skipped."""
         container = self.container
-        return (
-            self.replicating
-            and not len(container.netns)
-            and any(e.address and self.name in e.aliases for e in container.endpoints.values())
-        )
+        if not self.replicating or len(container.netns) > 0:
+            return False
+        return any(endpoint.address and self.name in endpoint.aliases for endpoint in container.endpoints.values())
 
     def is_listening(self, port: int, /) -> bool:
         """Return whether the port is open.
