@@ -1,9 +1,11 @@
 """Serves the simulated cluster over real sockets in real time, from a background thread with its own event loop.
 
-server = SimServer(seed=7, speed=1.0)
-addresses = server.start()
-server.call(lambda world: world.now)
-server.close()
+Example::
+
+    server = SimServer(seed=7, speed=1.0)
+    addresses = server.start()
+    server.call(lambda world: world.now)
+    server.close()
 """
 
 from __future__ import annotations
@@ -76,18 +78,23 @@ class SimAddresses(Struct, frozen=True):
         if self.kubeconfig:
             return [f"KUBECONFIG={self.kubeconfig}"]
         engines = self.docker_host.split()
-        host_lines = [
-            f"{e.partition('=')[0].upper()}_DOCKER_HOST={e.partition('=')[2]}" for e in engines if len(engines) > 1
-        ]
-        return [*(host_lines or [f"DOCKER_HOST={self.docker_host}"]), f"PD_URL={','.join(self.pd.values())}"]
+        lines = []
+        if len(engines) > 1:
+            for engine in engines:
+                host, _, address = engine.partition("=")
+                lines.append(f"{host.upper()}_DOCKER_HOST={address}")
+        else:
+            lines.append(f"DOCKER_HOST={self.docker_host}")
+        lines.append(f"PD_URL={','.join(self.pd.values())}")
+        return lines
 
     def format_lines(self) -> list[str]:
         """Format all addresses as `NAME=VALUE` for scripts."""
-        out = self.format_client_lines()
-        out += [f"{name.upper()}_URL={url}" for name, url in self.pd.items()]
-        out += [f"{name.upper()}_STATUS_URL={url}" for name, url in self.status.items()]
-        out += [f"ANTHROPIC_BASE_URL={self.anthropic}", f"PROJECT={self.project}", f"SEED={self.seed}"]
-        return out
+        lines = self.format_client_lines()
+        lines += [f"{name.upper()}_URL={url}" for name, url in self.pd.items()]
+        lines += [f"{name.upper()}_STATUS_URL={url}" for name, url in self.status.items()]
+        lines += [f"ANTHROPIC_BASE_URL={self.anthropic}", f"PROJECT={self.project}", f"SEED={self.seed}"]
+        return lines
 
 
 class SimServer:
@@ -127,18 +134,24 @@ class SimServer:
             raise ValueError("warmup must not be negative")
         self._speed = speed
         self._profile = ENGINE_PROFILES[engine]
-        self._hosts = [f"host{n}" for n in range(1, hosts + 1)] if hosts > 1 else [""]
+        self._hosts = [""]  # a single host has no name
+        if hosts > 1:
+            self._hosts = [f"host{n}" for n in range(1, hosts + 1)]
         self._has_kube = kube
         self._tls = tls
         self.kube: KubeServer | None = None
         self._warmup = warmup
-        now = time.time()
-        self._began = now if epoch is None else None
+
+        self._began: float | None = None  # the real start time, unless the epoch is fixed
+        if epoch is None:
+            epoch = time.time()
+            self._began = epoch
         regions = cluster.pop("regions", None)
-        spec = ClusterSpec(epoch=(now if epoch is None else epoch) - warmup, **cluster)
+        spec = ClusterSpec(epoch=epoch - warmup, **cluster)
         can_have_own_addresses = "subnet" not in cluster and spec.stores + spec.members < MAX_OWN_ADDRESSES
         self._subnet = find_free_subnet() if can_have_own_addresses else ""
         self._spec = replace(spec, regions=regions or REGIONS_A_STORE * spec.stores, subnet=self._subnet or spec.subnet)
+
         self.model = model or ModelEndpoint()
         self._ready_future: concurrent.futures.Future[SimAddresses] = concurrent.futures.Future()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -238,13 +251,16 @@ class SimServer:
     async def _serve_world(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._stop = asyncio.Event()
-        world = self._world = World(self._spec)
+        world = World(self._spec)
+        self._world = world
         world.advance(self._warmup)
         if self._began is not None:  # skip the time spent building, so the simulated clock matches real time
             world.advance(self._warmup + time.time() - self._began)
-        clock = self._clock = SimClock(world, self._speed)
+        clock = SimClock(world, self._speed)
+        self._clock = clock
+
         ports = Ports(world, clock, direct=bool(self._subnet), tls=self._tls)
-        doors: list[PortListener] = []
+        listeners: list[PortListener] = []
         servers: list[web.Server] = []
         clock_task: asyncio.Task[None] | None = None
         try:
@@ -256,24 +272,25 @@ class SimServer:
                 for host in self._hosts
             ]
             docker_host = " ".join(address for address, _ in sockets)
-            model = self._serve_http(self.model.handle, servers, doors)
-            kubeconfig = self._serve_kube(world, clock, servers, doors) if self._has_kube else ""
+            model_url = self._serve_http(self.model.handle, servers, listeners)
+            kubeconfig = self._serve_kube(world, clock, servers, listeners) if self._has_kube else ""
             clock_task = asyncio.create_task(clock.advance_forever())
-            self._ready_future.set_result(self._build_addresses(world, docker_host, model, kubeconfig))
+            self._ready_future.set_result(self._build_addresses(world, docker_host, model_url, kubeconfig))
+
             stopped_task = asyncio.create_task(self._stop.wait())
             await asyncio.wait({stopped_task, clock_task}, return_when=asyncio.FIRST_COMPLETED)
             stopped_task.cancel()
-            for _, unix in sockets:
-                await close_listener(unix)
+            for _, unix_server in sockets:
+                await close_listener(unix_server)
             if clock_task.done():
-                clock_task.result()
+                clock_task.result()  # re-raise the error that stopped the clock
         finally:
-            await self._shut_down(ports, doors, servers, clock_task)
+            await self._shut_down(ports, listeners, servers, clock_task)
 
     async def _shut_down(
         self,
         ports: Ports,
-        doors: list[PortListener],
+        listeners: list[PortListener],
         servers: list[web.Server],
         clock_task: asyncio.Task[None] | None,
     ) -> None:
@@ -282,8 +299,8 @@ class SimServer:
                 if clock_task is not None:
                     clock_task.cancel()
                 await ports.close()
-                for door in doors:
-                    door.close()
+                for listener in listeners:
+                    listener.close()
                 for server in servers:
                     await server.shutdown(timeout=0.05)
 
@@ -299,47 +316,53 @@ class SimServer:
         """Serve an engine on a Unix socket. Returns its address, prefixed by `host=` if set, and the server."""
         path = os.path.join(self._folder, f"{host or 'docker'}.sock")
         sock = socket.socket(socket.AF_UNIX)
-        before = os.umask(0o177)
+        old_umask = os.umask(0o177)
         try:
             sock.bind(f"{path}~")
         finally:
-            os.umask(before)
+            os.umask(old_umask)
         sock.listen()
         os.rename(f"{path}~", path)  # only once listening, or another simulator could remove it as stale
         os.chmod(path, 0o600)
         server = web.Server(api.handle, keepalive_timeout=75.0, access_log=None, logger=LOG, handler_cancellation=True)
         servers.append(server)
-        unix = await asyncio.get_running_loop().create_unix_server(server, sock=sock)
-        return f"{host}=unix://{path}" if host else f"unix://{path}", unix
+        unix_server = await asyncio.get_running_loop().create_unix_server(server, sock=sock)
+        address = f"{host}=unix://{path}" if host else f"unix://{path}"
+        return address, unix_server
 
-    def _serve_kube(self, world: World, clock: SimClock, servers: list[web.Server], doors: list[PortListener]) -> str:
+    def _serve_kube(
+        self, world: World, clock: SimClock, servers: list[web.Server], listeners: list[PortListener]
+    ) -> str:
         """Serve the Kubernetes API, and return the path of its kubeconfig."""
         self.kube = KubeServer(world, clock)
-        url = self._serve_http(self.kube.handle, servers, doors)
+        url = self._serve_http(self.kube.handle, servers, listeners)
         path = Path(self._folder) / KUBECONFIG_NAME
         path.write_text(format_kubeconfig(url))
         return str(path)
 
-    def _serve_http(self, handle: Handler, servers: list[web.Server], doors: list[PortListener]) -> str:
+    def _serve_http(self, handle: Handler, servers: list[web.Server], listeners: list[PortListener]) -> str:
         server = web.Server(handle, keepalive_timeout=75.0, access_log=None, logger=LOG, handler_cancellation=True)
         servers.append(server)
-        door = PortListener(server, "127.0.0.1")
-        doors.append(door)
-        door.set_state(PortState.OPEN)
-        return f"http://127.0.0.1:{door.port}"
+        listener = PortListener(server, "127.0.0.1")
+        listeners.append(listener)
+        listener.set_state(PortState.OPEN)
+        return f"http://127.0.0.1:{listener.port}"
 
-    def _build_addresses(self, world: World, docker_host: str, model: str, kubeconfig: str) -> SimAddresses:
+    def _build_addresses(self, world: World, docker_host: str, model_url: str, kubeconfig: str) -> SimAddresses:
         members = world.pd.members
-        nodes = sorted(world.stores.values(), key=lambda n: n.id)
-        servers = [(m.name, m.container) for m in members.values()] + [(n.name, n.container) for n in nodes]
+        nodes = sorted(world.stores.values(), key=lambda node: node.id)
+        direct: dict[str, str] = {}
+        if self._subnet:
+            direct |= {member.name: member.container.address for member in members.values()}
+            direct |= {node.name: node.container.address for node in nodes}
         return SimAddresses(
             docker_host=docker_host,
             project=self._spec.project,
             seed=self._spec.seed,
-            pd={n: f"http://127.0.0.1:{m.container.ports[PD_PORT]}" for n, m in members.items()},
-            status={n.name: f"http://127.0.0.1:{n.container.ports[STATUS_PORT]}" for n in nodes},
-            anthropic=model,
-            direct={name: c.address for name, c in servers} if self._subnet else {},
+            pd={name: f"http://127.0.0.1:{member.container.ports[PD_PORT]}" for name, member in members.items()},
+            status={node.name: f"http://127.0.0.1:{node.container.ports[STATUS_PORT]}" for node in nodes},
+            anthropic=model_url,
+            direct=direct,
             kubeconfig=kubeconfig,
         )
 
@@ -347,23 +370,24 @@ class SimServer:
 def _spread_containers(world: World, hosts: Sequence[str]) -> None:
     """Assign containers to hosts round-robin, by the number at the end of the service name."""
     for container in world.engine.containers.values():
-        number = re.search(r"\d+$", container.service)
-        container.host = hosts[int(number[0]) % len(hosts) if number else 0]
+        match = re.search(r"\d+$", container.service)
+        number = int(match[0]) if match else 0
+        container.host = hosts[number % len(hosts)]
 
 
 def _remove_leftovers() -> None:
     """Remove the stale sockets and temporary directories left behind by killed simulators."""
     for path in Path(tempfile.gettempdir()).glob("chaos-sim-*/docker.sock"):
         with contextlib.suppress(OSError):
-            folder = path.parent.lstat()
-            place = path.lstat()
-            if not (stat.S_ISDIR(folder.st_mode) and stat.S_ISSOCK(place.st_mode)):
+            folder_stat = path.parent.lstat()
+            socket_stat = path.lstat()
+            if not (stat.S_ISDIR(folder_stat.st_mode) and stat.S_ISSOCK(socket_stat.st_mode)):
                 continue  # never follow a symlink, which could point to someone else's files
-            if {folder.st_uid, place.st_uid} != {os.getuid()}:
+            if folder_stat.st_uid != os.getuid() or socket_stat.st_uid != os.getuid():
                 continue
-            with socket.socket(socket.AF_UNIX) as asking:
+            with socket.socket(socket.AF_UNIX) as probe:
                 try:
-                    asking.connect(str(path))
+                    probe.connect(str(path))
                 except ConnectionRefusedError:
                     (path.parent / KUBECONFIG_NAME).unlink(missing_ok=True)
                     path.unlink()

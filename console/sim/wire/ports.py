@@ -58,7 +58,7 @@ def _try_bind(host: str, port: int) -> None:
         probe.bind((host, port))
 
 
-class _WaitingProtocol(asyncio.Protocol):
+class _SniffingProtocol(asyncio.Protocol):
     """Selects a connection's protocol from its first bytes, so that a TCP probe does not trigger importing grpclib."""
 
     def __init__(self, build_protocol: Callable[[bytes, asyncio.BaseTransport], asyncio.BaseProtocol]) -> None:
@@ -101,13 +101,17 @@ class Ports:
         listeners = [published_port]
         if self._direct:
             listeners.append(self._open_member_port(member, container.address, CLIENT_PORT))
-        member.has_silent_connection = lambda: any(listener.has_silent_connection() for listener in listeners)
+
+        def has_silent_connection() -> bool:
+            return any(listener.has_silent_connection() for listener in listeners)
+
+        member.has_silent_connection = has_silent_connection
 
     def _open_member_port(self, member: PdMember, host: str, port: int) -> PortListener:
         """Open a port that serves both HTTP and gRPC, like PD's client port."""
 
         @cache
-        def load_service() -> Callable[[], asyncio.Protocol]:
+        def load_protocol_factory() -> Callable[[], asyncio.Protocol]:
             from console.sim.wire.pd.timestamp_service import TimestampService
 
             return TimestampService(self.clock, member, listener).build_protocol
@@ -116,10 +120,11 @@ class Ports:
             if not first_bytes.startswith(HTTP2_PREFACE):
                 return server()
             listener.note_request(transport)
-            return load_service()()
+            build_grpc_protocol = load_protocol_factory()
+            return build_grpc_protocol()
 
         server = self._create_server(PdPort(self.world, self.clock, member).handle, lambda: listener)
-        listener = PortListener(lambda: _WaitingProtocol(choose_protocol), host, port, self._tls)
+        listener = PortListener(lambda: _SniffingProtocol(choose_protocol), host, port, self._tls)
         self.updater.add_port(listener, member.container, CLIENT_PORT, published=host == "127.0.0.1")
         return listener
 
@@ -135,14 +140,16 @@ class Ports:
 
     def _open_grpc_port(self, node: StoreNode, host: str, port: int) -> PortListener:
         @cache
-        def load_service() -> Callable[[], asyncio.Protocol]:
+        def load_protocol_factory() -> Callable[[], asyncio.Protocol]:
             from console.sim.wire.tikv.raw_service import RawService
 
             return RawService(self.clock, node, listener).build_protocol
 
-        listener = PortListener(
-            lambda: _WaitingProtocol(lambda _first_bytes, _transport: load_service()()), host, port, self._tls
-        )
+        def choose_protocol(_first_bytes: bytes, _transport: asyncio.BaseTransport) -> asyncio.BaseProtocol:
+            build_grpc_protocol = load_protocol_factory()
+            return build_grpc_protocol()
+
+        listener = PortListener(lambda: _SniffingProtocol(choose_protocol), host, port, self._tls)
         self.updater.add_port(listener, node.container, STORE_PORT, published=host == "127.0.0.1")
         return listener
 
@@ -153,6 +160,8 @@ class Ports:
         return listener
 
     def _create_server(self, handle: RequestHandler, get_listener: Callable[[], PortListener]) -> web.Server:
+        """Create an HTTP server. The listener is looked up lazily, because it is built from this server."""
+
         async def handle_request(request: web.BaseRequest) -> web.StreamResponse:
             get_listener().note_request(request.transport)
             try:

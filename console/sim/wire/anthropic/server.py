@@ -59,9 +59,10 @@ def _fill_value(schema: Any, name: str, prompt: str, component: str, depth: int)
 def _choose_value(values: list[Any], prompt: str) -> Any:
     """Return the first value that appears in the prompt, falling back to the first value."""
     lowered_prompt = prompt.lower()
-    return next(
-        (v for v in values if isinstance(v, str) and re.search(rf"\b{re.escape(v)}\b", lowered_prompt)), values[0]
-    )
+    for value in values:
+        if isinstance(value, str) and re.search(rf"\b{re.escape(value)}\b", lowered_prompt):
+            return value
+    return values[0]
 
 
 def _write_text(name: str, component: str) -> str:

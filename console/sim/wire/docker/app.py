@@ -41,7 +41,9 @@ class DockerApi:
         )
         for part in parts:
             part.host = host
-        routes: list[Route] = [route for part in parts for route in part.list_routes()]
+        routes: list[Route] = []
+        for part in parts:
+            routes += part.list_routes()
         self._routes = tuple((method, re.compile(path), handler) for method, path, handler in routes)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:

@@ -19,11 +19,11 @@ from .stream import Pipe, write_pipe
 
 def build_event(event: SimEngineEvent) -> dict[str, Any]:
     """Build an event object in Docker's key order. Container events include the legacy `status`, `id` and `from`."""
-    old = {}
+    legacy_fields = {}
     if event.kind == "container":
-        old = {"status": event.action, "id": event.actor, "from": event.attributes.get("image", "")}
+        legacy_fields = {"status": event.action, "id": event.actor, "from": event.attributes.get("image", "")}
     return {
-        **old,
+        **legacy_fields,
         "Type": event.kind,
         "Action": event.action,
         "Actor": {"ID": event.actor, "Attributes": dict(event.attributes)},
@@ -45,9 +45,12 @@ def parse_timestamp_ns(text: str) -> int | None:
     if not text:
         return None
     whole, _, fraction = text.partition(".")
-    if not whole.lstrip("-").isdecimal() or (fraction and not fraction.isdecimal()):
+    is_whole_valid = whole.lstrip("-").isdecimal()
+    is_fraction_valid = not fraction or fraction.isdecimal()
+    if not is_whole_valid or not is_fraction_valid:
         raise EngineRefusalError(500, f'strconv.ParseInt: parsing "{whole}": invalid syntax')
-    return int(whole) * 1_000_000_000 + int((fraction + "0" * 9)[:9])
+    nanoseconds = int(fraction[:9].ljust(9, "0"))
+    return int(whole) * 1_000_000_000 + nanoseconds
 
 
 async def stream_events(
@@ -69,7 +72,8 @@ async def stream_events(
     pipe = Pipe()
 
     def queue_event(event: SimEngineEvent) -> None:
-        if serves(event.host) and is_event_match(event, filters) and (until is None or event.at_ns <= until):
+        is_in_range = until is None or event.at_ns <= until
+        if serves(event.host) and is_event_match(event, filters) and is_in_range:
             pipe.put(_format_line(event))
 
     if since is not None:
@@ -77,13 +81,16 @@ async def stream_events(
             if event.at_ns >= since:
                 queue_event(event)
     world.engine.bus.listeners.append(queue_event)
-    ender = asyncio.ensure_future(_end_pipe_at(world, clock, pipe, until)) if until is not None else None
+
+    deadline_task = None
+    if until is not None:
+        deadline_task = asyncio.ensure_future(_end_pipe_at(world, clock, pipe, until))
     try:
         await write_pipe(pipe, response)
     finally:
         world.engine.bus.listeners.remove(queue_event)
-        if ender:
-            ender.cancel()
+        if deadline_task:
+            deadline_task.cancel()
 
 
 async def _end_pipe_at(world: World, clock: SimClock, pipe: Pipe, until: int) -> None:

@@ -34,9 +34,9 @@ def parse_filters(text: str) -> Filters:
     filters: Filters = {}
     for key, filter_values in value.items():
         if isinstance(filter_values, dict):
-            filters[str(key)] = [str(k) for k, is_enabled in filter_values.items() if is_enabled]
+            filters[str(key)] = [str(item) for item, is_enabled in filter_values.items() if is_enabled]
         elif isinstance(filter_values, list):
-            filters[str(key)] = [str(k) for k in filter_values]
+            filters[str(key)] = [str(item) for item in filter_values]
         else:
             raise EngineRefusalError(400, "invalid filter")
     return filters
@@ -45,17 +45,20 @@ def parse_filters(text: str) -> Filters:
 def has_labels(labels: Mapping[str, str], filter_values: Iterable[str]) -> bool:
     """Return whether the labels have every requested `key` or `key=value`."""
     for text in filter_values:
-        key, _, value = text.partition("=")
-        if key not in labels or ("=" in text and labels[key] != value):
+        key, equals, value = text.partition("=")
+        if key not in labels:
+            return False
+        if equals and labels[key] != value:
             return False
     return True
 
 
-def _has_name(name: str, filter_values: list[str]) -> bool:
-    return not filter_values or any(_is_found(w, name) or _is_found(w, f"/{name}") for w in filter_values)
+def _matches_name(name: str, patterns: list[str]) -> bool:
+    return any(_matches_pattern(pattern, name) or _matches_pattern(pattern, f"/{name}") for pattern in patterns)
 
 
-def _is_found(pattern: str, text: str) -> bool:
+def _matches_pattern(pattern: str, text: str) -> bool:
+    """Search for a regular expression, or for the literal text if it is not a valid one."""
     try:
         return re.search(pattern, text) is not None
     except re.error:
@@ -73,47 +76,66 @@ def filter_containers(world: World, filters: Filters, everything: bool) -> list[
     for state in filters.get("status", []):
         if state not in CONTAINER_STATES:
             raise EngineRefusalError(400, f"Invalid filter 'status={state}'")
+
     includes_stopped = everything or bool(filters.get("status"))
-    containers = [
-        c for c in world.engine.containers.values() if (includes_stopped or c.alive) and _is_match(c, filters)
-    ]
-    return containers[::-1]
+    matches = []
+    for container in reversed(world.engine.containers.values()):
+        is_listed = includes_stopped or container.alive
+        if is_listed and _is_container_match(container, filters):
+            matches.append(container)
+    return matches
 
 
-def _is_match(c: SimContainer, filters: Filters) -> bool:
-    states = filters.get("status")
-    networks = filters.get("network")
-    ids = filters.get("id")
-    exit_codes = filters.get("exited")
-    return (
-        has_labels(c.labels, filters.get("label", []))
-        and not any(has_labels(c.labels, [w]) for w in filters.get("label!", []))
-        and _has_name(c.name, filters.get("name", []))
-        and (not ids or any(c.id.startswith(i) for i in ids))
-        and (not states or c.status in states)
-        and (not networks or any(n in c.endpoints for n in networks))
-        and (not exit_codes or (not c.alive and str(c.exit_code) in exit_codes))
-        and (not filters.get("ancestor") or any(a in (c.image.tag, c.image.id) for a in filters["ancestor"]))
-    )
+def _is_container_match(container: SimContainer, filters: Filters) -> bool:
+    return all(_passes_filter(container, key, values) for key, values in filters.items() if values)
+
+
+def _passes_filter(container: SimContainer, key: str, values: list[str]) -> bool:
+    """Return whether the container passes one filter. Filters that are not simulated always pass."""
+    if key == "label":
+        return has_labels(container.labels, values)
+    if key == "label!":
+        return not any(has_labels(container.labels, [label]) for label in values)
+    if key == "name":
+        return _matches_name(container.name, values)
+    if key == "id":
+        return any(container.id.startswith(prefix) for prefix in values)
+    if key == "status":
+        return container.status in values
+    if key == "network":
+        return any(network in container.endpoints for network in values)
+    if key == "exited":
+        return not container.alive and str(container.exit_code) in values
+    if key == "ancestor":
+        return container.image.tag in values or container.image.id in values
+    return True
 
 
 def is_event_match(event: SimEngineEvent, filters: Filters) -> bool:
     """Return whether an event passes the filters."""
     kinds = filters.get("type")
-    actions = filters.get("event")
     if kinds and event.kind not in kinds:
         return False
-    head = event.action.split(":", 1)[0]
-    if actions and event.action not in actions and head not in actions:
+
+    actions = filters.get("event")
+    base_action, _, _ = event.action.partition(":")  # `exec_start` for `exec_start: sh`
+    if actions and event.action not in actions and base_action not in actions:
         return False
-    name = event.attributes.get("name", "")
-    for key in ("container", "network"):
-        wanted_values = filters.get(key)
-        if wanted_values and not (
-            event.kind == key and any(event.actor.startswith(w) or name == w.lstrip("/") for w in wanted_values)
-        ):
+
+    for kind in ("container", "network"):
+        references = filters.get(kind)
+        if references and not _is_event_about(event, kind, references):
             return False
+
     images = filters.get("image")
     if images and event.attributes.get("image") not in images:
         return False
     return has_labels(event.attributes, filters.get("label", []))
+
+
+def _is_event_about(event: SimEngineEvent, kind: str, references: list[str]) -> bool:
+    """Return whether the event's subject is of this kind and has one of these ID prefixes or names."""
+    if event.kind != kind:
+        return False
+    name = event.attributes.get("name", "")
+    return any(event.actor.startswith(reference) or name == reference.lstrip("/") for reference in references)

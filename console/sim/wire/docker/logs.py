@@ -15,6 +15,9 @@ from console.sim.wire.http import WireRequest
 from .events import parse_timestamp_ns
 from .stream import Pipe, build_frame, write_pipe
 
+STDOUT_STREAM = 1
+LINES_PER_WRITE = 500
+
 
 class LogQuery(Struct, frozen=True):
     """The parameters of a logs request."""
@@ -29,9 +32,10 @@ class LogQuery(Struct, frozen=True):
 
     def is_match(self, line: LogLine) -> bool:
         """Return whether the line matches the requested streams and time range."""
-        stream = self.stdout if line.stream == 1 else self.stderr
-        late_enough = self.since is None or line.at_ns >= self.since
-        return stream and late_enough and (self.until is None or line.at_ns <= self.until)
+        is_stream_selected = self.stdout if line.stream == STDOUT_STREAM else self.stderr
+        is_late_enough = self.since is None or line.at_ns >= self.since
+        is_early_enough = self.until is None or line.at_ns <= self.until
+        return is_stream_selected and is_late_enough and is_early_enough
 
     def build_line_frame(self, line: LogLine) -> bytes:
         """Encode the line as a frame, with a timestamp if requested."""
@@ -41,8 +45,8 @@ class LogQuery(Struct, frozen=True):
 
 def format_nine_digits(at_ns: int) -> str:
     """Format a log timestamp as RFC 3339 with exactly nine fractional digits."""
-    head, _, rest = format_rfc3339_ns(at_ns).removesuffix("Z").partition(".")
-    return f"{head}.{rest:0<9}Z"
+    whole, _, fraction = format_rfc3339_ns(at_ns).removesuffix("Z").partition(".")
+    return f"{whole}.{fraction:0<9}Z"
 
 
 def parse_log_query(request: WireRequest) -> LogQuery:
@@ -68,8 +72,11 @@ def parse_log_query(request: WireRequest) -> LogQuery:
 async def stream_logs(world: World, container: SimContainer, query: LogQuery, response: web.StreamResponse) -> None:
     """Write the matching past lines and, if following, new lines until the container exits."""
     past = [line for line in container.log if query.is_match(line)]
-    if query.tail is not None:
-        past = past[-query.tail :] if query.tail else []
+    if query.tail == 0:
+        past = []
+    elif query.tail is not None:
+        past = past[-query.tail :]
+
     pipe = Pipe()
 
     def queue_line(line: LogLine) -> None:
@@ -77,14 +84,16 @@ async def stream_logs(world: World, container: SimContainer, query: LogQuery, re
             pipe.put(query.build_line_frame(line))
 
     exit_op = SimOperation()
-    is_following = query.follow and (container.alive or container.status == "restarting")
+    can_log_more = container.alive or container.status == "restarting"
+    is_following = query.follow and can_log_more
     if is_following:
         container.log.listeners.append(queue_line)
         exit_op = world.engine.watch_exit(container)
         exit_op.on_done(pipe.end)
     try:
-        for start in range(0, len(past), 500):
-            await response.write(b"".join(query.build_line_frame(line) for line in past[start : start + 500]))
+        for start in range(0, len(past), LINES_PER_WRITE):
+            batch = past[start : start + LINES_PER_WRITE]
+            await response.write(b"".join(query.build_line_frame(line) for line in batch))
         if is_following:
             await write_pipe(pipe, response)
     finally:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from console.sim.physics.engine.containers import Network
 from console.sim.physics.engine.engine import EngineRefusalError
 
 from . import body as bodies
 from .call import ApiPart, DockerCall, Route, build_json_response
-from .filters import has_labels, parse_filters
+from .filters import Filters, has_labels, parse_filters
 from .views import build_image, build_image_entry, build_network, build_volume
 
 
@@ -31,23 +32,13 @@ class NetworkApi(ApiPart):
     async def list_networks(self, call: DockerCall) -> web.Response:
         """Handle `GET /networks`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
-        names = filters.get("name")
-        ids = filters.get("id")
-        networks = [
-            n
-            for n in self.world.engine.networks.values()
-            if (not names or any(w in n.name for w in names))
-            and (not ids or any(n.id.startswith(w) for w in ids))
-            and has_labels(n.labels, filters.get("label", []))
-            and (not filters.get("driver") or n.driver in filters["driver"])
-        ]
-        return build_json_response([build_network(self.world, n, detailed=False) for n in networks])
+        networks = [network for network in self.world.engine.networks.values() if _is_network_match(network, filters)]
+        return build_json_response([build_network(self.world, network, detailed=False) for network in networks])
 
     async def inspect_network(self, call: DockerCall) -> web.Response:
         """Handle `GET /networks/x`."""
-        return build_json_response(
-            build_network(self.world, self.world.engine.find_network(call.path_parts[0]), detailed=True)
-        )
+        network = self.world.engine.find_network(call.path_parts[0])
+        return build_json_response(build_network(self.world, network, detailed=True))
 
     async def connect(self, call: DockerCall) -> web.Response:
         """Handle `POST /networks/x/connect`."""
@@ -69,7 +60,8 @@ class NetworkApi(ApiPart):
 
     async def list_images(self, _call: DockerCall) -> web.Response:
         """Handle `GET /images/json`."""
-        return build_json_response([build_image_entry(self.world, i) for i in self.world.engine.images.values()])
+        images = self.world.engine.images.values()
+        return build_json_response([build_image_entry(self.world, image) for image in images])
 
     async def inspect_image(self, call: DockerCall) -> web.Response:
         """Handle `GET /images/x/json`."""
@@ -89,5 +81,21 @@ class NetworkApi(ApiPart):
 
     async def list_volumes(self, _call: DockerCall) -> web.Response:
         """Handle `GET /volumes`, which lists the volumes that containers mount."""
-        names = sorted({n for c in self.world.engine.containers.values() for n in c.volumes.values()})
-        return build_json_response({"Volumes": [build_volume(self.world, n) for n in names], "Warnings": None})
+        names: set[str] = set()
+        for container in self.world.engine.containers.values():
+            names.update(container.volumes.values())
+        volumes = [build_volume(self.world, name) for name in sorted(names)]
+        return build_json_response({"Volumes": volumes, "Warnings": None})
+
+
+def _is_network_match(network: Network, filters: Filters) -> bool:
+    names = filters.get("name")
+    if names and not any(name in network.name for name in names):
+        return False
+    id_prefixes = filters.get("id")
+    if id_prefixes and not any(network.id.startswith(prefix) for prefix in id_prefixes):
+        return False
+    drivers = filters.get("driver")
+    if drivers and network.driver not in drivers:
+        return False
+    return has_labels(network.labels, filters.get("label", []))

@@ -85,9 +85,11 @@ class OutputApi(ApiPart):
         container = self.find_container(call)
         condition = call.wire_request.get_parameter("condition")
         op = self.world.engine.watch_exit(container)
-        if (condition == "next-exit" and op.done) or condition == "removed":
+        waits_for_later_exit = condition == "next-exit" and op.done
+        waits_for_removal = condition == "removed"
+        if waits_for_later_exit or waits_for_removal:
             op = SimOperation()
-            self._finish_on_exit(container, op, removed=condition == "removed")
+            self._finish_on_exit(container, op, removed=waits_for_removal)
         response = web.StreamResponse(headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
         await response.prepare(call.request)
         try:

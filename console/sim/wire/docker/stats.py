@@ -12,7 +12,8 @@ from .views import ZERO_TIME
 
 Json = dict[str, Any]
 PAGE_CACHE_BYTES = 24 << 20
-USER_SHARE = 0.7
+USER_SHARE = 0.7  # of the CPU time, the rest is spent in the kernel
+MEAN_PACKET_BYTES = 180
 
 
 def _build_empty_cpu() -> Json:
@@ -36,7 +37,7 @@ _BLKIO_KEYS = (
 
 def build_stats(world: World, c: SimContainer, previous_stats: Json | None) -> Json:
     """Build a stats sample, using `previous_stats` for `precpu_stats`. A stopped container has empty stats."""
-    tail = {"name": f"/{c.name}", "id": c.id}
+    identity = {"name": f"/{c.name}", "id": c.id}
     if not c.alive:
         return {
             "read": ZERO_TIME,
@@ -48,36 +49,41 @@ def build_stats(world: World, c: SimContainer, previous_stats: Json | None) -> J
             "cpu_stats": _build_empty_cpu(),
             "precpu_stats": _build_empty_cpu(),
             "memory_stats": {},
-            **tail,
+            **identity,
         }
+
+    previous_read = previous_stats["read"] if previous_stats else ZERO_TIME
+    previous_cpu = previous_stats["cpu_stats"] if previous_stats else _build_empty_cpu()
     usage = world.usages[c.id]
     now = world.now
     view: Json = {
         "read": format_rfc3339(world.kernel.get_wall_time()),
-        "preread": previous_stats["read"] if previous_stats else ZERO_TIME,
+        "preread": previous_read,
         "pids_stats": {"current": usage.profile.pids},
         "blkio_stats": _build_blkio(int(usage.meters["write"].get_value(now))),
         "num_procs": 0,
         "storage_stats": {},
         "cpu_stats": _build_cpu(world, c),
-        "precpu_stats": previous_stats["cpu_stats"] if previous_stats else _build_empty_cpu(),
+        "precpu_stats": previous_cpu,
         "memory_stats": _build_memory(world, c),
-        **tail,
+        **identity,
     }
     if c.address:
         view["networks"] = {"eth0": _build_network(world, c)}
     return view
 
 
-def _build_cpu(world: World, c: SimContainer) -> Json:
-    meters = world.usages[c.id].meters
+def _build_cpu(world: World, container: SimContainer) -> Json:
+    meters = world.usages[container.id].meters
     now = world.now
     total = int(meters["cpu"].get_value(now) * 1e9)
     cores = world.spec.host_cores
+    per_core = [total // cores] * cores
+    per_core[0] += total % cores
     return {
         "cpu_usage": {
             "total_usage": total,
-            "percpu_usage": [total // cores + (total % cores if i == 0 else 0) for i in range(cores)],
+            "percpu_usage": per_core,
             "usage_in_kernelmode": int(total * (1 - USER_SHARE)),
             "usage_in_usermode": int(total * USER_SHARE),
         },
@@ -91,11 +97,11 @@ def _build_cpu(world: World, c: SimContainer) -> Json:
     }
 
 
-def _build_memory(world: World, c: SimContainer) -> Json:
-    rss = world.usages[c.id].measure_memory()
-    limit = c.limits.memory or world.spec.host_memory
+def _build_memory(world: World, container: SimContainer) -> Json:
+    rss = world.usages[container.id].measure_memory()
+    limit = container.limits.memory or world.spec.host_memory
     cache = max(0, min(PAGE_CACHE_BYTES, limit - rss))
-    inner = {
+    stats = {
         "active_anon": rss,
         "active_file": cache // 3,
         "cache": cache,
@@ -111,36 +117,31 @@ def _build_memory(world: World, c: SimContainer) -> Json:
         "unevictable": 0,
         "writeback": 0,
     }
-    totals = {f"total_{k}": v for k, v in inner.items() if not k.startswith("hierarchical")}
-    return {"usage": rss + cache, "max_usage": rss + cache, "stats": {**inner, **totals}, "limit": limit}
+    totals = {f"total_{name}": value for name, value in stats.items() if not name.startswith("hierarchical")}
+    return {"usage": rss + cache, "max_usage": rss + cache, "stats": {**stats, **totals}, "limit": limit}
 
 
-def _build_network(world: World, c: SimContainer) -> Json:
-    meters = world.usages[c.id].meters
+def _build_network(world: World, container: SimContainer) -> Json:
+    meters = world.usages[container.id].meters
     now = world.now
     rx = int(meters["rx"].get_value(now))
     tx = int(meters["tx"].get_value(now))
     return {
         "rx_bytes": rx,
-        "rx_packets": rx // 180,
+        "rx_packets": rx // MEAN_PACKET_BYTES,
         "rx_errors": 0,
         "rx_dropped": 0,
         "tx_bytes": tx,
-        "tx_packets": tx // 180,
+        "tx_packets": tx // MEAN_PACKET_BYTES,
         "tx_errors": 0,
         "tx_dropped": 0,
     }
 
 
 def _build_blkio(written_bytes: int) -> Json:
-    rows = [
-        {"major": 254, "minor": 0, "op": op, "value": value}
-        for op, value in (
-            ("Read", 0),
-            ("Write", written_bytes),
-            ("Sync", written_bytes),
-            ("Async", 0),
-            ("Total", written_bytes),
-        )
+    bytes_by_op = {"Read": 0, "Write": written_bytes, "Sync": written_bytes, "Async": 0, "Total": written_bytes}
+    blkio: Json = {key: [] for key in _BLKIO_KEYS}
+    blkio["io_service_bytes_recursive"] = [
+        {"major": 254, "minor": 0, "op": op, "value": value} for op, value in bytes_by_op.items()
     ]
-    return {**{k: [] for k in _BLKIO_KEYS}, "io_service_bytes_recursive": rows}
+    return blkio

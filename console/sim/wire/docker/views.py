@@ -10,6 +10,12 @@ from console.sim.physics.kernel.kernel import SimKernel, format_rfc3339
 from console.sim.physics.world import World
 
 ZERO_TIME = "0001-01-01T00:00:00Z"
+HOURS_PER_DAY = 24
+HOURS_PER_WEEK = 7 * HOURS_PER_DAY
+HOURS_PER_MONTH = 30 * HOURS_PER_DAY
+HOURS_PER_YEAR = 365 * HOURS_PER_DAY
+
+Json = dict[str, Any]
 
 
 def format_duration(seconds: float) -> str:
@@ -26,13 +32,21 @@ def format_duration(seconds: float) -> str:
         return "About a minute"
     if minutes < 60:
         return f"{minutes} minutes"
-    hours = round(seconds / 3600)
+    return _format_hours(round(seconds / 3600))
+
+
+def _format_hours(hours: int) -> str:
     if hours == 1:
         return "About an hour"
-    for limit, unit, name in ((48, 1, "hours"), (336, 24, "days"), (1440, 168, "weeks"), (17520, 720, "months")):
-        if hours < limit:
-            return f"{hours // unit} {name}"
-    return f"{hours // 8760} years"
+    if hours < 2 * HOURS_PER_DAY:
+        return f"{hours} hours"
+    if hours < 2 * HOURS_PER_WEEK:
+        return f"{hours // HOURS_PER_DAY} days"
+    if hours < 2 * HOURS_PER_MONTH:
+        return f"{hours // HOURS_PER_WEEK} weeks"
+    if hours < 2 * HOURS_PER_YEAR:
+        return f"{hours // HOURS_PER_MONTH} months"
+    return f"{hours // HOURS_PER_YEAR} years"
 
 
 def format_moment(kernel: SimKernel, at: float | None) -> str:
@@ -54,23 +68,34 @@ def format_status(kernel: SimKernel, c: SimContainer) -> str:
 
 def format_command(c: SimContainer) -> str:
     """Format the entrypoint and arguments as one line, quoting arguments that contain spaces."""
-    words = [*(c.entrypoint or c.image.entrypoint), *(c.command or c.image.command)]
-    return " ".join(f"'{w}'" if " " in w else w for w in words)
+    quoted_args = []
+    for arg in _build_argv(c):
+        quoted_args.append(f"'{arg}'" if " " in arg else arg)
+    return " ".join(quoted_args)
+
+
+def _build_argv(container: SimContainer) -> list[str]:
+    entrypoint = container.entrypoint or container.image.entrypoint
+    command = container.command or container.image.command
+    return [*entrypoint, *command]
+
+
+def _build_port_bindings(container: SimContainer) -> Json:
+    return {
+        f"{container_port}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(host_port)}]
+        for container_port, host_port in container.ports.items()
+    }
 
 
 def build_host_config(c: SimContainer) -> dict[str, Any]:
     """Build the `HostConfig` object of an inspect response."""
     limits = c.limits
-    bindings = {
-        f"{container_port}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(host_port)}]
-        for container_port, host_port in c.ports.items()
-    }
     return {
         "Binds": list(c.binds) or None,
         "ContainerIDFile": "",
         "LogConfig": {"Type": "json-file", "Config": {}},
         "NetworkMode": c.network_mode,
-        "PortBindings": bindings,
+        "PortBindings": _build_port_bindings(c),
         "RestartPolicy": {"Name": limits.restart_policy, "MaximumRetryCount": limits.restart_max},
         "AutoRemove": c.auto_remove,
         "VolumeDriver": "",
@@ -132,9 +157,6 @@ def build_host_config(c: SimContainer) -> dict[str, Any]:
     }
 
 
-Json = dict[str, Any]
-
-
 def _hash_text(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
@@ -156,54 +178,74 @@ def build_state(world: World, c: SimContainer) -> Json:
     }
 
 
-def _build_endpoint(world: World, c: SimContainer, e: NetworkEndpoint, listed: bool) -> Json:
-    network = world.engine.networks.get(e.network)
-    is_up = bool(e.address)
-    address_config = {"IPv4Address": e.asked_address} if e.asked_address else {}
+def _build_endpoints(world: World, container: SimContainer, *, listed: bool) -> Json:
+    """Build `NetworkSettings.Networks`. Aliases are omitted if the result is for the container list."""
     return {
-        "IPAMConfig": None if e.asked_address is None else address_config,
+        name: _build_endpoint(world, container, endpoint, listed)
+        for name, endpoint in sorted(container.endpoints.items())
+    }
+
+
+def _build_endpoint(world: World, container: SimContainer, endpoint: NetworkEndpoint, listed: bool) -> Json:
+    network = world.engine.networks.get(endpoint.network)
+    ipam_config: Json | None = None
+    if endpoint.asked_address is not None:
+        ipam_config = {"IPv4Address": endpoint.asked_address} if endpoint.asked_address else {}
+    unique_aliases = list(dict.fromkeys([*endpoint.aliases, container.id[:12]]))
+
+    view: Json = {
+        "IPAMConfig": ipam_config,
         "Links": None,
-        "Aliases": None if listed else list(dict.fromkeys([*e.aliases, c.id[:12]])),
+        "Aliases": None if listed else unique_aliases,
         "NetworkID": network.id if network else "",
-        "EndpointID": e.endpoint_id if is_up else "",
-        "Gateway": network.gateway if is_up and network else "",
-        "IPAddress": e.address,
-        "IPPrefixLen": 24 if is_up else 0,
+        "EndpointID": "",
+        "Gateway": "",
+        "IPAddress": endpoint.address,
+        "IPPrefixLen": 0,
         "IPv6Gateway": "",
         "GlobalIPv6Address": "",
         "GlobalIPv6PrefixLen": 0,
-        "MacAddress": e.mac if is_up else "",
+        "MacAddress": "",
         "DriverOpts": None,
     }
+    if endpoint.address:  # the endpoint is up
+        view["EndpointID"] = endpoint.endpoint_id
+        view["Gateway"] = network.gateway if network else ""
+        view["IPPrefixLen"] = 24
+        view["MacAddress"] = endpoint.mac
+    return view
 
 
-def _list_published_ports(c: SimContainer) -> Json:
+def _list_published_ports(container: SimContainer) -> Json:
     """Build `NetworkSettings.Ports`, which is empty if the container is stopped or has no network."""
-    if not c.alive or not c.address:
+    if not container.alive or not container.address:
         return {}
-    return {
-        f"{container_port}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(host_port)}]
-        for container_port, host_port in c.ports.items()
-    }
+    return _build_port_bindings(container)
 
 
-def _list_mounts(c: SimContainer) -> list[Json]:
-    return [
-        _build_mount(name, place, "ro" not in _find_mount_mode(c, place)) for place, name in sorted(c.volumes.items())
-    ]
+def _list_mounts(container: SimContainer) -> list[Json]:
+    mounts = []
+    for mount_point, volume in sorted(container.volumes.items()):
+        is_writable = "ro" not in _find_mount_options(container, mount_point)
+        mounts.append(_build_mount(volume, mount_point, is_writable))
+    return mounts
 
 
-def _find_mount_mode(c: SimContainer, place: str) -> list[str]:
-    return next((b.split(":")[2].split(",") for b in c.binds if b.split(":")[1:2] == [place] and b.count(":") > 1), [])
+def _find_mount_options(container: SimContainer, mount_point: str) -> list[str]:
+    for bind in container.binds:
+        fields = bind.split(":")  # source, mount point and options
+        if len(fields) > 2 and fields[1] == mount_point:
+            return fields[2].split(",")
+    return []
 
 
-def _build_mount(name: str, place: str, writable: bool) -> Json:
+def _build_mount(name: str, mount_point: str, writable: bool) -> Json:
     """Build one element of `Mounts`."""
     return {
         "Type": "volume",
         "Name": name,
         "Source": f"/var/lib/docker/volumes/{name}/_data",
-        "Destination": place,
+        "Destination": mount_point,
         "Driver": "local",
         "Mode": "rw" if writable else "ro",
         "RW": writable,
@@ -224,45 +266,49 @@ def build_volume(world: World, name: str) -> Json:
     }
 
 
-def _build_config(c: SimContainer) -> Json:
+def _build_config(container: SimContainer) -> Json:
     return {
-        "Hostname": c.hostname,
+        "Hostname": container.hostname,
         "Domainname": "",
         "User": "",
         "AttachStdin": False,
         "AttachStdout": False,
         "AttachStderr": False,
-        "ExposedPorts": {f"{port}/tcp": {} for port in c.ports} or None,
+        "ExposedPorts": {f"{port}/tcp": {} for port in container.ports} or None,
         "Tty": False,
         "OpenStdin": False,
         "StdinOnce": False,
-        "Env": list(c.env) or None,
-        "Cmd": list(c.command or c.image.command) or None,
-        "Image": c.image.tag,
+        "Env": list(container.env) or None,
+        "Cmd": list(container.command or container.image.command) or None,
+        "Image": container.image.tag,
         "Volumes": None,
         "WorkingDir": "",
-        "Entrypoint": list(c.entrypoint or c.image.entrypoint) or None,
+        "Entrypoint": list(container.entrypoint or container.image.entrypoint) or None,
         "OnBuild": None,
-        "Labels": dict(sorted(c.labels.items())),
+        "Labels": dict(sorted(container.labels.items())),
     }
 
 
 def build_inspection(world: World, c: SimContainer) -> Json:
     """Build the `GET /containers/x/json` response."""
-    words = [*(c.entrypoint or c.image.entrypoint), *(c.command or c.image.command)]
-    place = f"/var/lib/docker/containers/{c.id}"
-    sandbox = _hash_text(f"{c.id}{c.started_at}") if c.started_at is not None and not c.shares_netns_of else ""
+    argv = _build_argv(c)
+    folder = f"/var/lib/docker/containers/{c.id}"
+    sandbox = ""
+    sandbox_key = ""
+    if c.started_at is not None and not c.shares_netns_of:
+        sandbox = _hash_text(f"{c.id}{c.started_at}")
+        sandbox_key = f"/var/run/docker/netns/{sandbox[:12]}"
     return {
         "Id": c.id,
         "Created": format_rfc3339(world.kernel.get_wall_time(c.created)),
-        "Path": words[0] if words else "",
-        "Args": words[1:],
+        "Path": argv[0] if argv else "",
+        "Args": argv[1:],
         "State": build_state(world, c),
         "Image": c.image.id,
-        "ResolvConfPath": f"{place}/resolv.conf",
-        "HostnamePath": f"{place}/hostname",
-        "HostsPath": f"{place}/hosts",
-        "LogPath": f"{place}/{c.id}-json.log",
+        "ResolvConfPath": f"{folder}/resolv.conf",
+        "HostnamePath": f"{folder}/hostname",
+        "HostsPath": f"{folder}/hosts",
+        "LogPath": f"{folder}/{c.id}-json.log",
         "Name": f"/{c.name}",
         "RestartCount": c.restart_count,
         "Driver": "overlay2",
@@ -282,7 +328,7 @@ def build_inspection(world: World, c: SimContainer) -> Json:
             "LinkLocalIPv6Address": "",
             "LinkLocalIPv6PrefixLen": 0,
             "Ports": _list_published_ports(c),
-            "SandboxKey": f"/var/run/docker/netns/{sandbox[:12]}" if sandbox else "",
+            "SandboxKey": sandbox_key,
             "SecondaryIPAddresses": None,
             "SecondaryIPv6Addresses": None,
             "EndpointID": "",
@@ -293,7 +339,7 @@ def build_inspection(world: World, c: SimContainer) -> Json:
             "IPPrefixLen": 0,
             "IPv6Gateway": "",
             "MacAddress": "",
-            "Networks": {name: _build_endpoint(world, c, e, listed=False) for name, e in sorted(c.endpoints.items())},
+            "Networks": _build_endpoints(world, c, listed=False),
         },
     }
 
@@ -317,9 +363,7 @@ def build_list_entry(world: World, c: SimContainer) -> Json:
         "State": c.status,
         "Status": format_status(world.kernel, c),
         "HostConfig": {"NetworkMode": c.network_mode},
-        "NetworkSettings": {
-            "Networks": {name: _build_endpoint(world, c, e, listed=True) for name, e in sorted(c.endpoints.items())}
-        },
+        "NetworkSettings": {"Networks": _build_endpoints(world, c, listed=True)},
         "Mounts": _list_mounts(c),
     }
 
@@ -329,14 +373,14 @@ def build_network(world: World, n: Network, detailed: bool) -> Json:
     members = {}
     if detailed:
         for id_ in sorted(n.members):
-            c = world.engine.containers.get(id_)
-            if c is not None and n.name in c.endpoints:
-                e = c.endpoints[n.name]
-                members[c.id] = {
-                    "Name": c.name,
-                    "EndpointID": e.endpoint_id,
-                    "MacAddress": e.mac,
-                    "IPv4Address": f"{e.address}/24",
+            container = world.engine.containers.get(id_)
+            if container is not None and n.name in container.endpoints:
+                endpoint = container.endpoints[n.name]
+                members[container.id] = {
+                    "Name": container.name,
+                    "EndpointID": endpoint.endpoint_id,
+                    "MacAddress": endpoint.mac,
+                    "IPv4Address": f"{endpoint.address}/24",
                     "IPv6Address": "",
                 }
     config = [{"Subnet": f"{n.subnet}.0/24", "Gateway": n.gateway}] if n.subnet else []

@@ -26,6 +26,10 @@ POD_STATE_RESOURCES = {"networkchaos": ("podnetworkchaos", "tcs"), "iochaos": ("
 RECORDS_FINALIZER = "chaos-mesh/records"
 REACTION_S = 0.3  # controller reconcile delay
 FIRST_WRITE_S = 0.9
+RECOVERY_RETRY_S = 5.0
+MAX_KEPT_EVENTS = 100
+KBIT_PER_BYTE = 0.008
+WRITE_BLOCK_BYTES = 4096  # an I/O delay is simulated as a throttle of one block per delay
 HOLD_S = "86400"
 Recover = Callable[[], object]
 
@@ -45,7 +49,7 @@ class ChaosController:
         self.failure = ""  # if set, recovery fails with this message (for tests)
         self.apply_failure = ""  # if set, network and disk faults fail to apply, as without netem
         self.is_daemon_down = False  # if true, recovery fails even after the desired state is cleared
-        self._half_injected: set[tuple[str, str]] = set()
+        self._half_injected: set[tuple[str, str]] = set()  # objects whose desired state failed to apply
         self.is_down = False  # if true, the webhook is unreachable for new objects
 
     def check(self, value: dict[str, Any]) -> None:
@@ -65,7 +69,7 @@ class ChaosController:
 
     def handle_created(self, resource: str, name: str) -> None:
         """Schedule the injection of a new object, and its recovery if it has a duration."""
-        self._set_status(resource, name, "Run", "Not Injected")
+        self._set_status(resource, name, phase="Run", record="Not Injected")
         self._schedule_reaction(partial(self._inject, resource, name))
         duration = self._state.objects[resource][name]["spec"].get("duration")
         if duration:
@@ -100,10 +104,12 @@ class ChaosController:
         """Recover an object that is marked for deletion, and remove it once recovery succeeds."""
 
         def finish() -> None:
-            if name in self._state.objects.get(resource, {}) and self.recover(resource, name):
+            if name not in self._state.objects.get(resource, {}):
+                return
+            if self.recover(resource, name):
                 self._state.drop(resource, name)
-            elif name in self._state.objects.get(resource, {}):
-                self._world.kernel.call_later(5.0, finish)
+            else:
+                self._world.kernel.call_later(RECOVERY_RETRY_S, finish)
 
         self._world.kernel.call_later(REACTION_S, finish)
 
@@ -113,32 +119,37 @@ class ChaosController:
             return
         targets = self._select_pods(value["spec"])
         if self.apply_failure and resource in POD_STATE_RESOURCES:
-            pod_resource, key = POD_STATE_RESOURCES[resource]
-            for pod in (t.service for t in targets):
-                pod_object = self._state.objects.get(pod_resource, {}).get(pod) or {
-                    "metadata": {"name": pod},
-                    "spec": {},
-                }
-                desired_states = [*pod_object["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
-                self._state.put(pod_resource, {**pod_object, "spec": {**pod_object["spec"], key: desired_states}})
+            for target in targets:
+                self._add_desired_state(resource, name, target.service)
             self._half_injected.add((resource, name))
             self._set_status(
                 resource, name, phase="Run", record="Not Injected/Wait", operation="Apply", message=self.apply_failure
             )
             return
         try:
-            recoveries = [self._apply(resource, name, value["spec"], t) for t in targets]
+            recoveries = [self._apply(resource, name, value["spec"], target) for target in targets]
         except ChaosRefusalError as error:
             self._set_status(resource, name, phase="Run", record="Not Injected", operation="Apply", message=str(error))
             return
         self.recoveries[resource, name] = recoveries
-        self._set_status(resource, name, "Run", "Injected" if targets else "Not Injected", "Apply")
+        record = "Injected" if targets else "Not Injected"
+        self._set_status(resource, name, phase="Run", record=record, operation="Apply")
+
+    def _add_desired_state(self, resource: str, name: str, pod: str) -> None:
+        """Record in the pod's own Chaos Mesh object that the fault should be active."""
+        pod_resource, key = POD_STATE_RESOURCES[resource]
+        pod_object = self._state.objects.get(pod_resource, {}).get(pod)
+        if not pod_object:
+            pod_object = {"metadata": {"name": pod}, "spec": {}}
+        desired_states = [*pod_object["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
+        spec = {**pod_object["spec"], key: desired_states}
+        self._state.put(pod_resource, {**pod_object, "spec": spec})
 
     def recover(self, resource: str, name: str) -> bool:
         """Revert the fault, and return whether that succeeded."""
         if name not in self._state.objects.get(resource, {}):
             return True
-        if (resource, name) in self._half_injected and (self.is_daemon_down or self._is_desired(resource, name)):
+        if self._is_injection_stuck(resource, name):
             self._set_status(
                 resource, name, phase="Stop", record="Not Injected/Wait", operation="Apply", message=self.apply_failure
             )
@@ -148,15 +159,23 @@ class ChaosController:
                 resource, name, phase="Stop", record="Injected/Wait", operation="Recover", message=self.failure
             )
             return False
-        for take_back in self.recoveries.pop((resource, name), []):
-            take_back()
-        self._set_status(resource, name, "Stop", "Not Injected", "Recover")
+        for undo in self.recoveries.pop((resource, name), []):
+            undo()
+        self._set_status(resource, name, phase="Stop", record="Not Injected", operation="Recover")
         return True
 
-    def _is_desired(self, resource: str, name: str) -> bool:
+    def _is_injection_stuck(self, resource: str, name: str) -> bool:
+        if (resource, name) not in self._half_injected:
+            return False
+        return self.is_daemon_down or self._has_desired_state(resource, name)
+
+    def _has_desired_state(self, resource: str, name: str) -> bool:
         pod_resource, key = POD_STATE_RESOURCES[resource]
-        desired_states = (w for pod in self._state.objects[pod_resource].values() for w in pod["spec"].get(key, ()))
-        return any(w["source"] == f"{NAMESPACE}/{name}" for w in desired_states)
+        for pod_object in self._state.objects[pod_resource].values():
+            for desired_state in pod_object["spec"].get(key, ()):
+                if desired_state["source"] == f"{NAMESPACE}/{name}":
+                    return True
+        return False
 
     def _select_pods(self, spec: dict[str, Any]) -> list[SimContainer]:
         """Return the pods selected by name or label. If the mode limits the count, the first pods are used."""
@@ -167,32 +186,41 @@ class ChaosController:
             names = selector["pods"].get(NAMESPACE, ())
         else:
             names = [name for name, pod in pods.items() if labels <= pod["metadata"]["labels"].items()]
-        containers = [c for c in map(self._state.find_container, names) if c is not None]
-        value = int(text) if (text := str(spec.get("value"))).isdecimal() else 0
-        counts = {"all": len(containers), "one": 1, "fixed": value}
-        return containers[: counts.get(spec.get("mode", "all"), len(containers) * value // 100)]
+        containers = [container for container in map(self._state.find_container, names) if container is not None]
+        return containers[: _count_selected(spec, len(containers))]
 
     def _set_status(
         self, resource: str, name: str, phase: str, record: str, operation: str = "", message: str = ""
     ) -> None:
+        """Rewrite the object's status.
+
+        Args:
+            phase: The desired phase, `Run` or `Stop`.
+            record: The actual phase of each selected pod.
+            operation: If set, an event is added for this operation. It counts as failed if there is a `message`.
+        """
         value = self._state.objects[resource][name]
         experiment = (value.get("status") or {}).get("experiment") or {}
-        events = [e for r in experiment.get("containerRecords", ()) for e in r["events"]][:100]
+        events = []
+        for old_record in experiment.get("containerRecords", ()):
+            events += old_record["events"]
+        events = events[:MAX_KEPT_EVENTS]
         if operation:
             stamp = format_rfc3339(self._world.kernel.get_wall_time())
             kind = "Failed" if message else "Succeeded"
             events.append({"type": kind, "operation": operation, "message": message, "timestamp": stamp})
-        pods = [c.service for c in self._select_pods(value["spec"])]
+
+        pods = [container.service for container in self._select_pods(value["spec"])]
         records = [
             {
-                "id": f"{NAMESPACE}/{p}",
+                "id": f"{NAMESPACE}/{pod}",
                 "selectorKey": ".",
                 "phase": record,
                 "events": events,
                 "injectedCount": int(record.startswith("Injected")),
                 "recoveredCount": int(phase == "Stop"),
             }
-            for p in pods
+            for pod in pods
         ]
         flags = {
             "Selected": bool(pods),
@@ -200,7 +228,7 @@ class ChaosController:
             "AllRecovered": record == "Not Injected",
             "Paused": phase == "Stop",
         }
-        conditions = [{"type": t, "status": "True" if v else "False"} for t, v in flags.items()]
+        conditions = [{"type": condition, "status": str(is_true)} for condition, is_true in flags.items()]
         status = {"conditions": conditions, "experiment": {"desiredPhase": phase, "containerRecords": records}}
         self._state.put(resource, {**value, "status": status})
 
@@ -214,8 +242,8 @@ class ChaosController:
             return partial(target.set_clock, self._world.kernel, 0.0)
         if resource == "iochaos" and spec["action"] == "fault":
             return self._fail_writes(target)
-        words = self._find_words(resource, spec, target)
-        result = run_chx(self._world, target, ["chx", "hold", name.removeprefix("cc-")[:12], HOLD_S, *words])
+        args = self._build_chx_args(resource, spec, target)
+        result = run_chx(self._world, target, ["chx", "hold", name.removeprefix("cc-")[:12], HOLD_S, *args])
         if result.code or result.on_finish is None:
             raise ChaosRefusalError(result.err.strip() or "the daemon refused")
         return result.on_finish
@@ -245,53 +273,83 @@ class ChaosController:
             return start
         return lambda: None
 
-    def _find_words(self, resource: str, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
+    def _build_chx_args(self, resource: str, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
         """Translate a chaos spec into arguments for the simulated `chx` helper."""
         action = spec.get("action")
         if action == "partition":
-            side = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
-            if not spec.get("target"):  # this also blocks the API server's proxy
-                return ["drop", side, "all"]
-            peers = self._select_pods(spec["target"])
-            addresses = sorted({c.address for c in peers if c.address and c is not target})
-            return ["drop", side, ",".join(addresses)]
+            return self._build_partition_args(spec, target)
         if action == "bandwidth":
-            rate = spec["bandwidth"]["rate"]
-            return ["rate", str(round(int(re.sub(r"\D", "", rate)) * (0.008 if re.fullmatch(r"\d+bps", rate) else 1)))]
+            return ["rate", str(_parse_rate_kbit(spec["bandwidth"]["rate"]))]
         if action in ("netem", "delay", "loss", "duplicate", "corrupt"):
-            return _find_netem_words(spec)
+            return _build_netem_args(spec)
         if resource == "stresschaos":
-            return ["burn", str((spec["stressors"].get("cpu") or {"workers": 1})["workers"])]
+            cpu_stressor = spec["stressors"].get("cpu") or {"workers": 1}
+            return ["burn", str(cpu_stressor["workers"])]
         if resource == "dnschaos":
             return ["dns"]
         if resource == "iochaos" and spec.get("methods") == ["fsync"]:
             return ["hang", HOLD_S]
         if resource == "iochaos" and action == "latency":
-            device = (
-                run_chx(self._world, target, ["chx", "device", "/fill", f"/docker/{target.id}"]).out.strip().split("\t")
-            )
-            rate = int(4096 / parse_duration(spec["delay"]))
-            return ["write", device[0], f"{device[1]}{rate}", f"{device[1]}{device[2]}"]
+            return self._build_throttle_args(spec, target)
         raise ChaosRefusalError(f"not simulated: {json.dumps(spec)[:80]}")
 
+    def _build_partition_args(self, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
+        side = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
+        if not spec.get("target"):  # this also blocks the API server's proxy
+            return ["drop", side, "all"]
+        peers = self._select_pods(spec["target"])
+        addresses = sorted({peer.address for peer in peers if peer.address and peer is not target})
+        return ["drop", side, ",".join(addresses)]
 
-def _find_netem_words(spec: dict[str, Any]) -> Sequence[str]:
+    def _build_throttle_args(self, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
+        """Return the arguments that write a disk throttle to the cgroup file, and the value that reverts it."""
+        result = run_chx(self._world, target, ["chx", "device", "/fill", f"/docker/{target.id}"])
+        fields = result.out.strip().split("\t")
+        rate = int(WRITE_BLOCK_BYTES / parse_duration(spec["delay"]))
+        control_file, device_prefix, original_limit = fields[:3]
+        return ["write", control_file, f"{device_prefix}{rate}", f"{device_prefix}{original_limit}"]
+
+
+def _count_selected(spec: dict[str, Any], matching_count: int) -> int:
+    """Return how many of the matching pods the spec's `mode` and `value` select."""
+    mode = spec.get("mode", "all")
+    text = str(spec.get("value"))
+    value = int(text) if text.isdecimal() else 0
+    if mode == "all":
+        return matching_count
+    if mode == "one":
+        return 1
+    if mode == "fixed":
+        return value
+    return matching_count * value // 100
+
+
+def _parse_rate_kbit(rate: str) -> int:
+    """Parse a bandwidth limit. `bps` means bytes per second, and any other unit is taken as kbit/s."""
+    number = int(re.sub(r"\D", "", rate))
+    if re.fullmatch(r"\d+bps", rate):
+        return round(number * KBIT_PER_BYTE)
+    return number
+
+
+def _build_netem_args(spec: dict[str, Any]) -> Sequence[str]:
     if delay := spec.get("delay"):
         if "reorder" in delay:
             return ["netem", "delay", delay["latency"], "reorder", f"{delay['reorder']['reorder']}%", "50%"]
         return ["netem", "delay", delay["latency"], delay.get("jitter", "0ms")]
     if loss := spec.get("loss"):
         return ["loss", "out", loss["loss"]]
-    word = "duplicate" if "duplicate" in spec else "corrupt"
-    if word not in spec:
+    option = "duplicate" if "duplicate" in spec else "corrupt"
+    if option not in spec:
         raise ChaosRefusalError(
             "invalid spec for netem action, at least one is required from delay, loss, duplicate, corrupt"
         )
-    return ["netem", word, f"{spec[word][word]}%"]
+    return ["netem", option, f"{spec[option][option]}%"]
 
 
 def parse_duration(text: str) -> float:
     """Parse a Go duration such as `90s`, `-5m` or `10ms` into seconds. A zero or invalid duration yields 1s."""
     factors = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
     sign = -1 if text.startswith("-") else 1
-    return sign * sum(float(n) * factors[unit] for n, unit in re.findall(r"([\d.]+)(ms|s|m|h)", text)) or 1.0
+    seconds = sum(float(number) * factors[unit] for number, unit in re.findall(r"([\d.]+)(ms|s|m|h)", text))
+    return sign * seconds if seconds else 1.0

@@ -92,7 +92,9 @@ def _is_selected(value: dict[str, Any], request: WireRequest) -> bool:
     metadata = value["metadata"]
     for term in filter(None, request.get_parameter("labelSelector").split(",")):
         name, equals, wanted = term.replace("==", "=").partition("=")
-        if name not in labels or (equals and labels[name] != wanted):
+        if name not in labels:
+            return False
+        if equals and labels[name] != wanted:
             return False
     for term in filter(None, request.get_parameter("fieldSelector").split(",")):
         name, _, wanted = term.partition("=")

@@ -36,11 +36,19 @@ def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: b
     name = container.service
     component = get_component(container)
     labels = {"app.kubernetes.io/component": component, "app.kubernetes.io/instance": world.spec.project}
+    ports = []
+    volume_mounts = []
     if component in PORT_BY_COMPONENT:
         labels |= {"app.kubernetes.io/name": "tidb-cluster", "app.kubernetes.io/managed-by": "tidb-operator"}
+        ports.append({"containerPort": PORT_BY_COMPONENT[component], "protocol": "TCP"})
+        volume_mounts.append({"name": component, "mountPath": MOUNT_PATH.format(component)})
+
     ready = container.status == "running" and not is_replaced
-    port = PORT_BY_COMPONENT.get(component)
-    number = int((re.search(r"\d+$", name) or ["0"])[0])
+    ready_status = "True" if ready else "False"
+    phase = "Running" if container.alive or is_replaced else "Pending"
+    image = PAUSE_IMAGE if is_replaced else container.image.tag
+    number_match = re.search(r"\d+$", name)
+    number = int(number_match[0]) if number_match else 0
     group = f"{world.spec.project}-{component}"
     command = [*(container.entrypoint or container.image.entrypoint), *(container.command or container.image.command)]
     created_at = format_rfc3339(world.kernel.get_wall_time() - world.now + container.created)
@@ -71,21 +79,21 @@ def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: b
             "containers": [
                 {
                     "name": component,
-                    "image": PAUSE_IMAGE if is_replaced else container.image.tag,
+                    "image": image,
                     "command": command,
-                    "ports": [{"containerPort": port, "protocol": "TCP"}] if port else [],
-                    "volumeMounts": [{"name": component, "mountPath": MOUNT_PATH.format(component)}] if port else [],
+                    "ports": ports,
+                    "volumeMounts": volume_mounts,
                 }
             ],
         },
         "status": {
-            "phase": "Running" if container.alive or is_replaced else "Pending",
+            "phase": phase,
             "podIP": container.address,
-            "conditions": [{"type": t, "status": "True" if ready else "False"} for t in ("Ready", "ContainersReady")],
+            "conditions": [{"type": kind, "status": ready_status} for kind in ("Ready", "ContainersReady")],
             "containerStatuses": [
                 {
                     "name": component,
-                    "image": PAUSE_IMAGE if is_replaced else container.image.tag,
+                    "image": image,
                     "ready": ready,
                     "restartCount": container.restart_count,
                     "containerID": f"containerd://{container.id}",

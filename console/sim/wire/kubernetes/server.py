@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import json
 import re
 from collections.abc import Awaitable, Callable
@@ -13,7 +11,7 @@ from typing import Any
 import aiohttp
 from aiohttp import web
 
-from console.sim.physics.engine.containers import LogLine
+from console.sim.physics.engine.containers import LogLine, SimContainer
 from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
@@ -32,61 +30,14 @@ from .discovery import (
 )
 from .lists import TABLE_TYPE, KubeLists, KubeRefusalError, answer_value, build_status
 from .pod_objects import NAMESPACE, build_nodes, build_table
+from .pod_proxy import carry_bytes, pass_request
 from .state import KubeState
 
-PROXY_TIMEOUT_S = 30.0
-TUNNEL_PROTOCOL = "v4.channel.k8s.io"
-DATA_CHANNEL = b"\0"
-ERROR_CHANNEL = b"\1"
-PIECE_SIZE = 64 * 1024
-
-
-async def pass_request(wire_request: WireRequest, url: str) -> web.StreamResponse:
-    """Proxy a request to a pod. Raises `aiohttp.ClientError`, `OSError` or `TimeoutError` if it is unreachable."""
-    passed = {name: value for name, value in wire_request.headers.items() if name.lower().startswith("pd-")}
-    async with (
-        aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=PROXY_TIMEOUT_S)) as session,
-        session.request(wire_request.method, url, data=wire_request.body or None, headers=passed) as answer,
-    ):
-        headers = {"Content-Type": answer.content_type, "Date": answer.headers.get("Date", "")}
-        return web.Response(status=answer.status, body=await answer.read(), headers=headers)
-
-
-async def carry_bytes(request: web.BaseRequest, port: int, local_port: int) -> web.StreamResponse:
-    """Forward a WebSocket to a local port. If the port is closed, the WebSocket opens and then reports an error."""
-    tunnel = web.WebSocketResponse(protocols=(TUNNEL_PROTOCOL,))
-    await tunnel.prepare(request)
-    for channel in (DATA_CHANNEL, ERROR_CHANNEL):
-        await tunnel.send_bytes(channel + port.to_bytes(2, "little"))
-    try:
-        reader, writer = await asyncio.open_connection("127.0.0.1", local_port)
-    except OSError as error:
-        await tunnel.send_bytes(ERROR_CHANNEL + f"error forwarding port {port}: {error}".encode())
-        await tunnel.close()
-        return tunnel
-
-    async def answer() -> None:
-        with contextlib.suppress(ConnectionError):
-            while piece := await reader.read(PIECE_SIZE):
-                await tunnel.send_bytes(DATA_CHANNEL + piece)
-            await tunnel.close()
-
-    answering_task = asyncio.create_task(answer())
-    try:
-        async for message in tunnel:
-            if isinstance(message.data, bytes) and message.data.startswith(DATA_CHANNEL):
-                writer.write(message.data[1:])
-                await writer.drain()
-    finally:
-        answering_task.cancel()
-        writer.close()
-    return tunnel
-
-
-_NAMED_PATTERN = rf"/api/v1/namespaces/{NAMESPACE}/pods"
+_PODS_PATTERN = rf"/api/v1/namespaces/{NAMESPACE}/pods"
 _CHAOS_PATTERN = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(\w+)"
-_POD_STATE_RESOURCES = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(podnetworkchaos|podiochaos)/([\w-]+)"
+_POD_STATE_PATTERN = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(podnetworkchaos|podiochaos)/([\w-]+)"
 _PERMISSIONS_PATTERN = rf"/apis/{PERMISSIONS_VERSION}/namespaces/{NAMESPACE}/({'|'.join(PERMISSIONS_KINDS)})"
+# A handler receives the aiohttp request, its parsed form, and the groups captured from the path.
 Handler = Callable[[web.BaseRequest, WireRequest, tuple[str, ...]], Awaitable[web.StreamResponse]]
 
 
@@ -111,20 +62,20 @@ class KubeServer:
             ("GET", r"/api/v1/namespaces", self._list_namespaces),
             ("GET", r"/api/v1/namespaces/([\w-]+)", self._answer_namespace),
             ("PATCH", r"/api/v1/namespaces/([\w-]+)", self._patch_namespace),
-            ("POST", _PERMISSIONS_PATTERN, self._create_right),
+            ("POST", _PERMISSIONS_PATTERN, self._create_rbac_object),
             ("GET", _PERMISSIONS_PATTERN + r"/([\w-]+)", self._read_object),
-            ("PATCH", _PERMISSIONS_PATTERN + r"/([\w-]+)", self._patch_right),
+            ("PATCH", _PERMISSIONS_PATTERN + r"/([\w-]+)", self._patch_rbac_object),
             ("POST", r"/apis/authorization\.k8s\.io/v1/selfsubjectaccessreviews", self._answer_review),
             ("GET", r"/api/v1/namespaces/\w+/events", self._answer_events),
-            ("GET", _NAMED_PATTERN, self._list_pods),
+            ("GET", _PODS_PATTERN, self._list_pods),
             ("GET", r"/api/v1/namespaces/[\w-]+/pods", self._answer_empty_list),
-            ("GET", _NAMED_PATTERN + r"/([\w-]+)", self._read_pod),
-            ("DELETE", _NAMED_PATTERN + r"/([\w-]+)", self._delete_pod),
-            ("GET", _NAMED_PATTERN + r"/([\w-]+)/log", self._read_log),
-            ("*", _NAMED_PATTERN + r"/([\w-]+):(\d+)/proxy(/.*)?", self._pass_on),
-            ("GET", _NAMED_PATTERN + r"/([\w-]+)/portforward", self._forward_port),
-            ("GET", _POD_STATE_RESOURCES, self._read_object),
-            ("PATCH", _POD_STATE_RESOURCES, self._patch_desired_states),
+            ("GET", _PODS_PATTERN + r"/([\w-]+)", self._read_pod),
+            ("DELETE", _PODS_PATTERN + r"/([\w-]+)", self._delete_pod),
+            ("GET", _PODS_PATTERN + r"/([\w-]+)/log", self._read_log),
+            ("*", _PODS_PATTERN + r"/([\w-]+):(\d+)/proxy(/.*)?", self._proxy_to_pod),
+            ("GET", _PODS_PATTERN + r"/([\w-]+)/portforward", self._forward_port),
+            ("GET", _POD_STATE_PATTERN, self._read_object),
+            ("PATCH", _POD_STATE_PATTERN, self._patch_desired_states),
             ("GET", _CHAOS_PATTERN, self._list_chaos),
             ("POST", _CHAOS_PATTERN, self._create_chaos),
             ("GET", _CHAOS_PATTERN + r"/([\w-]+)", self._read_chaos),
@@ -141,25 +92,32 @@ class KubeServer:
             if self.is_busy:
                 text = "Too many requests, please try again later."
                 return web.Response(status=429, text=text, headers={"Retry-After": "1"})
-            if (right := _find_right(kube_request)) in self.denied:
-                verb, _, resource = right.partition(" ")
-                words = f'User "you" cannot {verb} resource "{resource}" in the namespace "{NAMESPACE}"'
-                raise KubeRefusalError(403, "Forbidden", f"{resource} is forbidden: {words}")
-            for method, pattern, handler in self._routes:
-                match = pattern.fullmatch(kube_request.path)
-                if match and method in ("*", kube_request.method):
-                    answer = await handler(request, kube_request, tuple(g or "" for g in match.groups()))
-                    if not answer.prepared:  # a proxied response keeps the pod's Date header
-                        answer.headers.setdefault(
-                            "Date", formatdate(self.state.world.kernel.get_wall_time(), usegmt=True)
-                        )
-                    self._clock.wake()
-                    return answer
-            raise KubeRefusalError(404, "NotFound", "the server could not find the requested resource")
+            self._check_permission(kube_request)
+            return await self._dispatch(request, kube_request)
         except BodyTooLongError as error:
             return _answer_refusal(KubeRefusalError(413, "RequestEntityTooLarge", str(error)))
         except KubeRefusalError as error:
             return _answer_refusal(error)
+
+    def _check_permission(self, wire_request: WireRequest) -> None:
+        permission = _find_required_permission(wire_request)
+        if permission in self.denied:
+            verb, _, resource = permission.partition(" ")
+            reason = f'User "you" cannot {verb} resource "{resource}" in the namespace "{NAMESPACE}"'
+            raise KubeRefusalError(403, "Forbidden", f"{resource} is forbidden: {reason}")
+
+    async def _dispatch(self, request: web.BaseRequest, wire_request: WireRequest) -> web.StreamResponse:
+        for method, pattern, handler in self._routes:
+            match = pattern.fullmatch(wire_request.path)
+            if not match or method not in ("*", wire_request.method):
+                continue
+            response = await handler(request, wire_request, match.groups(default=""))
+            if not response.prepared:
+                date = formatdate(self.state.world.kernel.get_wall_time(), usegmt=True)
+                response.headers.setdefault("Date", date)  # a proxied response keeps the pod's Date header
+            self._clock.wake()
+            return response
+        raise KubeRefusalError(404, "NotFound", "the server could not find the requested resource")
 
     # -- discovery ----------------------------------------------------------------------------------------------------
 
@@ -192,7 +150,7 @@ class KubeServer:
     async def _patch_namespace(
         self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        self._build_namespace(parts[0])
+        self._build_namespace(parts[0])  # raises 404 for an unknown namespace
         change = (_read_body(wire_request).get("metadata") or {}).get("labels") or {}
         self.namespace_labels = _merge_labels(self.namespace_labels, change)
         return answer_value(self._build_namespace(parts[0]))
@@ -210,25 +168,26 @@ class KubeServer:
     async def _read_object(self, _request: object, _wire_request: object, parts: tuple[str, ...]) -> web.StreamResponse:
         return answer_value(self._find(*parts))
 
-    async def _create_right(
+    async def _create_rbac_object(
         self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         return answer_value(self.state.put(parts[0], _read_body(wire_request)), 201)
 
-    async def _patch_right(
+    async def _patch_rbac_object(
         self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        return answer_value(self.state.put(parts[0], {**self._find(*parts), **_read_body(wire_request)}))
+        resource, name = parts
+        patched = {**self._find(resource, name), **_read_body(wire_request)}
+        return answer_value(self.state.put(resource, patched))
 
     async def _answer_review(self, _request: object, wire_request: WireRequest, _parts: object) -> web.StreamResponse:
-        review = (
-            decode_review(wire_request.body)
-            if wire_request.body.startswith(PROTOBUF_PREFIX)
-            else _read_body(wire_request)
-        )
-        right = (review.get("spec") or {}).get("resourceAttributes") or {}
-        resource = "/".join(filter(None, (right.get("resource"), right.get("subresource"))))
-        is_allowed = f"{right.get('verb')} {resource}" not in self.denied
+        if wire_request.body.startswith(PROTOBUF_PREFIX):
+            review = decode_review(wire_request.body)
+        else:
+            review = _read_body(wire_request)
+        attributes = (review.get("spec") or {}).get("resourceAttributes") or {}
+        resource = "/".join(filter(None, (attributes.get("resource"), attributes.get("subresource"))))
+        is_allowed = f"{attributes.get('verb')} {resource}" not in self.denied
         return answer_value({**review, "status": {"allowed": is_allowed}}, 201)
 
     async def _answer_events(self, *_: object) -> web.StreamResponse:
@@ -245,8 +204,9 @@ class KubeServer:
         self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         pod = self._find("pods", parts[0])
-        is_table = TABLE_TYPE in wire_request.headers.get("accept", "")
-        return answer_value(build_table([pod], pod["metadata"]["resourceVersion"]) if is_table else pod)
+        if TABLE_TYPE in wire_request.headers.get("accept", ""):
+            return answer_value(build_table([pod], pod["metadata"]["resourceVersion"]))
+        return answer_value(pod)
 
     async def _delete_pod(
         self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
@@ -264,45 +224,45 @@ class KubeServer:
     async def _read_log(
         self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        self._find("pods", parts[0])
+        self._find("pods", parts[0])  # raises 404 for an unknown pod
         container = self.state.find_container(parts[0])
         assert container is not None
-        earlier_ns, latest_ns = container.starts_ns  # the kubelet keeps a separate log per container start
-        if wire_request.get_parameter("previous") == "true":
-            lines = [line.text for line in container.log if earlier_ns <= line.at_ns < latest_ns]
-        else:
-            lines = [line.text for line in container.log if latest_ns <= line.at_ns]
-        tail = wire_request.get_parameter("tailLines")
-        lines = lines[-int(tail) :] if tail.isdecimal() and int(tail) else lines
+        lines = _select_log_lines(container, wire_request)
+
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
         await response.prepare(request)
         await response.write("".join(f"{line}\n" for line in lines).encode())
         if wire_request.get_parameter("follow") == "true" and container.alive:
-            pipe = Pipe()
-
-            def queue_line(line: LogLine) -> None:
-                pipe.put(f"{line.text}\n".encode())
-
-            exit_waiter = self.state.world.engine.watch_exit(container)
-            exit_waiter.on_done(pipe.end)
-            container.log.listeners.append(queue_line)
-            try:
-                await write_pipe(pipe, response)
-            finally:
-                container.log.listeners.remove(queue_line)
-                self.state.world.engine.stop_watching_exit(container, exit_waiter)
+            await self._follow_log(container, response)
         return response
 
-    async def _pass_on(
+    async def _follow_log(self, container: SimContainer, response: web.StreamResponse) -> None:
+        """Stream new log lines until the container exits."""
+        pipe = Pipe()
+
+        def queue_line(line: LogLine) -> None:
+            pipe.put(f"{line.text}\n".encode())
+
+        exit_waiter = self.state.world.engine.watch_exit(container)
+        exit_waiter.on_done(pipe.end)
+        container.log.listeners.append(queue_line)
+        try:
+            await write_pipe(pipe, response)
+        finally:
+            container.log.listeners.remove(queue_line)
+            self.state.world.engine.stop_watching_exit(container, exit_waiter)
+
+    async def _proxy_to_pod(
         self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         """Proxy the request to the loopback port that serves the pod's port."""
-        url = f"http://127.0.0.1:{self._find_port(parts[0], parts[1])}{parts[2] or '/'}?{request.query_string}"
+        pod, port, path = parts
+        url = f"http://127.0.0.1:{self._find_port(pod, port)}{path or '/'}?{request.query_string}"
         try:
             return await pass_request(wire_request, url)
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             reason = "i/o timeout" if isinstance(error, TimeoutError) else "connect: connection refused"
-            message = f"error trying to reach service: dial tcp {parts[0]}:{parts[1]}: {reason}"
+            message = f"error trying to reach service: dial tcp {pod}:{port}: {reason}"
             raise KubeRefusalError(503, "ServiceUnavailable", message) from error
 
     async def _forward_port(
@@ -313,9 +273,11 @@ class KubeServer:
 
     def _find_port(self, pod: str, port: str) -> int:
         """Return the local port that serves a pod's port, or 0 if it is closed."""
-        self._find("pods", pod)
+        self._find("pods", pod)  # raises 404 for an unknown pod
         container = self.state.find_container(pod)
-        return container.ports.get(int(port), 0) if container is not None and port.isdecimal() else 0
+        if container is None or not port.isdecimal():
+            return 0
+        return container.ports.get(int(port), 0)
 
     # -- Chaos Mesh objects -------------------------------------------------------------------------------------------
 
@@ -325,7 +287,7 @@ class KubeServer:
         return await self.lists.answer_list(parts[0], f"{self._get_kind(parts[0])}List", request, wire_request)
 
     async def _read_chaos(self, _request: object, _wire_request: object, parts: tuple[str, ...]) -> web.StreamResponse:
-        self._get_kind(parts[0])
+        self._get_kind(parts[0])  # raises 404 for an unknown resource
         return answer_value(self._find(*parts))
 
     async def _create_chaos(
@@ -345,6 +307,7 @@ class KubeServer:
             raise KubeRefusalError(
                 403, "Forbidden", f'admission webhook "v{kind.lower()}.kb.io" denied the request: {error}'
             ) from error
+
         stamp = format_rfc3339(self.state.world.kernel.get_wall_time())
         created_fields = {"namespace": NAMESPACE, "creationTimestamp": stamp, "uid": f"{resource}-{name}"}
         metadata = {**value["metadata"], **created_fields, "finalizers": [RECORDS_FINALIZER]}
@@ -357,7 +320,8 @@ class KubeServer:
     async def _patch_chaos(
         self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        value = self._find(*parts)
+        resource, name = parts
+        value = self._find(resource, name)
         change = _read_body(wire_request)
         if "spec" in change:
             raise KubeRefusalError(
@@ -365,27 +329,33 @@ class KubeServer:
             )
         changed_annotations = (change.get("metadata") or {}).get("annotations") or {}
         annotations = _merge_labels(value["metadata"].get("annotations") or {}, changed_annotations)
-        stored = self.state.put(parts[0], {**value, "metadata": {**value["metadata"], "annotations": annotations}})
-        self.chaos.handle_changed(*parts)
+        metadata = {**value["metadata"], "annotations": annotations}
+        stored = self.state.put(resource, {**value, "metadata": metadata})
+        self.chaos.handle_changed(resource, name)
         return answer_value(stored)
 
     async def _patch_desired_states(
         self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        value = self._find(*parts)
+        resource, name = parts
+        value = self._find(resource, name)
         change = _read_body(wire_request)
         version = value["metadata"]["resourceVersion"]
-        if (change.get("metadata") or {}).get("resourceVersion", version) != version:
+        expected_version = (change.get("metadata") or {}).get("resourceVersion", version)
+        if expected_version != version:
             raise KubeRefusalError(409, "Conflict", "the object has been modified")
-        return answer_value(self.state.put(parts[0], {**value, "spec": {**value["spec"], **change.get("spec", {})}}))
+        spec = {**value["spec"], **change.get("spec", {})}
+        return answer_value(self.state.put(resource, {**value, "spec": spec}))
 
     async def _delete_chaos(
         self, _request: object, _wire_request: object, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        value = self._find(*parts)
+        resource, name = parts
+        value = self._find(resource, name)
         stamp = format_rfc3339(self.state.world.kernel.get_wall_time())
-        stored = self.state.put(parts[0], {**value, "metadata": {**value["metadata"], "deletionTimestamp": stamp}})
-        self.chaos.handle_deleted(*parts)
+        metadata = {**value["metadata"], "deletionTimestamp": stamp}
+        stored = self.state.put(resource, {**value, "metadata": metadata})
+        self.chaos.handle_deleted(resource, name)
         return answer_value(stored)
 
     # -- lookups ------------------------------------------------------------------------------------------------------
@@ -405,22 +375,41 @@ class KubeServer:
 _VERB_BY_METHOD = {"POST": "create", "PATCH": "patch", "DELETE": "delete"}
 
 
-def _find_right(wire_request: WireRequest) -> str:
+def _find_required_permission(wire_request: WireRequest) -> str:
     """Return the permission that a request needs, such as `list pods`, or an empty string if it needs none."""
     if wire_request.path == "/api/v1/nodes":
         return "list nodes"
-    _, found, rest = wire_request.path.partition("/namespaces/")
-    if not found:
+    _, separator, rest = wire_request.path.partition("/namespaces/")
+    if not separator:
         return ""
-    _, resource, name, subresource = (*rest.split("/"), "", "", "")[:4]
-    if "watch" in wire_request.query:
-        reading = "watch"
+    padded_segments = [*rest.split("/"), "", "", ""]
+    _namespace, resource, name, subresource = padded_segments[:4]
+
+    if wire_request.method in _VERB_BY_METHOD:
+        verb = _VERB_BY_METHOD[wire_request.method]
+    elif "watch" in wire_request.query:
+        verb = "watch"
     elif name or not resource:
-        reading = "get"
+        verb = "get"
     else:
-        reading = "list"
-    verb = _VERB_BY_METHOD.get(wire_request.method, reading)
-    return f"{verb} {resource or 'namespaces'}{'/' if subresource else ''}{subresource}"
+        verb = "list"
+
+    resource = resource or "namespaces"
+    if subresource:
+        return f"{verb} {resource}/{subresource}"
+    return f"{verb} {resource}"
+
+
+def _select_log_lines(container: SimContainer, wire_request: WireRequest) -> list[str]:
+    previous_start_ns, last_start_ns = container.starts_ns  # the kubelet keeps a separate log per container start
+    if wire_request.get_parameter("previous") == "true":
+        lines = [line.text for line in container.log if previous_start_ns <= line.at_ns < last_start_ns]
+    else:
+        lines = [line.text for line in container.log if last_start_ns <= line.at_ns]
+    tail = wire_request.get_parameter("tailLines")
+    if tail.isdecimal() and int(tail) > 0:
+        return lines[-int(tail) :]
+    return lines
 
 
 def format_kubeconfig(url: str) -> str:

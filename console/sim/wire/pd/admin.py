@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
-from typing import Any
+from typing import Any, TypeGuard
 
 from console.sim.physics.pd.config import ConfigError
 from console.sim.physics.pd.rule_checker import apply_placement_rules
 from console.sim.physics.pd.schedule import KNOWN_SCHEDULERS
-from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, NodeState, SlowStoreHold, StoreState
+from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, NodeState, SlowStoreHold, StoreMeta, StoreState
 from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
 from console.sim.wire.http import WireRequest, WireResponse, build_pretty_response
 
+NO_SCHEDULER = "[PD:scheduler:ErrSchedulerNotFound]scheduler not found"
 NO_OPERATOR = "[PD:operator:ErrOperatorNotFound]operator not found"
 HAS_OPERATOR = "[PD:schedule:ErrAddOperator]failed to add operator, maybe already have one"
 
@@ -39,6 +40,10 @@ def parse_body(request: WireRequest) -> dict[str, Any] | WireResponse:
     return value
 
 
+def _is_number(value: object) -> TypeGuard[int | float]:
+    return isinstance(value, (int, float)) and not isinstance(value, bool)
+
+
 # -- configuration ---------------------------------------------------------------------------------------------------
 
 
@@ -55,11 +60,11 @@ def set_config(world: World, request: WireRequest) -> WireResponse:
             world.pd.config.update_temporarily(changes, float(ttl), world.now)
             world.kernel.note_change()
             return build_pretty_response("The ttl config is updated.")
-        replication = world.pd.config.parts["replication"]
+        old_replication = world.pd.config.parts["replication"]
         world.pd.config.update_values(changes)
-    except ConfigError as refused:
-        return build_pretty_response(str(refused), 400)
-    if world.pd.config.parts["replication"] != replication:
+    except ConfigError as error:
+        return build_pretty_response(str(error), 400)
+    if world.pd.config.parts["replication"] != old_replication:
         apply_placement_rules(world.pd)
     world.kernel.note_change()
     return build_pretty_response("The config is updated.")
@@ -80,7 +85,7 @@ def add_scheduler(world: World, request: WireRequest) -> WireResponse:
         return build_pretty_response("unknown scheduler", 400)
     if name in ("evict-leader-scheduler", "grant-leader-scheduler"):
         store = body.get("store_id")
-        if not isinstance(store, (int, float)) or isinstance(store, bool):
+        if not _is_number(store):
             return build_pretty_response("missing store id", 400)
         if int(store) not in world.pd.stores.metas:
             return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {int(store)} not found", 500)
@@ -96,10 +101,12 @@ def add_scheduler(world: World, request: WireRequest) -> WireResponse:
 def remove_scheduler(world: World, name: str) -> WireResponse:
     """Handle `DELETE /schedulers/<name>`. Unlike other endpoints, it returns `null` on success."""
     schedule = world.pd.schedule
-    missing = build_pretty_response("[PD:scheduler:ErrSchedulerNotFound]scheduler not found", 404)
-    base, _, store = name.rpartition("-")
-    if base == "evict-leader-scheduler" and store.isdecimal():
-        return build_pretty_response(None) if schedule.stop_eviction(int(store)) else missing
+    missing = build_pretty_response(NO_SCHEDULER, 404)
+    prefix, _, store = name.rpartition("-")
+    if prefix == "evict-leader-scheduler" and store.isdecimal():
+        if not schedule.stop_eviction(int(store)):
+            return missing
+        return build_pretty_response(None)
     if name not in schedule.schedulers:
         return missing
     del schedule.schedulers[name]
@@ -117,7 +124,7 @@ def set_slow_store_config(world: World, request: WireRequest) -> WireResponse:
     if isinstance(changes, WireResponse):
         return changes
     if SLOW_STORE_SCHEDULER not in world.pd.schedule.schedulers:
-        return build_pretty_response("[PD:scheduler:ErrSchedulerNotFound]scheduler not found", 404)
+        return build_pretty_response(NO_SCHEDULER, 404)
     known_settings = {name: changes[name] for name in settings if name in changes}
     for name, value in known_settings.items():
         if type(value) is not type(settings[name]):
@@ -132,16 +139,13 @@ def pause_scheduler(world: World, name: str, request: WireRequest) -> WireRespon
     if isinstance(body, WireResponse):
         return body
     seconds = body.get("delay")
-    if not isinstance(seconds, (int, float)) or isinstance(seconds, bool):
+    if not _is_number(seconds):
         return build_pretty_response("missing pause time", 400)
     if not world.pd.schedule.pause_scheduler(name, float(seconds)):
-        return build_pretty_response("[PD:scheduler:ErrSchedulerNotFound]scheduler not found", 500)
+        return build_pretty_response(NO_SCHEDULER, 500)
     world.kernel.note_change()
-    return build_pretty_response(
-        "Pause or resume the scheduler successfully."
-        if "scheduler" in name or name == "all"
-        else "Pause or resume the checker successfully."
-    )
+    kind = "scheduler" if "scheduler" in name or name == "all" else "checker"
+    return build_pretty_response(f"Pause or resume the {kind} successfully.")
 
 
 # -- operators -------------------------------------------------------------------------------------------------------
@@ -156,7 +160,7 @@ def add_operator(world: World, request: WireRequest) -> WireResponse:
     if not isinstance(name, str):
         return build_pretty_response("missing operator name", 400)
     region_id = body.get("region_id")
-    if not isinstance(region_id, (int, float)) or isinstance(region_id, bool):
+    if not _is_number(region_id):
         return build_pretty_response("missing region id", 400)
     region = world.raft.regions.get(int(region_id))
     if name == "transfer-leader":
@@ -166,29 +170,30 @@ def add_operator(world: World, request: WireRequest) -> WireResponse:
     if name in ("add-peer", "remove-peer", "transfer-peer", "split-region", "scatter-region", "merge-region"):
         if region is None:
             return build_pretty_response(f"[PD:core:ErrRegionNotFound]region {int(region_id)} not found", 500)
-        op = world.pd.schedule.open_operator(region, f"admin-{name}", "admin", f"{name}", f"{name}")
+        # These operators are accepted but not simulated, so they fail after a second.
+        op = world.pd.schedule.open_operator(region, f"admin-{name}", "admin", name, name)
         world.kernel.call_later(1.0, lambda: world.pd.schedule.close_operator(op, ok=False))
         return build_pretty_response("The operator is created.")
     return build_pretty_response("unknown operator", 400)
 
 
 def _transfer_leader(world: World, region: Region | None, body: dict[str, Any], region_id: int) -> WireResponse:
-    to = body.get("to_store_id")
-    if not isinstance(to, (int, float)) or isinstance(to, bool):
+    target_id = body.get("to_store_id")
+    if not _is_number(target_id):
         return build_pretty_response("missing store id to transfer leader to", 400)
     if region is None:
         return build_pretty_response(f"[PD:core:ErrRegionNotFound]region {region_id} not found", 500)
-    if int(to) not in region.peers:
-        return build_pretty_response(f"region has no voter in store {int(to)}", 500)
+    if int(target_id) not in region.peers:
+        return build_pretty_response(f"region has no voter in store {int(target_id)}", 500)
     if region.id in world.pd.schedule.operators:
         return build_pretty_response(HAS_OPERATOR, 500)
-    world.pd.schedule.transfer_leader(region, int(to), "admin-transfer-leader")
+    world.pd.schedule.transfer_leader(region, int(target_id), "admin-transfer-leader")
     return build_pretty_response("The operator is created.")
 
 
 def _transfer_peer(world: World, region: Region, body: dict[str, Any]) -> WireResponse:
-    ids = body.get("from_store_id"), body.get("to_store_id")
-    source, target = (world.pd.stores.metas.get(store) if isinstance(store, int) else None for store in ids)
+    source = _find_store(world, body.get("from_store_id"))
+    target = _find_store(world, body.get("to_store_id"))
     if source is None or target is None:
         return build_pretty_response("invalid store id to transfer peer", 400)
     if source.id not in region.peers:
@@ -197,6 +202,10 @@ def _transfer_peer(world: World, region: Region, body: dict[str, Any]) -> WireRe
         return build_pretty_response(HAS_OPERATOR, 500)
     world.pd.repair.move_peer(region, source, target, "admin-move-peer", "admin,region")
     return build_pretty_response("The operator is created.")
+
+
+def _find_store(world: World, store_id: object) -> StoreMeta | None:
+    return world.pd.stores.metas.get(store_id) if isinstance(store_id, int) else None
 
 
 def answer_operators(world: World, request: WireRequest) -> WireResponse:
@@ -215,7 +224,9 @@ def answer_finished_operators(world: World, request: WireRequest) -> WireRespons
     finished_operators = [
         op.format_record() for op in world.pd.schedule.finished_operators if (op.finished or 0) >= int(since)
     ]
-    return build_pretty_response(finished_operators) if finished_operators else build_pretty_response(NO_OPERATOR, 500)
+    if not finished_operators:
+        return build_pretty_response(NO_OPERATOR, 500)
+    return build_pretty_response(finished_operators)
 
 
 def answer_operator(world: World, region: str) -> WireResponse:
@@ -223,7 +234,9 @@ def answer_operator(world: World, region: str) -> WireResponse:
     if not region.isdecimal():
         return build_pretty_response(f'strconv.ParseUint: parsing "{region}": invalid syntax', 400)
     operator = world.pd.schedule.operators.get(int(region))
-    return build_pretty_response(operator.format_text()) if operator else build_pretty_response(NO_OPERATOR, 500)
+    if not operator:
+        return build_pretty_response(NO_OPERATOR, 500)
+    return build_pretty_response(operator.format_text())
 
 
 def cancel_operator(world: World, region: str) -> WireResponse:
@@ -264,11 +277,11 @@ def remove_store(world: World, store: int, force: bool) -> WireResponse:
     up_count = sum(
         other_store.state is StoreState.UP for other_store in world.pd.stores.metas.values() if other_store is not meta
     )
-    need = world.pd.config.parts["replication"]["max-replicas"]
-    if up_count < need:
+    replicas = world.pd.config.parts["replication"]["max-replicas"]
+    if up_count < replicas:
         text = (
             f"[PD:cluster:ErrStoresNotEnough]can not remove store {store} since the number of up stores would be "
-            f"{up_count} while need {need}"
+            f"{up_count} while need {replicas}"
         )
         return build_pretty_response(text, 400)
     with world.kernel.change():
@@ -302,16 +315,17 @@ def set_limit(world: World, request: WireRequest) -> WireResponse:
     if isinstance(body, WireResponse):
         return body
     rate = body.get("rate")
-    if not isinstance(rate, (int, float)) or isinstance(rate, bool):
+    if not _is_number(rate):
         return build_pretty_response("rate unset", 400)
     if rate <= 0:
         return build_pretty_response("invalid rate which should be larger than 0", 400)
-    kind = body.get("type", "")
+
     metas = world.pd.stores.metas
-    parts = request.path.rstrip("/").split("/")
-    chosen_stores = (
-        [metas[int(parts[-2])]] if parts[-2].isdecimal() and int(parts[-2]) in metas else list(metas.values())
-    )
+    store_id = request.path.rstrip("/").split("/")[-2]  # `stores` if the limit is for all stores
+    is_single_store = store_id.isdecimal() and int(store_id) in metas
+    chosen_stores = [metas[int(store_id)]] if is_single_store else list(metas.values())
+
+    kind = body.get("type", "")
     for meta in chosen_stores:
         if kind in ("", "add-peer"):
             meta.add_limit = float(rate)
@@ -327,8 +341,9 @@ def set_rate_limit(world: World, request: WireRequest) -> WireResponse:
         return body
     label = body.get("label")
     if not isinstance(label, str):
-        return build_pretty_response("The type is empty." if not body.get("type") else "The label is empty.", 400)
-    values = {k: float(body[k]) for k in ("qps", "concurrency") if isinstance(body.get(k), (int, float))}
+        missing_field = "label" if body.get("type") else "type"
+        return build_pretty_response(f"The {missing_field} is empty.", 400)
+    values = {key: float(body[key]) for key in ("qps", "concurrency") if isinstance(body.get(key), (int, float))}
     world.pd.rate_limits.pop(label, None)
     if any(values.values()):
         world.pd.rate_limits[label] = values

@@ -37,15 +37,16 @@ def answer_stores(q: PdCall) -> WireResponse:
 
 def answer_stores_check(q: PdCall) -> WireResponse:
     """Handle `GET /stores/check?state=`."""
-    wanted_states = [s.lower() for s in q.wire_request.query.get("state", [])]
-    unknown = next((s for s in q.wire_request.query.get("state", []) if s.lower() not in views.STATE_NAMES), None)
-    if unknown is not None:
-        return build_pretty_response(f"unknown StoreState: {unknown}", 400)
-    metas = [
-        m
-        for m in q.world.pd.stores.metas.values()
-        if not wanted_states or q.world.pd.stores.get_state_name(m).lower() in wanted_states
-    ]
+    wanted_states = []
+    for state in q.wire_request.query.get("state", []):
+        if state.lower() not in views.STATE_NAMES:
+            return build_pretty_response(f"unknown StoreState: {state}", 400)
+        wanted_states.append(state.lower())
+
+    stores = q.world.pd.stores
+    metas = list(stores.metas.values())
+    if wanted_states:
+        metas = [meta for meta in metas if stores.get_state_name(meta).lower() in wanted_states]
     return build_pretty_response(views.build_stores(q.world, metas, q.chance))
 
 

@@ -21,7 +21,9 @@ BUILD_TIME = "2026-01-08 06:34:11"
 
 def is_local(request: WireRequest, path: str) -> bool:
     """Return whether a member serves this request without forwarding it to the leader."""
-    return path in LOCAL_PATHS or (path == "/config" and request.method == "GET")
+    if path == "/config":
+        return request.method == "GET"
+    return path in LOCAL_PATHS
 
 
 def answer_locally(world: World, member: PdMember, request: WireRequest, path: str) -> WireResponse:
@@ -50,7 +52,7 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
     """Build the `/config` response from member and cluster settings. Cluster-level booleans are strings."""
     name = member.name
     parts = world.pd.config.parts
-    cluster = ",".join(f"{n}=http://{n}:2380" for n in world.pd.members)
+    cluster = ",".join(f"{peer}=http://{peer}:2380" for peer in world.pd.members)
     return {
         "client-urls": "http://0.0.0.0:2379",
         "peer-urls": "http://0.0.0.0:2380",
@@ -89,14 +91,23 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
 
 def answer_etcd_range(world: World, request_body: Mapping[str, Any]) -> WireResponse:
     """Handle etcd's `POST /v3/kv/range`. The keys are PD's temporary config values and TiDB registrations."""
-    first, beyond = (base64.b64decode(str(request_body.get(name) or "")) for name in ("key", "range_end"))
-    ttl_values = {f"/config/ttl/{k}".encode(): v for k, v in world.pd.config.list_temporary_values(world.now).items()}
-    pairs = {k: str(v).encode() for k, v in ttl_values.items()} | world.pd.registered
-    matching_pairs = {k: v for k, v in sorted(pairs.items()) if first <= k < beyond}
-    rows = [
-        {"key": base64.b64encode(k).decode(), "value": base64.b64encode(v).decode()} for k, v in matching_pairs.items()
-    ]
-    response = {"header": {"cluster_id": str(world.pd.id)}, **({"kvs": rows, "count": str(len(rows))} if rows else {})}
+    start = base64.b64decode(str(request_body.get("key") or ""))
+    end = base64.b64decode(str(request_body.get("range_end") or ""))
+
+    pairs = {}
+    for name, setting in world.pd.config.list_temporary_values(world.now).items():
+        pairs[f"/config/ttl/{name}".encode()] = str(setting).encode()
+    pairs.update(world.pd.registered)
+
+    rows = []
+    for key, value in sorted(pairs.items()):
+        if start <= key < end:
+            rows.append({"key": base64.b64encode(key).decode(), "value": base64.b64encode(value).decode()})
+
+    response: dict[str, Any] = {"header": {"cluster_id": str(world.pd.id)}}
+    if rows:
+        response["kvs"] = rows
+        response["count"] = str(len(rows))
     return WireResponse(200, json.dumps(response, separators=(",", ":")).encode(), "application/json")
 
 
@@ -104,7 +115,9 @@ def answer_etcd_status(world: World, member: PdMember) -> WireResponse:
     """Handle etcd's `POST /v3/maintenance/status` from local state. Numbers are strings, and zeros are omitted."""
     leader = world.pd.members.get(member.etcd_leader or "")
     written_until = world.now if member.hung_since is None else member.hung_since
-    index = str(1000 + int(written_until * 3))
+    index = str(1000 + int(written_until * 3))  # about three writes per second
+    leader_id = str(leader.member_id) if leader else None
+    errors = None if leader else ["etcdserver: no leader"]
     view: dict[str, Any] = {
         "header": {
             "cluster_id": str(world.pd.id),
@@ -114,12 +127,12 @@ def answer_etcd_status(world: World, member: PdMember) -> WireResponse:
         },
         "version": "3.4.31",
         "dbSize": "561152",
-        "leader": str(leader.member_id) if leader else None,
+        "leader": leader_id,
         "raftIndex": index,
         "raftTerm": str(member.term),
         "raftAppliedIndex": index,
-        "errors": None if leader else ["etcdserver: no leader"],
+        "errors": errors,
         "dbSizeInUse": "311296",
     }
-    kept_fields = {k: v for k, v in view.items() if v is not None}
+    kept_fields = {key: value for key, value in view.items() if value is not None}
     return WireResponse(200, json.dumps(kept_fields, separators=(",", ":")).encode(), "application/json")

@@ -129,18 +129,17 @@ _STATE_BY_METRIC = {
 def _add_cluster(world: World, page: MetricsPage) -> None:
     def list_cluster_rows() -> Iterator[Row]:
         metas = list(world.pd.stores.metas.values())
-        buckets = [_choose_state_metric(world, m) for m in metas]
-        sums = {
-            **{name: float(buckets.count(name)) for name in _STATE_METRICS},
-            "store_low_space_count": float(sum(m.available < 0.2 * m.capacity for m in metas)),
-            **{name: float(sum(m.node_state is s for m in metas)) for name, s in _STATE_BY_METRIC.items()},
-            "storage_capacity": float(sum(m.capacity for m in metas)),
-            "storage_size": float(sum(m.used for m in metas)),
-            "region_count": float(sum(world.pd.stores.region_counts[m.id] for m in metas)),
-            "leader_count": float(sum(max(0, world.pd.stores.leader_counts[m.id]) for m in metas)),
-        }
-        for name, value in sums.items():
-            yield {"type": name, "engine": "tikv", "store": ""}, value
+        states = [_choose_state_metric(world, meta) for meta in metas]
+        totals = {name: states.count(name) for name in _STATE_METRICS}
+        totals["store_low_space_count"] = sum(meta.available < 0.2 * meta.capacity for meta in metas)
+        for name, node_state in _STATE_BY_METRIC.items():
+            totals[name] = sum(meta.node_state is node_state for meta in metas)
+        totals["storage_capacity"] = sum(meta.capacity for meta in metas)
+        totals["storage_size"] = sum(meta.used for meta in metas)
+        totals["region_count"] = sum(world.pd.stores.region_counts[meta.id] for meta in metas)
+        totals["leader_count"] = sum(max(0, world.pd.stores.leader_counts[meta.id]) for meta in metas)
+        for name, total in totals.items():
+            yield {"type": name, "engine": "tikv", "store": ""}, float(total)
 
     page.add_family("pd_cluster_status", "gauge", "Status of the cluster.", list_cluster_rows())
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -28,6 +29,7 @@ MAX_LIMIT = 1024 * 1024
 # The periods are from docs/facts/tikv.md 1.3.
 READ_FLOW_S = 10.0
 WRITE_FLOW_S = 60.0
+HOT_LOAD_FACTOR = 2  # a region is hot above this multiple of the average load
 REGION_MEASURES = ("writeflow", "readflow", "writequery", "readquery", "size", "keys", "cpu", "confver", "version")
 
 
@@ -43,20 +45,21 @@ def _build_peer(region: Region, store: int) -> dict[str, Any]:
 def build_region(world: World, region: Region) -> dict[str, Any]:
     """Build a region object from the state last reported to PD."""
     reads, writes = measure_flow(world, region)
+    leader = _build_peer(region, region.reported) if region.reported in region.peers else {"role_name": ""}
     view: dict[str, Any] = {
         "id": region.id,
         "start_key": format_key(region.start),
         "end_key": format_key(region.end),
         "epoch": {"conf_ver": region.conf_ver, "version": region.version},
         "peers": [_build_peer(region, store) for store in region.peers],
-        "leader": _build_peer(region, region.reported) if region.reported in region.peers else {"role_name": ""},
+        "leader": leader,
     }
     down_peers = world.pd.stores.find_down_peers(region)
     if down_peers:
         view["down_peers"] = [
-            {"down_seconds": s, "peer": _build_peer(region, store)} for store, s in down_peers.items()
+            {"down_seconds": seconds, "peer": _build_peer(region, store)} for store, seconds in down_peers.items()
         ]
-    pending = [s for s in region.peers if s in region.reported_pending]
+    pending = [store for store in region.peers if store in region.reported_pending]
     if pending:
         view["pending_peers"] = [_build_peer(region, store) for store in pending]
     return view | {
@@ -83,34 +86,45 @@ def measure_flow(world: World, region: Region) -> tuple[float, float]:
 
 def build_regions(world: World, regions: Iterable[Region]) -> dict[str, Any]:
     """Build a region list response with `count` and `regions`."""
-    rows = [build_region(world, r) for r in regions]
+    rows = [build_region(world, region) for region in regions]
     return {"count": len(rows), "regions": rows}
 
 
 def find_region(world: World, key: bytes) -> Region | None:
     """Find the region that contains a key."""
-    return next((region for region in world.raft.regions.values() if region.holds(key)), None)
+    for region in world.raft.regions.values():
+        if region.holds(key):
+            return region
+    return None
 
 
 def list_regions_in_range(world: World, key: bytes, end: bytes, limit: int) -> list[Region]:
     """List the regions that overlap [`key`, `end`) in key order. An out-of-range `limit` uses the default."""
-    ordered_regions = sorted(world.raft.regions.values(), key=lambda r: r.start)
-    regions_in_range = [r for r in ordered_regions if (not r.end or r.end > key) and (not end or r.start < end)]
-    return regions_in_range[: limit if 0 < limit <= MAX_LIMIT else DEFAULT_LIMIT]
+    if not 0 < limit <= MAX_LIMIT:
+        limit = DEFAULT_LIMIT
+    overlapping = []
+    for region in sorted(world.raft.regions.values(), key=lambda region: region.start):
+        ends_after_key = not region.end or region.end > key  # an empty end key is unbounded
+        starts_before_end = not end or region.start < end
+        if ends_after_key and starts_before_end:
+            overlapping.append(region)
+    return overlapping[:limit]
 
 
 def list_store_regions(world: World, store: int, kind: str) -> list[Region] | None:
     """List the regions for `/regions/store/N?type=`, or return None if the type is unknown."""
-    regions = [r for r in world.raft.regions.values() if store in r.peers]
+    regions = [region for region in world.raft.regions.values() if store in region.peers]
     if kind in ("", "all"):
         return regions
     if kind == "leader":
-        return [r for r in regions if r.reported == store]
+        return [region for region in regions if region.reported == store]
     if kind == "follower":
-        return [r for r in regions if r.reported != store]
+        return [region for region in regions if region.reported != store]
     if kind == "pending":
-        return [r for r in regions if store in r.reported_pending]
-    return [] if kind in ("learner", "witness") else None
+        return [region for region in regions if store in region.reported_pending]
+    if kind in ("learner", "witness"):
+        return []
+    return None
 
 
 def rank_regions(world: World, measure_name: str, limit: int) -> list[Region]:
@@ -118,9 +132,11 @@ def rank_regions(world: World, measure_name: str, limit: int) -> list[Region]:
 
     def get_measure(region: Region) -> float:
         if measure_name in ("writeflow", "writequery"):
-            return measure_flow(world, region)[1]
+            _, writes = measure_flow(world, region)
+            return writes
         if measure_name in ("readflow", "readquery"):
-            return measure_flow(world, region)[0]
+            reads, _ = measure_flow(world, region)
+            return reads
         return {
             "size": region.size,
             "keys": region.keys,
@@ -130,44 +146,49 @@ def rank_regions(world: World, measure_name: str, limit: int) -> list[Region]:
         }[measure_name]
 
     ordered_regions = sorted(world.raft.regions.values(), key=get_measure, reverse=True)
-    return ordered_regions[: limit if limit > 0 else DEFAULT_LIMIT]
+    if limit <= 0:
+        limit = DEFAULT_LIMIT
+    return ordered_regions[:limit]
 
 
 def count_region_sizes(world: World) -> list[dict[str, int]]:
     """Count the regions by size, for `/regions/check/hist-size`."""
-    counts: dict[int, int] = {}
-    for region in world.raft.regions.values():
-        counts[region.size] = counts.get(region.size, 0) + 1
-    return [{"start": size, "end": size, "count": n} for size, n in sorted(counts.items())]
+    counts = Counter(region.size for region in world.raft.regions.values())
+    return [{"start": size, "end": size, "count": count} for size, count in sorted(counts.items())]
 
 
 def build_hot_stores(world: World) -> dict[str, dict[str, float]]:
     """Build the `/hotspot/stores` response with each store's per-second rates."""
-    share = world.spec.read_share
-    served_ops = {str(s): world.workload.served_ops.get(s, 0.0) for s in world.stores}
+    reads = {}
+    writes = {}
+    for store in world.stores:
+        ops = world.workload.served_ops.get(store, 0.0)
+        reads[str(store)] = ops * world.spec.read_share
+        writes[str(store)] = ops * (1 - world.spec.read_share)
     return {
-        "bytes-write-rate": {s: round(o * (1 - share) * BYTES_IN) for s, o in served_ops.items()},
-        "bytes-read-rate": {s: round(o * share * BYTES_OUT) for s, o in served_ops.items()},
-        "keys-write-rate": {s: round(o * (1 - share)) for s, o in served_ops.items()},
-        "keys-read-rate": {s: round(o * share) for s, o in served_ops.items()},
-        "query-write-rate": {s: round(o * (1 - share)) for s, o in served_ops.items()},
-        "query-read-rate": {s: round(o * share) for s, o in served_ops.items()},
+        "bytes-write-rate": _round_rates(writes, BYTES_IN),
+        "bytes-read-rate": _round_rates(reads, BYTES_OUT),
+        "keys-write-rate": _round_rates(writes),
+        "keys-read-rate": _round_rates(reads),
+        "query-write-rate": _round_rates(writes),
+        "query-read-rate": _round_rates(reads),
     }
+
+
+def _round_rates(ops_by_store: dict[str, float], units_per_op: float = 1) -> dict[str, float]:
+    return {store: round(ops * units_per_op) for store, ops in ops_by_store.items()}
 
 
 def build_hot_regions(world: World, kind: str) -> dict[str, Any]:
     """Build the `/hotspot/regions/{read,write}` response. A region is hot above twice the average load."""
     rates = build_hot_stores(world)
-    out: dict[str, Any] = {}
-    fair = 1 / max(1, len(world.raft.regions))
+    hot_regions = _list_hot_regions(world)
+    view: dict[str, Any] = {}
     for role in ("as_peer", "as_leader"):
+        listed_regions = [] if role == "as_peer" and kind == "read" else hot_regions
         rows: dict[str, Any] = {}
-        total = sum(sum(measure_flow(world, r)) for r in world.raft.regions.values()) or 1.0
         for store in world.stores:
-            led_regions = [r for r in world.raft.regions.values() if r.reported == store]
-            hot = [r for r in led_regions if sum(measure_flow(world, r)) > 2 * fair * total]
-            if role == "as_peer" and kind == "read":
-                hot = []
+            led_regions = [region for region in listed_regions if region.reported == store]
             rows[str(store)] = {
                 "store_bytes": rates[f"bytes-{kind}-rate"][str(store)],
                 "store_keys": rates[f"keys-{kind}-rate"][str(store)],
@@ -175,11 +196,20 @@ def build_hot_regions(world: World, kind: str) -> dict[str, Any]:
                 "total_flow_bytes": 0,
                 "total_flow_keys": 0,
                 "total_flow_query": 0,
-                "regions_count": len(hot),
-                "statistics": [_build_hot_region(world, r, store, kind) for r in hot],
+                "regions_count": len(led_regions),
+                "statistics": [_build_hot_region(world, region, store, kind) for region in led_regions],
             }
-        out[role] = rows
-    return out
+        view[role] = rows
+    return view
+
+
+def _list_hot_regions(world: World) -> list[Region]:
+    regions = world.raft.regions
+    ops_by_region = {region.id: sum(measure_flow(world, region)) for region in regions.values()}
+    total_ops = sum(ops_by_region.values()) or 1.0
+    average_share = 1 / max(1, len(regions))
+    threshold = HOT_LOAD_FACTOR * average_share * total_ops
+    return [region for region in regions.values() if ops_by_region[region.id] > threshold]
 
 
 def _build_hot_region(world: World, region: Region, store: int, kind: str) -> dict[str, Any]:

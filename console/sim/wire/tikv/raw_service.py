@@ -69,7 +69,9 @@ def _format_swap(request: Any, found_values: dict[bytes, bytes]) -> dict[str, An
 
 def _format_scan(request: Any, found_values: dict[bytes, bytes]) -> dict[str, Any]:
     pairs = islice(found_values.items(), min(request.limit, len(found_values)))
-    return {"kvs": [{"key": key, "value": b"" if request.key_only else value} for key, value in pairs]}
+    if request.key_only:
+        return {"kvs": [{"key": key, "value": b""} for key, _ in pairs]}
+    return {"kvs": [{"key": key, "value": value} for key, value in pairs]}
 
 
 def _parse_checksum(request: Any) -> dict[str, Any]:

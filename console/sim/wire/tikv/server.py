@@ -30,12 +30,13 @@ class StatusPort:
         self.clock = clock
         self.node = node
         self.chance = world.kernel.chance("wire")
-        self._date: tuple[float | None, float] = (None, 0.0)  # (process start time, last Date header sent)
+        self._last_date = 0.0  # the last Date header sent
+        self._last_started_at: float | None = None  # the start time of the process that sent it
 
     async def handle(self, door: PortListener, request: web.BaseRequest) -> web.StreamResponse:
         """Handle an HTTP request, applying the simulated network and CPU delays and the port state."""
         try:
-            question = await read_request(request)
+            wire_request = await read_request(request)
         except BodyTooLongError as error:
             return build_response(answer_text(413, str(error)), self._read_date())
         await door.wait_until_open(request.transport)
@@ -44,17 +45,19 @@ class StatusPort:
         delay = draw_wire_delay(path, self.chance) + self.draw_cpu_delay()
         if delay:
             await self.clock.sleep(delay)
-        response = self.answer_request(question)
+        response = self.answer_request(wire_request)
         await door.wait_until_open(request.transport)
         return build_response(response, self._read_date())
 
     def _read_date(self) -> float:
         """Return the time for the Date header. As in TiKV, it never moves backward within one process."""
         container = self.node.container
-        started_at, last = self._date
-        now = container.read_clock(self.world.kernel)
-        self._date = container.started_at, max(now, last) if started_at == container.started_at else now
-        return self._date[1]
+        date = container.read_clock(self.world.kernel)
+        if container.started_at == self._last_started_at:
+            date = max(date, self._last_date)
+        self._last_started_at = container.started_at
+        self._last_date = date
+        return date
 
     def draw_cpu_delay(self) -> float:
         """Sample how long a throttled process waits for its next CPU period (docs/facts/tikv.md 5.1 row 19)."""
@@ -88,20 +91,20 @@ class StatusPort:
             return self._answer_region(path.removeprefix("/region/"))
         return answer_text(404, NOT_FOUND)
 
-    def _answer_config(self, question: WireRequest) -> WireResponse:
-        if question.method == "GET":
+    def _answer_config(self, request: WireRequest) -> WireResponse:
+        if request.method == "GET":
             return _answer_json(self._build_config())
-        if question.method != "POST":
+        if request.method != "POST":
             return answer_text(404, NOT_FOUND)
         try:
-            changes = json.loads(question.body)
+            changes = json.loads(request.body)
         except ValueError:
             return answer_text(500, "failed to decode, error: expected value at line 1 column 1")
         if not isinstance(changes, dict):
             return answer_text(500, "failed to decode, error: invalid type, expected a map")
         if not str(changes.get(LIMIT_SETTING, 0)).isdecimal():
             return answer_text(500, "failed to update, error: invalid digit found in string")
-        self.node.config.update({str(k): v for k, v in changes.items()})
+        self.node.config.update({str(key): value for key, value in changes.items()})
         return WireResponse(200, b"", "text/plain; charset=utf-8")
 
     def _build_config(self) -> dict[str, Any]:
@@ -148,17 +151,25 @@ class StatusPort:
     def _build_region(self, region: Region) -> dict[str, Any]:
         """Build the store's local view of a region (docs/facts/tikv.md 3.1)."""
         own_peer = region.peers[self.node.id]
-        leads = region.leader == self.node.id
-        heard = leads or (bool(region.leader) and self.world.raft.is_linked(self.node.id, region.leader))
-        if leads:
+        leader_peer = 0
+        vote = 0
+        progress = {}
+        if region.leader == self.node.id:
             role = "Leader"
-        elif heard:
+            leader_peer = own_peer
+            vote = own_peer
+            progress = _build_progress(region)
+        elif region.leader and self.world.raft.is_linked(self.node.id, region.leader):
             role = "Follower"
+            leader_peer = region.peers.get(region.leader, 0)
         else:
             role = "PreCandidate"
+
+        is_hibernated = region.healthy and not region.is_awake(self.world.now)
+        commit_index = _get_commit_index(region)
         return {
             "id": region.id,
-            "group_state": "Idle" if not region.is_awake(self.world.now) and region.healthy else "Ordered",
+            "group_state": "Idle" if is_hibernated else "Ordered",
             "region_state": {
                 "region": {
                     "id": region.id,
@@ -170,16 +181,27 @@ class StatusPort:
             },
             "raft_status": {
                 "id": own_peer,
-                "hard_state": {"term": region.term, "vote": own_peer if leads else 0, "commit": 10 + region.term},
-                "soft_state": {"leader_id": region.peers.get(region.leader, 0) if heard else 0, "raft_state": role},
-                "applied": 10 + region.term,
-                "progress": {
-                    str(peer): {"matched": 10 + region.term, "next_idx": 11 + region.term, "state": "Replicate"}
-                    for store, peer in region.peers.items()
-                    if leads and store not in region.pending
-                },
+                "hard_state": {"term": region.term, "vote": vote, "commit": commit_index},
+                "soft_state": {"leader_id": leader_peer, "raft_state": role},
+                "applied": commit_index,
+                "progress": progress,
             },
         }
+
+
+def _get_commit_index(region: Region) -> int:
+    """Return a plausible commit index. The Raft log itself is not simulated."""
+    return 10 + region.term
+
+
+def _build_progress(region: Region) -> dict[str, Any]:
+    """Build the leader's replication progress for each peer that has caught up."""
+    commit_index = _get_commit_index(region)
+    return {
+        str(peer): {"matched": commit_index, "next_idx": commit_index + 1, "state": "Replicate"}
+        for store, peer in region.peers.items()
+        if store not in region.pending
+    }
 
 
 def _answer_json(value: Any) -> WireResponse:
