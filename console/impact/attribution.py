@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -69,7 +70,8 @@ class ImpactSummary(Struct, frozen=True):
     @property
     def stalled_s(self) -> float | None:
         """The duration of the longest stall, 0 if there was none, or None if unknown."""
-        if (stall := self.find_longest(ImpactType.STALLED)) is not None:
+        stall = self.find_longest(ImpactType.STALLED)
+        if stall is not None:
             return stall.seconds
         is_known = self.is_complete and not self.select(ImpactType.NO_TRAFFIC)
         return 0.0 if is_known else None
@@ -105,6 +107,16 @@ class ImpactSummary(Struct, frozen=True):
         return sum(period.missed_operations for period in self.periods if period.source is not Source.PROBES)
 
 
+class _OwnerScore(NamedTuple):
+    """How well a fault explains a period. Scores are compared field by field, and the highest wins."""
+
+    began_before: bool
+    rank: tuple[bool, ...]
+    is_immediate: bool  # the period began right after the fault
+    fit: float  # closeness of the onsets if `is_immediate`, otherwise the overlap in whole seconds
+    began: float
+
+
 def summarize_faults(
     impact: ClientImpact,
     faults: Sequence[FaultSpan],
@@ -119,18 +131,24 @@ def summarize_faults(
         periods: The periods to use instead of those in `impact`, so that expired ones can be included.
     """
     rivals = rivals or faults
+    if periods is None:
+        periods = impact.periods
     earliest = min((fault.began for fault in faults), default=math.inf)
+
     owned = list[tuple[ImpactPeriod, FaultSpan]]()
-    for period in impact.periods if periods is None else periods:
-        is_relevant = period.type is not ImpactType.UNKNOWN and period.ended > earliest
-        if is_relevant and (owner := find_owner(period, rivals)) is not None:
+    for period in periods:
+        if period.type is ImpactType.UNKNOWN or period.ended <= earliest:
+            continue
+        owner = find_owner(period, rivals)
+        if owner is not None:
             owned.append((period, owner))
     return {fault.key: _summarize_fault(fault, rivals, impact, owned) for fault in faults}
 
 
 def summarize_span(impact: ClientImpact, began: float, ended: float | None = None) -> ImpactSummary:
     """Return the summary of a single fault, ignoring all others."""
-    return summarize_faults(impact, [FaultSpan("", began, math.inf if ended is None else ended)])[""]
+    fault = FaultSpan(key="", began=began, ended=math.inf if ended is None else ended)
+    return summarize_faults(impact, [fault])[fault.key]
 
 
 def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -> bool:
@@ -142,7 +160,8 @@ def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -
         measurement is not None and measurement.source is summary.source and measurement.span.began < fault.ended
     )
     is_old = impact.t > max(fault.ended, summary.recovered or 0.0) + MAX_RETURN_S
-    return is_old or (summary.source is not None and not has_samples)
+    has_lost_samples = summary.source is not None and not has_samples
+    return is_old or has_lost_samples
 
 
 def find_owner(period: ImpactPeriod, faults: Iterable[FaultSpan]) -> FaultSpan | None:
@@ -152,12 +171,12 @@ def find_owner(period: ImpactPeriod, faults: Iterable[FaultSpan]) -> FaultSpan |
     began just before the period, and then to the fault with the largest overlap.
     """
 
-    def score(fault: FaultSpan) -> tuple[object, ...]:
+    def score(fault: FaultSpan) -> _OwnerScore:
         delay_s = period.began - fault.began
-        has_onset = delay_s >= -ONSET_TOLERANCE_S
-        if has_onset and delay_s <= IMMEDIATE_ONSET_S:
-            return has_onset, fault.rank, True, -abs(delay_s), fault.began
-        return has_onset, fault.rank, False, round(measure_overlap(period.span, fault.span)), fault.began
+        began_before = delay_s >= -ONSET_TOLERANCE_S
+        is_immediate = began_before and delay_s <= IMMEDIATE_ONSET_S
+        fit = -abs(delay_s) if is_immediate else round(measure_overlap(period.span, fault.span))
+        return _OwnerScore(began_before, fault.rank, is_immediate, fit, fault.began)
 
     candidates = list[FaultSpan]()
     for fault in faults:
@@ -174,26 +193,46 @@ def _summarize_fault(
     own = [period for period, owner in owned if owner is fault]
     if fault.is_exact:
         own = [replace(period, began=max(period.began, fault.began)) for period in own]
+    is_active = fault.ended == math.inf
+
     # Ignore periods that end just as the fault begins.
     affected = Period(fault.began + ONSET_TOLERANCE_S, fault.ended)
-    has_foreign = any(each not in own and measure_overlap(each.span, affected) for each in _list_impact(impact))
-    is_stalled = any(each.type is ImpactType.STALLED and each.is_ongoing for each in impact.periods)
-    is_elsewhere = has_foreign and not own
-    rivals = [other for other in faults if other is not fault and other.is_exact] if own else []
+    is_elsewhere = not own and any(measure_overlap(period.span, affected) for period in _list_impact(impact))
+    is_stalled = impact.find_ongoing(ImpactType.STALLED) is not None
+
+    source = None
+    is_complete = False
+    latest_ops = None
+    baseline_ops = None
     measurement = _choose_measurement(impact, fault, own)
-    is_present = measurement is not None and measurement is impact.shown and fault.ended == math.inf
+    if measurement is not None:
+        source = measurement.source
+        is_complete = _covers(measurement, fault, impact)
+        if is_active and measurement is impact.shown:
+            latest_ops = measurement.latest.ops
+            baseline_ops = measurement.baseline_ops
+
     return ImpactSummary(
-        source=None if measurement is None else measurement.source,
+        source=source,
         periods=tuple(own),
-        is_complete=measurement is not None and _covers(measurement, fault, impact),
-        is_shared=any(measure_overlap(each.span, other.span) > HOLD_S for each in own for other in rivals),
+        is_complete=is_complete,
+        is_shared=_overlaps_other_injection(own, fault, faults),
         is_elsewhere=is_elsewhere,
-        is_stalled_elsewhere=is_elsewhere and is_stalled and fault.ended == math.inf,
+        is_stalled_elsewhere=is_elsewhere and is_stalled and is_active,
         recovered=_find_recovery(own, impact),
         has_tidb=impact.has_tidb,
-        latest_ops=measurement.latest.ops if measurement and is_present else None,
-        baseline_ops=measurement.baseline_ops if measurement and is_present else None,
+        latest_ops=latest_ops,
+        baseline_ops=baseline_ops,
     )
+
+
+def _overlaps_other_injection(own: Sequence[ImpactPeriod], fault: FaultSpan, faults: Sequence[FaultSpan]) -> bool:
+    for period in own:
+        for other in faults:
+            is_other_injection = other is not fault and other.is_exact
+            if is_other_injection and measure_overlap(period.span, other.span) > HOLD_S:
+                return True
+    return False
 
 
 def _list_impact(impact: ClientImpact) -> list[ImpactPeriod]:
@@ -201,13 +240,14 @@ def _list_impact(impact: ClientImpact) -> list[ImpactPeriod]:
 
 
 def _choose_measurement(impact: ClientImpact, fault: FaultSpan, own: Sequence[ImpactPeriod]) -> Measurement | None:
+    """Return the traffic measurement if it applies to the fault, otherwise the read probes if they do."""
     traffic = impact.traffic
     if traffic is not None:
-        is_used = any(period.source is traffic.source for period in own)
+        if any(period.source is traffic.source for period in own):
+            return traffic
         is_current = impact.is_traffic_live and fault.ended == math.inf
-        if is_used or (
-            traffic.source is not Source.STORES and (is_current or measure_overlap(traffic.span, fault.span))
-        ):
+        is_measured = is_current or measure_overlap(traffic.span, fault.span) > 0
+        if is_measured and traffic.source is not Source.STORES:
             return traffic
     if impact.probes is not None and measure_overlap(impact.probes.span, fault.span):
         return impact.probes
@@ -220,10 +260,12 @@ def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) ->
         return False
     slack_s = MAX_MISSING_SAMPLES * measurement.latest.seconds
     end = min(fault.ended, impact.t)
-    has_samples = measurement.span.ended >= max(end - slack_s, min(end, fault.began + MIN_RESUMED_S))
-    holes = (each.span for each in measurement.periods if each.type is ImpactType.UNKNOWN)
+    required_until = max(end - slack_s, min(end, fault.began + MIN_RESUMED_S))
+    has_baseline = measurement.span.began <= fault.began + ONSET_TOLERANCE_S
+    has_samples = measurement.span.ended >= required_until
+    holes = (period.span for period in measurement.periods if period.type is ImpactType.UNKNOWN)
     has_hole = any(measure_overlap(hole, fault.span) for hole in holes)
-    return measurement.span.began <= fault.began + ONSET_TOLERANCE_S and has_samples and not has_hole
+    return has_baseline and has_samples and not has_hole
 
 
 def _find_recovery(own: Sequence[ImpactPeriod], impact: ClientImpact) -> float | None:

@@ -39,10 +39,10 @@ def classify_samples(
     """
     periods = list[ImpactPeriod]()
     for run in runs:
-        found = _classify_run(run, source, probe_stalls)
+        run_periods = _classify_run(run, source, probe_stalls)
         if run is not runs[-1]:
-            found = [replace(period, is_ongoing=False) for period in found]
-        periods += found
+            run_periods = [replace(period, is_ongoing=False) for period in run_periods]
+        periods += run_periods
     for earlier, later in pairwise(runs):
         periods.append(ImpactPeriod(ImpactType.UNKNOWN, source, earlier[-1].ended, later[0].began))
     return sorted(periods, key=lambda period: period.began)
@@ -50,61 +50,95 @@ def classify_samples(
 
 def _classify_run(samples: Samples, source: Source, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
     """Find stalls first, then slowdowns between them, then high latency in the rest. Errors can overlap any type."""
+    periods = _find_stall_periods(samples, source, probe_stalls)
+    periods += _find_slowdowns(samples, source, excluded=periods)
+    periods += _find_high_latency(samples, source, excluded=periods)
+    periods += _find_failures(samples, source)
+    return periods
+
+
+def _find_stall_periods(samples: Samples, source: Source, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
     now = samples[-1].ended
-    periods = list[ImpactPeriod]()
+    periods = []
     for stall in find_stalls(samples, probe_stalls):
         period = _build_period(ImpactType.STALLED, source, samples, stall.span)
         periods.append(replace(period, gaps=stall.gaps, is_ongoing=stall.span.ended >= now))
+    return periods
 
-    for part, limits in list(_split_around(samples, periods)):
+
+def _find_slowdowns(samples: Samples, source: Source, excluded: Sequence[ImpactPeriod]) -> list[ImpactPeriod]:
+    now = samples[-1].ended
+    periods = []
+    for part, limits in _split_around(samples, excluded):
         for group in _group_samples(part, lambda sample: sample.share <= RECOVERED_SHARE, HOLD_S):
-            if _is_slowdown(group):
-                # A sample at the edge of a stall belongs to neither period, so extend the slowdown over it.
-                began = limits.began if group[0] is part[0] else group[0].began
-                ended = limits.ended if group[-1] is part[-1] else group[-1].ended
-                period = _build_period(ImpactType.DEGRADED, source, group, Period(began, ended))
-                periods.append(replace(period, is_ongoing=limits.ended >= now and now - ended < HOLD_S))
+            if not _is_slowdown(group):
+                continue
+            # A sample at the edge of a stall belongs to neither period, so extend the slowdown over it.
+            began = limits.began if group[0] is part[0] else group[0].began
+            ended = limits.ended if group[-1] is part[-1] else group[-1].ended
+            period = _build_period(ImpactType.DEGRADED, source, group, Period(began, ended))
+            is_ongoing = limits.ended >= now and now - ended < HOLD_S
+            periods.append(replace(period, is_ongoing=is_ongoing))
+    return periods
 
-    for part, limits in list(_split_around(samples, periods)):
+
+def _find_high_latency(samples: Samples, source: Source, excluded: Sequence[ImpactPeriod]) -> list[ImpactPeriod]:
+    now = samples[-1].ended
+    periods = []
+    for part, limits in _split_around(samples, excluded):
         # Skip the first sample after a stall. Its latency comes from requests that waited during the stall.
         settled = part if part[0] is samples[0] else part[1:]
         for streak in _group_samples(settled, _has_high_latency, HOLD_S):
             group = list(dropwhile(lambda sample: not sample.is_in_fault, streak))
-            if len(group) > 1 and sum(each.seconds for each in group if _has_high_latency(each)) >= HOLD_S:
+            high_latency_s = sum(sample.seconds for sample in group if _has_high_latency(sample))
+            if len(group) > 1 and high_latency_s >= HOLD_S:
                 period = _build_period(ImpactType.HIGH_LATENCY, source, group)
-                periods.append(replace(period, is_ongoing=limits.ended >= now and now - period.ended < HOLD_S))
+                is_ongoing = limits.ended >= now and now - period.ended < HOLD_S
+                periods.append(replace(period, is_ongoing=is_ongoing))
+    return periods
 
+
+def _find_failures(samples: Samples, source: Source) -> list[ImpactPeriod]:
+    now = samples[-1].ended
+    periods = []
     for group in _group_samples(samples, _has_excess_errors, MAX_ERROR_GAP_S):
         period = _build_period(ImpactType.FAILING, source, group)
-        if period.errors >= MIN_UNEXPLAINED_ERRORS or any(each.is_in_fault for each in group):
+        if period.errors >= MIN_UNEXPLAINED_ERRORS or any(sample.is_in_fault for sample in group):
             periods.append(replace(period, is_ongoing=now - period.ended < MAX_ERROR_GAP_S))
     return periods
 
 
 def _split_around(samples: Samples, periods: Sequence[ImpactPeriod]) -> Iterator[tuple[Samples, Period]]:
     """Yield each group of samples that lies entirely between the periods, with the bounds of that gap."""
-    edges = [t for period in sorted(periods, key=lambda period: period.began) for t in period.span]
-    times = [samples[0].began, *edges, samples[-1].ended]
+    gaps = []
+    gap_began = samples[0].began
+    for period in sorted(periods, key=lambda period: period.began):
+        gaps.append(Period(gap_began, period.began))
+        gap_began = period.ended
+    gaps.append(Period(gap_began, samples[-1].ended))
+
     index = 0
-    for limits in map(Period, times[::2], times[1::2]):
+    for gap in gaps:
         part = list[RatedSample]()
-        while index < len(samples) and samples[index].ended <= limits.ended:
-            if samples[index].began >= limits.began:
+        while index < len(samples) and samples[index].ended <= gap.ended:
+            if samples[index].began >= gap.began:
                 part.append(samples[index])
             index += 1
         if part:
-            yield part, limits
+            yield part, gap
 
 
 def _group_samples(samples: Samples, is_member: Callable[[RatedSample], bool], max_gap_s: float) -> Iterator[Samples]:
     """Yield groups of matching samples, including any interruptions shorter than `max_gap_s`."""
-    members = [index for index, sample in enumerate(samples) if is_member(sample)]
-    start = 0
-    for position, index in enumerate(members):
-        is_last = position + 1 == len(members)
-        if is_last or samples[members[position + 1]].began - samples[index].ended >= max_gap_s:
-            yield samples[members[start] : index + 1]
-            start = position + 1
+    indexes = [index for index, sample in enumerate(samples) if is_member(sample)]
+    if not indexes:
+        return
+    first = indexes[0]
+    for current, following in pairwise(indexes):
+        if samples[following].began - samples[current].ended >= max_gap_s:
+            yield samples[first : current + 1]
+            first = following
+    yield samples[first : indexes[-1] + 1]
 
 
 def _is_slowdown(samples: Samples) -> bool:
@@ -114,13 +148,15 @@ def _is_slowdown(samples: Samples) -> bool:
     for sample in samples:
         seconds += sample.seconds
         missed_s += sample.seconds * (1 - sample.share)
-        if missed_s <= 0:
-            seconds = missed_s = 0.0
+        if missed_s <= 0:  # clients have caught up, so start counting again
+            seconds = 0.0
+            missed_s = 0.0
         if missed_s < MIN_MISSED_S or not sample.baseline.ops:
             continue
         max_share = DEGRADED_SHARE if sample.is_in_fault else UNEXPLAINED_SHARE
         noise_s = MIN_MISSED_SIGMAS * math.sqrt(seconds / sample.baseline.ops)
-        if 1 - missed_s / seconds <= max_share and missed_s >= noise_s:
+        mean_share = 1 - missed_s / seconds
+        if mean_share <= max_share and missed_s >= noise_s:
             return True
     return False
 
@@ -146,21 +182,24 @@ def _build_period(
 ) -> ImpactPeriod:
     """Build a period from the metrics of the samples within `span`, which defaults to the span of all samples."""
     span = span or Period(samples[0].began, samples[-1].ended)
-    touched = [each for each in samples if each.began < span.ended and span.began < each.ended]
-    inside = [each for each in touched if span.began <= each.began and each.ended <= span.ended]
-    latencies = [each.latency_ms for each in inside if each.latency_ms is not None]
-    operations = sum(each.ops * each.seconds for each in inside)
-    errors = sum(each.errors for each in touched)
-    error_codes = sum_error_codes((each.error_codes for each in touched), total=errors)
+    overlapping = [sample for sample in samples if sample.began < span.ended and span.began < sample.ended]
+    inside = [sample for sample in overlapping if span.began <= sample.began and sample.ended <= span.ended]
+    latencies = [sample.latency_ms for sample in inside if sample.latency_ms is not None]
+    mean_ops = 0.0
+    if inside:
+        operations = sum(sample.ops * sample.seconds for sample in inside)
+        mean_ops = operations / sum(sample.seconds for sample in inside)
+    errors = sum(sample.errors for sample in overlapping)
+    error_codes = sum_error_codes((sample.error_codes for sample in overlapping), total=errors)
     return ImpactPeriod(
         type=impact_type,
         source=source,
         began=span.began,
         ended=span.ended,
-        baseline_ops=touched[0].baseline.ops,
-        mean_ops=operations / sum(each.seconds for each in inside) if inside else 0.0,
+        baseline_ops=overlapping[0].baseline.ops,
+        mean_ops=mean_ops,
         errors=max(errors, count_errors(error_codes)),
         error_codes=error_codes,
-        baseline_ms=touched[0].baseline.latency_ms,
+        baseline_ms=overlapping[0].baseline.latency_ms,
         latency_ms=median(latencies) if latencies else None,
     )

@@ -30,19 +30,24 @@ SQL_ROUND_S = 3.5  # maximum duration of a round while a server hangs
 
 def list_stalls(application: ApplicationState) -> list[Period]:
     """Return the periods in which no probe passed, oldest first, including an ongoing one."""
-    return [gap for period in classify_application(application, ()) for gap in period.gaps]
+    stalls: list[Period] = []
+    for period in classify_application(application, ()):
+        stalls += period.gaps
+    return stalls
 
 
 def list_outages(application: ApplicationState) -> list[Period]:
     """Return the periods in which no probe passed, or probes kept failing, oldest first."""
-    failing = (each.span for each in classify_application(application, ()) if each.type is ImpactType.FAILING)
+    failing = (period.span for period in classify_application(application, ()) if period.type is ImpactType.FAILING)
     return merge_periods([*list_stalls(application), *failing])
 
 
 def measure_silence(application: ApplicationState) -> float:
     """Return the number of seconds since a probe last passed, or 0 if the app is not stalled."""
-    ongoing = (each for each in classify_application(application, ()) if each.is_ongoing and each.gaps)
-    return next((each.gaps[-1].seconds for each in ongoing), 0.0)
+    for period in classify_application(application, ()):
+        if period.is_ongoing and period.gaps:
+            return period.gaps[-1].seconds
+    return 0.0
 
 
 def is_serving(application: ApplicationState) -> bool:
@@ -77,14 +82,18 @@ def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period
     for current, following in pairwise(rounds):
         next_began = following.t - following.seconds
         if current.error:
-            yield Period(current.t - current.seconds, following.t if following.error else next_began)
+            ended = following.t if following.error else next_began
+            yield Period(current.t - current.seconds, ended)
         elif next_began - current.t > MAX_SQL_ROUND_GAP_S:
             yield Period(current.t, next_began)
-    for last in rounds[-1:]:
-        if last.error:
-            yield Period(last.t - last.seconds, now)
-        elif now - last.t > MAX_SQL_ROUND_GAP_S + SQL_ROUND_S:
-            yield Period(last.t, now)
+
+    if not rounds:
+        return
+    last = rounds[-1]
+    if last.error:
+        yield Period(last.t - last.seconds, now)
+    elif now - last.t > MAX_SQL_ROUND_GAP_S + SQL_ROUND_S:
+        yield Period(last.t, now)
 
 
 def _list_lock_windows(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:
@@ -120,7 +129,9 @@ def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> fl
 
 def find_lease(cluster: Cluster) -> float:
     """Return the longest leader lease that a store can hold, or TiKV's default if none could be read."""
-    return max((each.max_lease_s for each in read_raft_settings(cluster).values()), default=RaftSettings().lease_s)
+    return max(
+        (settings.max_lease_s for settings in read_raft_settings(cluster).values()), default=RaftSettings().lease_s
+    )
 
 
 def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) -> Period:
@@ -129,11 +140,16 @@ def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) 
     A partitioned leader serves reads until its lease expires, but writes stall immediately. One lease duration is
     therefore subtracted from the time before the first cluster outage.
     """
-    edges = [t for each in clip_periods(cluster_outages, outage) for t in each]
-    if not edges:
+    unavailable = clip_periods(cluster_outages, outage)
+    if not unavailable:
         return outage
-    times = [outage.began, max(outage.began, edges[0] - lease_s - LEASE_MARGIN_S), *edges[1:], outage.ended]
-    return max(map(Period, times[::2], times[1::2]), key=lambda part: (part.seconds, part.began))
+
+    writable_until = unavailable[0].began - lease_s - LEASE_MARGIN_S
+    available = [Period(outage.began, max(outage.began, writable_until))]
+    for earlier, later in pairwise(unavailable):
+        available.append(Period(earlier.ended, later.began))
+    available.append(Period(unavailable[-1].ended, outage.ended))
+    return max(available, key=lambda part: (part.seconds, part.began))
 
 
 def measure_lag(cluster: Cluster, period: Period) -> float:
@@ -148,24 +164,33 @@ def measure_lag(cluster: Cluster, period: Period) -> float:
 
 def find_worst_hang(cluster: Cluster, period: Period) -> tuple[Period, float] | None:
     """Return the hung request with the longest lag within a period, and that lag in seconds. None if none hung."""
-    hangs = () if cluster.application is None else clip_periods(cluster.application.hangs, period)
-    cluster_outages = list_cluster_outages(cluster) if hangs else []
+    if cluster.application is None:
+        return None
+    hangs = clip_periods(cluster.application.hangs, period)
+    if not hangs:
+        return None
+    cluster_outages = list_cluster_outages(cluster)
     lags = [(hang, find_lag(cluster_outages, hang, find_lease(cluster)).seconds) for hang in hangs]
-    return max(lags, key=lambda pair: pair[1], default=None)
+    return max(lags, key=lambda pair: pair[1])
 
 
 def describe_lag(cluster: Cluster) -> str:
     """Return a clause that says the app is still down although the cluster is available, or an empty string."""
     application = cluster.application
-    if application is None or not (stalled_s := measure_silence(application)):
+    if application is None:
         return ""
+    stalled_s = measure_silence(application)
+    if not stalled_s:
+        return ""
+
     stall = Period(application.t - stalled_s, application.t)
     cluster_outages = list_cluster_outages(cluster)
-    served_s = stall.ended - find_cluster_return(cluster_outages, stall)
-    if (
-        served_s < MAX_APP_SILENCE_S
-        or find_lag(cluster_outages, stall, find_lease(cluster)).seconds <= application.within_s
-    ):
+    available_s = stall.ended - find_cluster_return(cluster_outages, stall)
+    if available_s < MAX_APP_SILENCE_S:
         return ""
-    serves = "has recovered" if stalled_s - served_s > MAX_APP_SILENCE_S else "is available"
-    return f"the cluster {serves}, but the app is still down after {format_duration(stalled_s)}"
+    if find_lag(cluster_outages, stall, find_lease(cluster)).seconds <= application.within_s:
+        return ""
+
+    was_cluster_down = stalled_s - available_s > MAX_APP_SILENCE_S
+    cluster_state = "has recovered" if was_cluster_down else "is available"
+    return f"the cluster {cluster_state}, but the app is still down after {format_duration(stalled_s)}"

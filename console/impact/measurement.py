@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 from typing import Generic, ParamSpec, TypeVar
 
 from msgspec import Struct
@@ -77,13 +78,17 @@ class ClientImpact(Struct, frozen=True):
 
     def add_expired(self, earlier: Iterable[ImpactPeriod]) -> tuple[ImpactPeriod, ...]:
         """Return the periods, preceded by those from an earlier result whose samples have since been discarded."""
-        starts = {each.source: each.span.began for each in (self.traffic, self.probes) if each is not None}
+        starts = {}
+        for measurement in (self.traffic, self.probes):
+            if measurement is not None:
+                starts[measurement.source] = measurement.span.began
+
         expired = []
         for period in earlier:
             if period.began < starts.get(period.source, math.inf):
                 expired.append(replace(period, is_ongoing=False))
-        until = max((each.ended for each in expired), default=-math.inf)
-        current = [each for each in self.periods if each.began >= until or each.is_ongoing]
+        expired_until = max((period.ended for period in expired), default=-math.inf)
+        current = [period for period in self.periods if period.began >= expired_until or period.is_ongoing]
         return (*expired[-MAX_EXPIRED_PERIODS:], *current)
 
 
@@ -110,7 +115,7 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
     """
     probes = _measure_probes(cluster.reads.rounds, faults)
     is_probing = cluster.reads.find_present_round(cluster.t) is not None
-    probe_periods = _end_unless(probes.periods if probes else (), is_live=is_probing)
+    probe_periods = _end_unless_live(probes.periods if probes else (), is_live=is_probing)
     traffic = _measure_traffic(cluster, faults, probe_periods)
     has_tidb = sources.has_tidb(cluster)
     if traffic is None:
@@ -119,19 +124,21 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
 
     expects_reports = not cluster.workload.finished and not cluster.is_tool_down
     is_reporting = expects_reports and not _is_report_overdue(traffic, cluster)
-    periods = list(_end_unless(traffic.periods, is_live=is_reporting))
+    periods = list(_end_unless_live(traffic.periods, is_live=is_reporting))
     periods = add_downtimes(periods, _list_downtimes(cluster), traffic.samples, cluster.t)
     if expects_reports and not is_reporting:
-        periods.append(_describe_silence(traffic, cluster.t))
+        periods.append(_build_silence_period(traffic, cluster.t))
+
     has_no_clients = traffic.source.is_server_side and traffic.baseline_ops is None
     is_live = is_reporting and not has_no_clients
     covered = Period(traffic.span.began, math.inf) if is_live else traffic.span
     periods = _add_probe_periods(periods, probe_periods, traffic.source, covered)
 
-    is_unresolved = any(each.is_ongoing and each.source is traffic.source for each in periods)
-    prefers_traffic = (is_live or is_unresolved) and traffic.source is not Source.STORES
+    is_unresolved = any(period.is_ongoing and period.source is traffic.source for period in periods)
+    is_traffic_current = is_live or is_unresolved
+    prefers_traffic = is_traffic_current and traffic.source is not Source.STORES
     shown = traffic if prefers_traffic or not is_probing else probes
-    periods.sort(key=lambda each: each.began)
+    periods.sort(key=lambda period: period.began)
     return ClientImpact(
         cluster.t,
         tuple(periods),
@@ -165,7 +172,8 @@ class _Memoized(Generic[P, T]):
             if key == (args, kwargs):
                 return result
         result = self._function(*args, **kwargs)
-        self._results = [((args, kwargs), result), *self._results[: self.SIZE - 1]]
+        entry = ((args, kwargs), result)
+        self._results = [entry, *self._results[: self.SIZE - 1]]  # newest first
         return result
 
 
@@ -195,14 +203,22 @@ def _measure_probes(rounds: Sequence[ReadRound], faults: Faults) -> Measurement 
         return None
     periods = list(classify_probes(rounds))
     samples = sources.convert_read_latencies(rounds)
-    latencies = [sample for sample in samples if sample.ops == sources.AVAILABLE_OPS]
+    available = [sample for sample in samples if sample.ops == sources.AVAILABLE_OPS]
     if faults and faults[-1].ended > rounds[0].t:  # latency counts only during a fault
-        for period in classify_samples(rate_samples(latencies, Source.PROBES, faults), Source.PROBES):
+        runs = rate_samples(available, Source.PROBES, faults)
+        for period in classify_samples(runs, Source.PROBES):
             if period.type is ImpactType.HIGH_LATENCY:
-                periods.append(replace(period, is_ongoing=period.is_ongoing and latencies[-1] is samples[-1]))
-    ((latest,),) = rate_samples(samples[-1:], Source.PROBES, (), _AVAILABLE)
+                is_ongoing = period.is_ongoing and available[-1] is samples[-1]
+                periods.append(replace(period, is_ongoing=is_ongoing))
+
+    latest = _rate_last_sample(samples, Source.PROBES, _AVAILABLE)
     span = Period(rounds[0].t - rounds[0].seconds, rounds[-1].t)
     return Measurement(Source.PROBES, samples, tuple(periods), span, latest)
+
+
+def _rate_last_sample(samples: Sequence[Interval], source: Source, baseline: Baseline) -> RatedSample:
+    (run,) = rate_samples(samples[-1:], source, (), baseline)
+    return run[0]
 
 
 def _measure_traffic(cluster: Cluster, faults: Faults, probe_periods: Sequence[ImpactPeriod]) -> Measurement | None:
@@ -226,8 +242,9 @@ def _list_downtimes(cluster: Cluster) -> tuple[ToolDowntime, ...]:
 
 def _measure_application(application: ApplicationState, intervals: Sequence[Interval], faults: Faults) -> Measurement:
     # The console sets the probe rate. Only a burst of late responses after a stall can exceed it.
-    baseline = Baseline(ops=min(max(each.ops for each in intervals), PROBES_PER_S) or None)
-    ((latest,),) = rate_samples(intervals[-1:], Source.APPLICATION, (), baseline)
+    peak_ops = max(interval.ops for interval in intervals)
+    baseline = Baseline(ops=min(peak_ops, PROBES_PER_S) or None)
+    latest = _rate_last_sample(intervals, Source.APPLICATION, baseline)
     span = Period(intervals[0].t - intervals[0].seconds, application.t)
     periods = classify_application(application, faults)
     return Measurement(Source.APPLICATION, intervals, periods, span, replace(latest, share=1.0))
@@ -246,17 +263,23 @@ def _measure_intervals(
     runs = rate_samples(samples, source, faults, restarts=restarts)
     if not runs:
         return None
-    periods = classify_samples(runs, source, () if source is Source.STORES else probe_stalls)
+
     if source is Source.STORES:
-        periods = [period for period in periods if _is_seen_by_all_stores(period, samples)]
+        periods = [period for period in classify_samples(runs, source) if _is_seen_by_all_stores(period, samples)]
+    else:
+        periods = classify_samples(runs, source, probe_stalls)
     if source.is_server_side:
         interpreted = []
         for period in periods:
             interpreted += _interpret_server_period(period, faults, probe_stalls)
         periods = interpreted
+
     latest = runs[-1][-1]
-    rated = [sample for run in runs for sample in run if sample.baseline.ops is not None]
-    span = Period(rated[0].began, rated[-1].ended) if rated else Period(latest.ended, latest.ended)
+    with_baseline = [sample for sample in chain.from_iterable(runs) if sample.baseline.ops is not None]
+    if with_baseline:
+        span = Period(with_baseline[0].began, with_baseline[-1].ended)
+    else:
+        span = Period(latest.ended, latest.ended)
     return Measurement(source, samples, tuple(periods), span, latest)
 
 
@@ -284,15 +307,20 @@ def _interpret_server_period(
     """
     if period.type not in _LOSS_TYPES:
         return [period]
-    causes = [each for each in faults if measure_overlap(each, period.span)]
-    if not causes or period.began < causes[0].began - MAX_DETECTION_LAG_S:
+    causes = [fault for fault in faults if measure_overlap(fault, period.span)]
+    if not causes:
         return []
-    overdue_s = period.ended - causes[0].ended
+    cause = causes[0]
+    if period.began < cause.began - MAX_DETECTION_LAG_S:
+        return []
+
+    overdue_s = period.ended - cause.ended
     max_overdue_s = HOLD_S if period.is_ongoing else MAX_RETURN_S
     if period.type is ImpactType.DEGRADED or overdue_s <= max_overdue_s:
         return [period]
-    # Only the part that the probes confirm is known to be a stall.
-    confirmed = (each.ended for each in probe_stalls if each.began < causes[0].ended and period.began < each.ended)
+
+    # Traffic did not return with the cluster. Only the part that the probes confirm is known to be a stall.
+    confirmed = (stall.ended for stall in probe_stalls if stall.began < cause.ended and period.began < stall.ended)
     stalled_until = min(max(confirmed, default=period.began), period.ended)
     no_traffic = replace(period, type=ImpactType.NO_TRAFFIC, began=stalled_until, gaps=())
     if stalled_until - period.began <= MIN_MISSED_S:
@@ -301,7 +329,7 @@ def _interpret_server_period(
     return [replace(period, ended=stalled_until, is_ongoing=False, gaps=(span,)), no_traffic]
 
 
-def _describe_silence(traffic: Measurement, now: float) -> ImpactPeriod:
+def _build_silence_period(traffic: Measurement, now: float) -> ImpactPeriod:
     """Return the period since the last sample, as `UNKNOWN` or `NO_TRAFFIC`.
 
     It is `NO_TRAFFIC` if a client stopped reporting during a fault, because the client has probably crashed.
@@ -311,7 +339,7 @@ def _describe_silence(traffic: Measurement, now: float) -> ImpactPeriod:
     return ImpactPeriod(impact_type, traffic.source, traffic.span.ended, now, is_ongoing=has_stopped)
 
 
-def _end_unless(periods: Sequence[ImpactPeriod], *, is_live: bool) -> tuple[ImpactPeriod, ...]:
+def _end_unless_live(periods: Sequence[ImpactPeriod], *, is_live: bool) -> tuple[ImpactPeriod, ...]:
     if is_live:
         return tuple(periods)
     return tuple(replace(period, is_ongoing=False) for period in periods)
@@ -325,9 +353,9 @@ def _add_probe_periods(
     for probed in probe_periods:
         if probed.type is ImpactType.UNKNOWN:
             continue
-        overlapping = [each for each in periods if measure_overlap(each.span, probed.span)]
-        losses = [each for each in overlapping if each.type in _LOSS_TYPES]
-        is_unmeasured = any(each.type in _UNMEASURED_TYPES and each.began <= probed.began for each in overlapping)
+        overlapping = [period for period in periods if measure_overlap(period.span, probed.span)]
+        losses = [period for period in overlapping if period.type in _LOSS_TYPES]
+        is_unmeasured = any(period.type in _UNMEASURED_TYPES and period.began <= probed.began for period in overlapping)
         is_covered = measure_overlap(covered, probed.span) > 0 and not is_unmeasured
         if not is_covered:
             combined.append(probed)
@@ -346,9 +374,9 @@ def _add_probe_periods(
 def _replace_losses(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> list[ImpactPeriod]:
     """Replace the throughput losses around a read probe stall with a single stall."""
     nearby = Period(probed.began - MIN_RESUMED_S, probed.ended)
-    losses = [each for each in periods if each.type in _LOSS_TYPES and measure_overlap(each.span, nearby)]
-    stalls = [each for each in losses if each.type is ImpactType.STALLED]
-    others = [each for each in periods if each not in losses]
+    losses = [period for period in periods if period.type in _LOSS_TYPES and measure_overlap(period.span, nearby)]
+    stalls = [period for period in losses if period.type is ImpactType.STALLED]
+    others = [period for period in periods if period not in losses]
     return [*others, _join_stalls(probed, stalls)]
 
 

@@ -95,8 +95,16 @@ class ImpactPeriod(Struct, frozen=True):
 
     def to_data(self, zero: float = 0.0) -> dict[str, object]:
         """Return the JSON representation (docs/clients.md), with times relative to `zero`."""
-        failure = self.tool_failure
-        has_rates = self.source not in (Source.PROBES, Source.APPLICATION) and self.baseline_ops is not None
+        baseline_ops = None
+        mean_ops = None
+        if self.source not in (Source.PROBES, Source.APPLICATION) and self.baseline_ops is not None:
+            baseline_ops = round(self.baseline_ops or 0.0, 1)
+            mean_ops = round(self.mean_ops, 1)
+
+        tool_failure = None
+        if self.tool_failure is not None:
+            tool_failure = {"summary": self.tool_failure.summary, "output": list(self.tool_failure.output)}
+
         return {
             "type": self.type.value,
             "source": self.source.value,
@@ -104,12 +112,12 @@ class ImpactPeriod(Struct, frozen=True):
             "ended_s": round(self.ended - zero, 1),
             "duration_s": round(self.seconds, 1),
             "ongoing": self.is_ongoing,
-            "baseline_ops": round(self.baseline_ops or 0.0, 1) if has_rates else None,
-            "mean_ops": round(self.mean_ops, 1) if has_rates else None,
+            "baseline_ops": baseline_ops,
+            "mean_ops": mean_ops,
             "errors": self.errors,
             "errors_by_code": dict(self.error_codes),
             "latency_ms": None if self.latency_ms is None else round(self.latency_ms, 1),
-            "tool_failure": None if failure is None else {"summary": failure.summary, "output": list(failure.output)},
+            "tool_failure": tool_failure,
         }
 
 

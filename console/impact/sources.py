@@ -28,7 +28,9 @@ INSTANT_S = 0.001  # the duration of a sample that represents one failed probe
 def find_traffic_source(cluster: Cluster) -> Source | None:
     """Return the source of the workload's intervals, or None if they do not represent client traffic."""
     source = Source(cluster.workload.counted_by)
-    if not cluster.workload.intervals or (source is Source.STORES and has_tidb(cluster)):
+    if not cluster.workload.intervals:
+        return None
+    if source is Source.STORES and has_tidb(cluster):
         return None  # an idle TiDB server sends the stores dozens of requests per second
     return source
 
@@ -40,7 +42,7 @@ def has_tidb(cluster: Cluster) -> bool:
 
 def is_steady_traffic(intervals: Sequence[Interval]) -> bool:
     """Return whether the latest server-side samples have enough traffic to measure an outage."""
-    recent = [each.ops for each in intervals if each.t > intervals[-1].t - STEADY_S]
+    recent = [interval.ops for interval in intervals if interval.t > intervals[-1].t - STEADY_S]
     return bool(recent) and median_low(recent) >= MIN_STEADY_OPS
 
 
@@ -53,7 +55,8 @@ def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
     samples = list[Interval]()
     latest_end = intervals[-1].t
     for interval in reversed(intervals):
-        sample = replace(interval, t=latest_end) if interval.t > latest_end + INSTANT_S else interval
+        overlaps_next = interval.t > latest_end + INSTANT_S
+        sample = replace(interval, t=latest_end) if overlaps_next else interval
         latest_end = sample.t - sample.seconds
         active_s = sample.seconds - sample.idle_s
         if sample.idle_s > MIN_MISSED_S and active_s > 0:
@@ -61,7 +64,8 @@ def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
             samples.append(_build_sample(Period(latest_end, sample.t - active_s), ops=0.0))
         else:
             samples.append(sample)
-    return samples[::-1]
+    samples.reverse()
+    return samples
 
 
 def convert_store_counters(intervals: Sequence[Interval]) -> list[Interval]:
@@ -78,11 +82,19 @@ def convert_application(application: ApplicationState) -> list[Interval]:
     stalls = list(application.stalls)
     if application.t - application.last_pass > MAX_APP_SILENCE_S:
         stalls.append(Period(application.last_pass, application.t))
-    failures = Counter(application.failures)
-    began = min(application.last_pass, *application.passes[:1], *(stall.began for stall in stalls), *failures)
-    cuts = [t - offset for t in failures for offset in (INSTANT_S, 0.0)]
+    failures = Counter(application.failures)  # by time
+    stall_starts = [stall.began for stall in stalls]
+    began = min(application.last_pass, *application.passes[:1], *stall_starts, *failures)
+
+    # Each failure gets its own instantaneous sample, which ends at the time of the failure.
+    cuts = []
+    for t in failures:
+        cuts += [t - INSTANT_S, t]
     samples = _build_availability(Period(began - 1.0, application.t), stalls, cuts)
-    return [replace(sample, errors=failures[sample.t]) if sample.t in failures else sample for sample in samples]
+    for index, sample in enumerate(samples):
+        if sample.t in failures:
+            samples[index] = replace(sample, errors=failures[sample.t])
+    return samples
 
 
 def convert_read_probes(rounds: Sequence[ReadRound]) -> list[Interval]:
@@ -94,7 +106,8 @@ def convert_read_probes(rounds: Sequence[ReadRound]) -> list[Interval]:
 def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[Interval]:
     """Convert the TSO probe results to samples. A sample is unavailable while PD issues no timestamps."""
     waits = [Period(each.t - (each.timestamp_waited_s or 0.0), each.t) for each in rounds if each.is_timestamp_stall]
-    return _convert_waits([each for each in rounds if each.timestamp_waited_s is not None], waits)
+    probed_rounds = [each for each in rounds if each.timestamp_waited_s is not None]
+    return _convert_waits(probed_rounds, waits)
 
 
 def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[Interval]:
@@ -103,7 +116,9 @@ def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[Interval]:
     for each in rounds:
         slowest_ms = each.slowest_ms
         mean_us = None if slowest_ms is None else 1000 * slowest_ms
-        samples.append(Interval(each.t, each.seconds, len(each.served), each.serving_percent, mean_us, 0, None))
+        samples.append(
+            Interval(each.t, each.seconds, len(each.served), each.serving_percent, mean_us, errors=0, p99_us=None)
+        )
     return samples
 
 
@@ -115,15 +130,22 @@ def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list
         else:
             measured.append(Period(each.t, each.t))  # a first round shows availability only at its end
     stalls = merge_periods(waits)
-    return [sample for span in merge_periods([*measured, *stalls]) for sample in _build_availability(span, stalls)]
+    samples = list[Interval]()
+    for span in merge_periods([*measured, *stalls]):
+        samples += _build_availability(span, stalls)
+    return samples
 
 
 def _build_availability(span: Period, stalls: Sequence[Period], cuts: Iterable[float] = ()) -> list[Interval]:
     """Return samples that cover a span, split at the stall boundaries and at the given times."""
     stalls = clip_periods(stalls, span)
-    times = sorted({*span, *(t for stall in stalls for t in stall), *(t for t in cuts if span.began < t < span.ended)})
+    times = {span.began, span.ended}
+    for stall in stalls:
+        times.update((stall.began, stall.ended))
+    times.update(t for t in cuts if span.began < t < span.ended)
+
     samples = list[Interval]()
-    for began, ended in pairwise(times):
+    for began, ended in pairwise(sorted(times)):
         while stalls and stalls[0].ended <= began:
             del stalls[0]
         is_stalled = bool(stalls) and stalls[0].began <= began

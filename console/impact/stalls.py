@@ -47,17 +47,21 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
     previous = range(0)  # indexes of the previous run of low samples, if it included a gap
     for low in _list_low_runs(samples):
         gaps = _list_gaps(samples[low.start : low.stop])
-        span = _date_low_run(samples, low)
-        work_s = sum(each.seconds - each.missed_s for each in samples[previous.stop : low.start])
-        if previous and work_s < MIN_RESUMED_S:
-            stalls[-1] = Stall(Period(stalls[-1].span.began, span.ended), (*stalls[-1].gaps, *gaps))
+        span = _estimate_span(samples, low)
+        resumed_s = sum(sample.seconds - sample.missed_s for sample in samples[previous.stop : low.start])
+        if previous and resumed_s < MIN_RESUMED_S:  # the recovery was too brief, so extend the previous stall
+            last = stalls[-1]
+            stalls[-1] = Stall(Period(last.span.began, span.ended), (*last.gaps, *gaps))
         elif gaps or _is_brief_dip(samples, low):
             stalls.append(Stall(span, gaps))
         previous = low if gaps else range(0)
+
     for probe_stall in probe_stalls:
         if not any(measure_overlap(stall.span, probe_stall) for stall in stalls):
             stalls += _find_hidden_stall(samples, probe_stall)
-    return sorted((stall for stall in stalls if _is_significant(stall, samples)), key=lambda stall: stall.span)
+
+    significant = [stall for stall in stalls if _is_significant(stall, samples)]
+    return sorted(significant, key=lambda stall: stall.span)
 
 
 def _is_gap(sample: RatedSample) -> bool:
@@ -93,30 +97,44 @@ def _is_brief_dip(samples: Samples, low: range) -> bool:
     """Return whether throughput was normal just before and after, which suggests a gap hidden by the sampling."""
     before = samples[max(0, low.start - 2) : low.start]
     after = samples[low.stop : low.stop + 2]
-    return all(any(sample.share > DEGRADED_SHARE for sample in side) for side in (before, after))
+    was_normal_before = any(sample.share > DEGRADED_SHARE for sample in before)
+    is_normal_after = any(sample.share > DEGRADED_SHARE for sample in after)
+    return was_normal_before and is_normal_after
 
 
-def _date_low_run(samples: Samples, low: range) -> Period:
+def _estimate_span(samples: Samples, low: range) -> Period:
     """Estimate the start and end of a stall from a run of low-throughput samples.
 
     The period from the first gap to the last is extended on each side by the missed work in the adjacent samples.
     """
-    core = [index for index in low if _is_gap(samples[index])]
-    if core:
-        began = samples[core[0]].began
-    else:
-        core = [min(low, key=lambda index: samples[index].share)]
-        began = samples[core[0]].ended - samples[core[0]].missed_s
-    began -= sum(sample.missed_s for sample in samples[low.start : core[0]])
-    began -= _measure_edge(samples[max(0, low.start - 2) : low.start][::-1])
-    if low.stop == len(samples):
+    gap_indexes = [index for index in low if _is_gap(samples[index])]
+    if gap_indexes:
+        first = gap_indexes[0]
+        last = gap_indexes[-1]
+        began = samples[first].began
+    else:  # without a gap, place the missed work at the end of the lowest sample
+        first = min(low, key=lambda index: samples[index].share)
+        last = first
+        began = samples[first].ended - samples[first].missed_s
+
+    before = samples[max(0, low.start - 2) : low.start]
+    began -= sum(sample.missed_s for sample in samples[low.start : first])
+    began -= _measure_edge(list(reversed(before)))
+    if low.stop == len(samples):  # the stall is ongoing
         return Period(began, samples[-1].ended)
-    ended = samples[core[-1]].ended + sum(sample.missed_s for sample in samples[core[-1] + 1 : low.stop])
-    return Period(began, ended + _measure_edge(samples[low.stop : low.stop + 2]))
+
+    after = samples[low.stop : low.stop + 2]
+    ended = samples[last].ended
+    ended += sum(sample.missed_s for sample in samples[last + 1 : low.stop])
+    ended += _measure_edge(after)
+    return Period(began, ended)
 
 
 def _measure_edge(outward: Samples) -> float:
-    """Estimate the stalled seconds in the sample next to a stall by comparing it with the sample beyond it."""
+    """Estimate the stalled seconds in the sample next to a stall by comparing it with the sample beyond it.
+
+    `outward` holds up to two samples, starting with the one next to the stall.
+    """
     if not outward:
         return 0.0
     edge = outward[0]
@@ -131,10 +149,12 @@ def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
 
     The result is empty unless the samples' missed work is at least half of the probe stall's duration.
     """
-    overlapping = [each for each in samples if each.began < probe_stall.ended and probe_stall.began < each.ended]
-    if not overlapping or any(each.seconds < MIN_COARSE_SAMPLE_S for each in overlapping):
+    overlapping = [
+        sample for sample in samples if sample.began < probe_stall.ended and probe_stall.began < sample.ended
+    ]
+    if not overlapping or any(sample.seconds < MIN_COARSE_SAMPLE_S for sample in overlapping):
         return []
-    missed_s = sum(each.missed_s for each in overlapping)
+    missed_s = sum(sample.missed_s for sample in overlapping)
     if missed_s < probe_stall.seconds / 2:
         return []
     ended = min(probe_stall.began + missed_s, overlapping[-1].ended)
@@ -144,5 +164,6 @@ def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
 def _is_significant(stall: Stall, samples: Samples) -> bool:
     if stall.span.seconds <= MIN_MISSED_S:
         return False
-    baseline_ops = next(sample.baseline.ops for sample in samples if sample.ended > stall.span.began)
+    samples_from_onset = (sample for sample in samples if sample.ended > stall.span.began)
+    baseline_ops = next(samples_from_onset).baseline.ops
     return baseline_ops is None or baseline_ops * stall.span.seconds >= MIN_MISSED_OPERATIONS

@@ -23,16 +23,34 @@ def add_downtimes(
     """Add a period for each downtime, replacing the unmeasured time that it explains."""
     combined = list(periods)
     for downtime in downtimes:
-        if downtime.began >= samples[0].t:
-            down = _build_period(downtime, samples, now)
-            combined = [part for period in combined for part in _subtract(period, down)]
-            combined.append(down)
+        if downtime.began < samples[0].t:
+            continue
+        down = _build_period(downtime, samples, now)
+        remaining = []
+        for period in combined:
+            remaining += _subtract(period, down)
+        combined = [*remaining, down]
     return combined
 
 
+def _find_last_sample_until(samples: Sequence[Interval], t: float) -> Interval:
+    """Return the last sample at or before `t`, which must not precede the first sample."""
+    for sample in reversed(samples):
+        if sample.t <= t:
+            return sample
+    raise ValueError(f"no sample at or before {t}")
+
+
+def _find_first_sample_after(samples: Sequence[Interval], t: float) -> Interval | None:
+    for sample in samples:
+        if sample.t > t:
+            return sample
+    return None
+
+
 def _build_period(downtime: ToolDowntime, samples: Sequence[Interval], now: float) -> ImpactPeriod:
-    before = next(sample for sample in reversed(samples) if sample.t <= downtime.began)
-    after = next((sample for sample in samples if sample.t > downtime.began), None)
+    before = _find_last_sample_until(samples, downtime.began)
+    after = _find_first_sample_after(samples, downtime.began)
     # The report interrupted by the failure is lost. If it covered a long time, that time remains unknown.
     began = before.t if downtime.began - before.t <= MIN_MISSED_S else downtime.began
     ended = now if downtime.ended is None else downtime.ended
@@ -51,6 +69,7 @@ def _build_period(downtime: ToolDowntime, samples: Sequence[Interval], now: floa
 
 
 def _subtract(period: ImpactPeriod, down: ImpactPeriod) -> list[ImpactPeriod]:
+    """Return the parts of an unmeasured period outside of a downtime. Other periods are returned unchanged."""
     if period.type is not ImpactType.UNKNOWN or not measure_overlap(period.span, down.span):
         return [period]
     parts = (replace(period, ended=down.began), replace(period, began=down.ended))

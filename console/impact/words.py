@@ -23,12 +23,21 @@ _SUBJECT_BY_SOURCE = {
     Source.STORES: "Clients",
     Source.PROBES: "Read probes",
 }
+_LABEL_BY_TYPE = {
+    ImpactType.STALLED: "stalled",
+    ImpactType.DEGRADED: "slowed",
+    ImpactType.HIGH_LATENCY: "high latency",
+    ImpactType.BLOCKED: "transactions blocked",
+    ImpactType.NO_TRAFFIC: "no traffic",
+    ImpactType.UNKNOWN: "not measured",
+}
 
 
 def round_rate(ops: float, baseline_ops: float | None = None) -> float:
     """Round a rate to two significant digits for display. A rate within noise of the baseline becomes the baseline."""
-    is_noise = baseline_ops is not None and abs(ops - baseline_ops) <= MAX_NOISE_SHARE * baseline_ops
-    return float(f"{baseline_ops if is_noise else ops:.2g}")
+    if baseline_ops is not None and abs(ops - baseline_ops) <= MAX_NOISE_SHARE * baseline_ops:
+        ops = baseline_ops
+    return float(f"{ops:.2g}")
 
 
 def label_period(period: ImpactPeriod) -> str:
@@ -37,15 +46,7 @@ def label_period(period: ImpactPeriod) -> str:
         return pluralize(period.errors, "error")
     if period.tool_failure is not None:
         return f"tool down {format_duration(period.seconds)}"
-    word = {
-        ImpactType.STALLED: "stalled",
-        ImpactType.DEGRADED: "slowed",
-        ImpactType.HIGH_LATENCY: "high latency",
-        ImpactType.BLOCKED: "transactions blocked",
-        ImpactType.NO_TRAFFIC: "no traffic",
-        ImpactType.UNKNOWN: "not measured",
-    }[period.type]
-    return f"{word} {format_duration(period.seconds)}"
+    return f"{_LABEL_BY_TYPE[period.type]} {format_duration(period.seconds)}"
 
 
 def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_clients: bool = True) -> str:
@@ -59,6 +60,7 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
         return DURING_ANOTHER
     blocked = summary.find_longest(ImpactType.BLOCKED)
     effects = _list_effects(summary, is_final=is_final)
+
     subject = _find_source(summary).subject
     if summary.tool_downtimes and len(effects) == 1:
         subject = ""  # this effect already includes a subject
@@ -66,24 +68,29 @@ def summarize_impact(summary: ImpactSummary, *, is_final: bool = True, names_cli
         subject = "RawKV" if subject == "clients" else subject
     elif subject == "clients" and not names_clients and blocked is None:
         subject = ""
-    parts = [f"{subject} {', '.join(effects)}".strip() if effects else _summarize_no_impact(summary, subject)]
+
+    text = f"{subject} {', '.join(effects)}".strip() if effects else _summarize_no_impact(summary, subject)
     if blocked is not None:
-        parts.insert(0, f"transactions blocked for {_format_length(blocked, is_final=is_final)}")
-    return ", ".join(parts) + (" (shared)" if summary.is_shared else "")
+        text = f"transactions blocked for {_format_length(blocked, is_final=is_final)}, {text}"
+    if summary.is_shared:
+        text += " (shared)"
+    return text
 
 
 def _find_source(summary: ImpactSummary) -> Source:
     stall = summary.find_longest(ImpactType.STALLED)
     if stall is not None:
         return stall.source
-    return Source.CLIENT if summary.tool_downtimes else summary.source or Source.CLIENT
+    if summary.tool_downtimes or summary.source is None:
+        return Source.CLIENT
+    return summary.source
 
 
 def _is_raw_only(summary: ImpactSummary) -> bool:
     """Return whether requests continued while TSO was unavailable, which only RawKV requests can do."""
     if summary.has_tidb:
         return False
-    is_blocked_only = bool(summary.periods) and all(each.type is ImpactType.BLOCKED for each in summary.periods)
+    is_blocked_only = bool(summary.periods) and all(period.type is ImpactType.BLOCKED for period in summary.periods)
     return is_blocked_only and summary.is_complete and summary.source in (Source.CLIENT, Source.CHECK, Source.PROBES)
 
 
@@ -107,7 +114,8 @@ def _list_effects(summary: ImpactSummary, *, is_final: bool) -> list[str]:
     elif latency is not None and stall is None:
         effects.append(f"slowed to {_format_ms(latency.latency_ms)} latency")
     if summary.errors:
-        effects.append(("" if effects else "had ") + pluralize(summary.errors, "error"))
+        errors = pluralize(summary.errors, "error")
+        effects.append(errors if effects else f"had {errors}")
     if summary.tool_downtimes:
         effects.append(f"load tool down {_format_downtime(summary)}")
     elif summary.select(ImpactType.NO_TRAFFIC):
@@ -139,19 +147,25 @@ def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]
         return [STALLED_ELSEWHERE]
     if summary.is_elsewhere:
         return [REPORTED_ELSEWHERE]
+
     sentences = list[str]()
-    if blocked := summary.select(ImpactType.BLOCKED):
+    blocked = summary.select(ImpactType.BLOCKED)
+    if blocked:
         if blocked[-1].is_ongoing:
             sentences.append(f"TSO is unavailable, so transactions have been blocked for {_format_stalls(blocked)}.")
         else:
             sentences.append(f"TSO was unavailable, blocking transactions for {_format_stalls(blocked)}.")
     if _is_raw_only(summary):
         sentences.append("RawKV requests do not need TSO.")
+
     effects = _describe_effects(summary, is_open=is_open)
-    if effects and (summary.stalled_s or 0.0) > summary.blocked_s - MIN_MISSED_S:
-        sentences = [*effects, *sentences]
+    if not effects:
+        sentences.append(_describe_no_impact(summary, is_open=is_open))
+    elif (summary.stalled_s or 0.0) > summary.blocked_s - MIN_MISSED_S:
+        sentences = [*effects, *sentences]  # the TSO outage comes first only if it clearly outlasted the stall
     else:
-        sentences += effects or [_describe_no_impact(summary, is_open=is_open)]
+        sentences += effects
+
     if summary.is_shared:
         sentences.append("Another fault was active at the same time.")
     return [sentence for sentence in sentences if sentence]
@@ -159,42 +173,63 @@ def list_impact_sentences(summary: ImpactSummary, *, is_open: bool) -> list[str]
 
 def _describe_effects(summary: ImpactSummary, *, is_open: bool) -> list[str]:
     source = _find_source(summary)
-    subject = _SUBJECT_BY_SOURCE[source]
-    has, is_ = ("has", "is") if source is Source.APPLICATION else ("have", "are")
     sentences = list[str]()
     stalls = summary.select(ImpactType.STALLED)
-    if stalls and source is Source.STORES:
-        sentences.append(f"Store metrics show that clients stalled for about {_format_stalls(stalls)}.")
-    elif stalls and stalls[-1].is_ongoing:
-        sentences.append(f"{subject} {has} been stalled for {_format_stalls(stalls)}.")
-    elif stalls:
-        recovery = f" and {has} recovered" if is_open and summary.recovered is not None else ""
-        sentences.append(f"{subject} stalled for {_format_stalls(stalls)}{recovery}.")
+    if stalls:
+        has_recovered = is_open and summary.recovered is not None
+        sentences.append(_describe_stalls(stalls, source, mentions_recovery=has_recovered))
 
-    if slowdowns := summary.select(ImpactType.DEGRADED):
-        sentences.append(_describe_slowdown(slowdowns, summary, "They" if sentences else subject))
-    elif latency := summary.find_longest(ImpactType.HIGH_LATENCY):
-        values = f"{_format_ms(latency.latency_ms)} (baseline {_format_ms(latency.baseline_ms)})"
-        if latency.is_ongoing:
-            sentences.append(f"{subject} {is_} seeing {values} latency.")
-        else:
-            sentences.append(f"{subject} saw {values} latency for {format_duration(latency.seconds)}.")
+    slowdowns = summary.select(ImpactType.DEGRADED)
+    latency = summary.find_longest(ImpactType.HIGH_LATENCY)
+    if slowdowns:
+        subject = "They" if stalls else _SUBJECT_BY_SOURCE[source]
+        sentences.append(_describe_slowdown(slowdowns, summary, subject))
+    elif latency:
+        sentences.append(_describe_latency(latency, source))
 
     if summary.errors:
         sentences.append(_describe_errors(summary, source))
+
+    stopped = summary.select(ImpactType.NO_TRAFFIC)
     if summary.tool_downtimes:
         sentences.append(_describe_downtime(summary))
-    elif stopped := summary.select(ImpactType.NO_TRAFFIC):
+    elif stopped:
         outcome = "has not returned" if stopped[-1].is_ongoing else "did not return with the cluster"
         sentences.append(f"Client traffic stopped and {outcome}: the client may have crashed or finished.")
     return sentences
 
 
+def _describe_stalls(stalls: list[ImpactPeriod], source: Source, *, mentions_recovery: bool) -> str:
+    length = _format_stalls(stalls)
+    if source is Source.STORES:
+        return f"Store metrics show that clients stalled for about {length}."
+    subject = _SUBJECT_BY_SOURCE[source]
+    verb = "has" if source is Source.APPLICATION else "have"
+    if stalls[-1].is_ongoing:
+        return f"{subject} {verb} been stalled for {length}."
+    if mentions_recovery:
+        return f"{subject} stalled for {length} and {verb} recovered."
+    return f"{subject} stalled for {length}."
+
+
+def _describe_latency(period: ImpactPeriod, source: Source) -> str:
+    subject = _SUBJECT_BY_SOURCE[source]
+    values = f"{_format_ms(period.latency_ms)} (baseline {_format_ms(period.baseline_ms)})"
+    if period.is_ongoing:
+        verb = "is" if source is Source.APPLICATION else "are"
+        return f"{subject} {verb} seeing {values} latency."
+    return f"{subject} saw {values} latency for {format_duration(period.seconds)}."
+
+
 def _describe_errors(summary: ImpactSummary, source: Source) -> str:
-    count = pluralize(summary.errors, "app probe" if source is Source.APPLICATION else "request")
-    is_ongoing = any(period.is_ongoing for period in summary.select(ImpactType.FAILING))
+    noun = "app probe" if source is Source.APPLICATION else "request"
+    text = f"{pluralize(summary.errors, noun)} failed"
+    if any(period.is_ongoing for period in summary.select(ImpactType.FAILING)):
+        text += " so far"
     codes = describe_error_codes(summary.error_codes)
-    return f"{count} failed{' so far' if is_ongoing else ''}{f' ({codes})' if codes else ''}."
+    if codes:
+        text += f" ({codes})"
+    return f"{text}."
 
 
 def _format_downtime(summary: ImpactSummary) -> str:
@@ -206,7 +241,9 @@ def _describe_downtime(summary: ImpactSummary) -> str:
     failure = downtimes[0].tool_failure
     assert failure is not None
     verb = "has been" if downtimes[-1].is_ongoing else "was"
-    details = failure.summary + (f", {len(downtimes)} failures in all" if len(downtimes) > 1 else "")
+    details = failure.summary
+    if len(downtimes) > 1:
+        details += f", {len(downtimes)} failures in all"
     return f"The load tool {verb} down for {_format_downtime(summary)} ({details}), which is not counted as an outage."
 
 
@@ -215,8 +252,9 @@ def _describe_slowdown(slowdowns: list[ImpactPeriod], summary: ImpactSummary, su
     if slowdowns[-1].is_ongoing:
         period = slowdowns[-1]
         baseline_ops = period.baseline_ops or 0.0
-        is_low_now = summary.latest_ops is not None and summary.latest_ops <= DEGRADED_SHARE * baseline_ops
-        ops = summary.latest_ops if is_low_now and summary.latest_ops is not None else period.mean_ops
+        ops = period.mean_ops
+        if summary.latest_ops is not None and summary.latest_ops <= DEGRADED_SHARE * baseline_ops:
+            ops = summary.latest_ops  # show the current rate only while it is low
         return f"{subject} are at {_format_rate(ops)} {unit} (baseline {_format_rate(baseline_ops)})."
     period = max(slowdowns, key=lambda each: each.seconds)
     rates = f"{_format_rate(period.mean_ops)} {unit} (baseline {_format_rate(period.baseline_ops or 0.0)})"
@@ -229,28 +267,36 @@ def _describe_no_impact(summary: ImpactSummary, *, is_open: bool) -> str:
         is_pending = is_open and summary.latest_ops is not None and source not in (Source.STORES, Source.PROBES)
         return "" if is_pending else NOT_MEASURED
     if source is Source.PROBES:
-        return f"Read probes {'are succeeding' if is_open else 'did not stall'}. {OTHERS_NOT_MEASURED}"
+        state = "are succeeding" if is_open else "did not stall"
+        return f"Read probes {state}. {OTHERS_NOT_MEASURED}"
     if source is Source.APPLICATION:
         return "The app is available." if is_open else "The app did not stall."
     if source is Source.TIDB:
-        return f"SQL throughput {'is steady' if is_open else 'did not drop'}, according to TiDB's metrics."
+        state = "is steady" if is_open else "did not drop"
+        return f"SQL throughput {state}, according to TiDB's metrics."
+
     subject = "RawKV clients" if _is_raw_only(summary) else _SUBJECT_BY_SOURCE[source]
     if not is_open or summary.latest_ops is None:
         return f"{subject} were unaffected."
     rate = _format_rate(round_rate(summary.latest_ops, summary.baseline_ops))
     is_dipping = summary.latest_ops <= DEGRADED_SHARE * (summary.baseline_ops or 0.0)
-    return f"{subject} are {'' if is_dipping else 'unaffected '}at {rate} ops/s."
+    if is_dipping:
+        return f"{subject} are at {rate} ops/s."
+    return f"{subject} are unaffected at {rate} ops/s."
 
 
 def _format_stalls(stalls: list[ImpactPeriod]) -> str:
     """Format the duration of the ongoing or longest stall, adding the longest gap and the total if they differ."""
-    stall = stalls[-1] if stalls[-1].is_ongoing else max(stalls, key=lambda each: each.seconds)
+    stall = stalls[-1]
+    if not stall.is_ongoing:
+        stall = max(stalls, key=lambda period: period.seconds)
     length = format_duration(stall.seconds)
     details = list[str]()
     if len(stall.gaps) > 1 and not stall.is_ongoing and stall.seconds - stall.longest_gap_s > MIN_MISSED_S:
         details.append(f"longest gap {format_duration(stall.longest_gap_s)}")
     if len(stalls) > 1:
-        details.append(f"{format_duration(sum(each.seconds for each in stalls))} total")
+        total_s = sum(period.seconds for period in stalls)
+        details.append(f"{format_duration(total_s)} total")
     return f"{length} ({', '.join(details)})" if details else length
 
 
