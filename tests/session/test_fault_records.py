@@ -5,10 +5,13 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.pipeline import DiagnosedIncident
+from console.impact.attribution import ImpactSummary
+from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.cluster import Cluster, EngineEvent, SourceHealth
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Target
 from console.model.fault_outcome import build_outcome
+from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import CONSOLE, Observation
 from console.model.session_events import FaultRemoved, Injected, RevertBegun
@@ -429,3 +432,22 @@ def test_the_timeline_names_pd_once() -> None:
     late = replace(called, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")
     lines = list_lines([], replace_findings(build_incident(10.1), late, called))
     assert lines == [(15, "no heartbeat"), (29, text)]
+
+
+@pytest.mark.parametrize(("service", "pd_sees"), [("tikv1", True), ("tidb0", False)])
+def test_pd_is_not_expected_to_notice_a_tidb_server(service: str, pd_sees: bool) -> None:
+    tracker = FaultTracker()
+    update(tracker, [build_injection(service=service)], [build_incident(10.1, service, docker=10.2)], None)
+    assert tracker.records[-1].pd_sees is pd_sees
+
+
+@pytest.mark.parametrize(
+    ("stall_ended", "is_ongoing", "is_listed"), [(13, False, True), (20, False, False), (16, True, False)]
+)
+def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoing: bool, is_listed: bool) -> None:
+    stall = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, 10, stall_ended, is_ongoing)
+    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 15, 16, errors=1)
+    record = FaultRecord("pause tidb0", 10, impact=ImpactSummary(Source.CLIENT, (stall, errors)))
+    texts = [event.text for event in list_record_events(record, [])]
+    assert "clients failing" in texts
+    assert ("clients succeeding again after 1 error" in texts) is is_listed

@@ -131,8 +131,18 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
         if record.detected is not None and 0 < record.detected - began <= SAME_EVENT_S:
             began = min(record.detected, period.ended)
         yield TimelineEvent(began, source, f"{subject} {wording.start_text}", wording.start_tone)
-    if not period.is_ongoing and all(stall.began != period.ended for stall in stalls):
+    if period.is_ongoing or any(stall.began == period.ended for stall in stalls):
+        return
+    if not _ends_within_stall(period, record):
         yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
+
+
+def _ends_within_stall(period: ImpactPeriod, record: FaultRecord) -> bool:
+    """Return whether errors stopped while clients were still stalled, which is not a recovery."""
+    if period.type is not ImpactType.FAILING:
+        return False
+    stalls = record.impact.select(ImpactType.STALLED)
+    return any(stall.began <= period.ended and (stall.is_ongoing or period.ended < stall.ended) for stall in stalls)
 
 
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.diagnose.signatures import load_signatures
+from console.model.component import Role
 from console.model.correct_diagnosis import find_answer_word, is_correct_diagnosis
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import HIDDEN_NAME
@@ -14,6 +15,7 @@ from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.incident import Vantage
 from console.model.vocabulary import FaultWord
 from console.session.diagnosis_policy import SETTLE_S
+from console.tikv.names import guess_role
 from console.util.structs import replace
 
 from .attribution import CLOCK_TOLERANCE_S, find_latest_end, list_components
@@ -73,10 +75,15 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
     if best is not None:
         is_unnamed = best.incident.flicker or not is_named(best.diagnosis, record.kind)
 
+    # PD tracks the health of stores and of its own members, but not of TiDB servers.
+    targets = [injection.component for injection in record.injections]
+    is_sql_only = bool(targets) and all(guess_role(name) is Role.TIDB for name in targets)
+    is_visible_type = signature is None or signature.pd_sees
+
     return replace(
         _add_detection_times(record, own),
         incidents=tuple(RecordedIncident(each.incident, each.diagnosis) for each in ranked),
-        pd_sees=signature is None or signature.pd_sees,
+        pd_sees=is_visible_type and not is_sql_only,
         is_unnamed=is_unnamed,
         running=record.is_active or any(each.incident.ended is None for each in own),
     )

@@ -173,7 +173,7 @@ def compare_with_pd(record: FaultRecord) -> Span:
     if record.pd_noticed is not None:
         lead_s = round(record.pd_noticed - record.began, 1) - round(detected_at - record.began, 1)  # As displayed.
         if record.pd_noticed - detected_at < SAME_TIME_S or not lead_s:
-            return ("PD noticed first", "dim")
+            return ("PD noticed at the same time", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
     if dict(record.lanes).get(Vantage.PD) is not None:  # PD's metrics show symptoms, but it reports no failure.
         return ("PD status still Up" if record.ended is None else "PD status stayed Up", "dim")

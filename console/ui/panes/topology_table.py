@@ -448,7 +448,7 @@ class TopologyTable(Pane):
         source, seconds = stale_source
         cluster = self.view.cluster
         if source.name in cluster.members and cluster.leader in build_cluster_status(self.view).lost:
-            return line((f"PD data stale {format_age(seconds)}", "warn"))  # No member can respond without a leader.
+            return line(("PD data stale", "warn"))  # No member can respond without a leader.
         reason = ""
         if source.error:
             reason = " " + describe_failure(source.error).removeprefix(f"{source.name}: ")
