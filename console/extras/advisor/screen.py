@@ -26,7 +26,7 @@ NO_PROPOSALS = "No suggested commands."
 _STATUS_WORDS = {
     DiagnosisStatus.STREAMING: ("writing…", "accent"),
     DiagnosisStatus.DONE: ("", "dim"),
-    DiagnosisStatus.CANCELLED: ("cancelled", "warn"),
+    DiagnosisStatus.CANCELLED: ("canceled", "warn"),
     DiagnosisStatus.FAILED: ("failed", "bad"),
 }
 

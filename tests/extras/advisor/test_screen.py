@@ -36,7 +36,7 @@ async def test_esc_cancels_and_keeps_the_partial_answer() -> None:
         await ask_question(d, "what is wrong?")
         assert "writing…" in d.read_text("#advice")
         await d.press("escape")
-        assert "cancelled" in d.read_text("#advice")
+        assert "canceled" in d.read_text("#advice")
         assert "pause on tikv1" in d.read_text("#advice")
         await d.press("escape")
         assert not d.app.screen.query("#advice")
