@@ -24,13 +24,14 @@ from . import recorded, rule_answer
 from .fact import AdviceRequest, FactSources
 from .file_facts import LOG_MODE, UnreadableFileError, decode_material, read_attachment
 from .model_answer import FactsBySection, ModelAuthor
-from .prompts import DEFAULT_MODE, DOCUMENT_QUESTION, AdviceMode, load_modes
+from .prompts import DEFAULT_MODE, DOCUMENT_QUESTION, AdviceMode, AnswerSection, load_modes
 from .topic_choice import choose_topic, describe_unknown_command
 from .topics import SECTION_TOPICS
-from .wording import parse_question
+from .wording import Question, parse_question
 
 LOG = logging.getLogger(__name__)
 MAX_TURNS = 6  # previous turns included in a model request
+MAX_FOLLOW_UP_WORDS = 3  # a longer question has its own subject
 
 
 class Conversations:
@@ -137,9 +138,10 @@ class Advisor:
         try:
             advice_mode = _find_mode(mode)
             request = await self._build_request(question, advice_mode, material)
-        except QuestionError as bad:
-            yield Advice(clean_line(question), mode, status=DiagnosisStatus.FAILED, error=str(bad))
+        except QuestionError as error:
+            yield Advice(clean_line(question), mode, status=DiagnosisStatus.FAILED, error=str(error))
             return
+
         subject_ticket = ticket or next(iter(request.question.tickets), "")
         earlier_turns = await self._conversations.list_earlier(subject_ticket)
         request = replace(_carry_over_subject(request, earlier_turns), ticket=subject_ticket)
@@ -148,11 +150,11 @@ class Advisor:
             rule_answer.build_answer(advice_mode, clean_line(question), facts_by_section, request),
             conversation=subject_ticket,
         )
+
         try:
-            async with aclosing(
-                await self._choose_author(answer, advice_mode, request, facts_by_section, earlier_turns)
-            ) as growing:
-                async for answer in growing:
+            stream = await self._choose_author(answer, advice_mode, request, facts_by_section, earlier_turns)
+            async with aclosing(stream):
+                async for answer in stream:
                     yield answer
         finally:  # a canceled answer still has a cost
             await self._conversations.save_answer(answer)
@@ -161,25 +163,24 @@ class Advisor:
         """Parse the question, and read the named file if the mode takes one. Raises `QuestionError`."""
         if self._is_remote and mode.takes == "file":
             raise QuestionError(f"{mode.name} reads a local file and only works on the console host")
-        if mode.name == DEFAULT_MODE and (unknown := describe_unknown_command(text)):
-            raise QuestionError(unknown)
-        first, _, rest = text.strip().partition(" ")
-        is_named = mode.takes != "question" and material is None and not self._is_remote
-        if is_named and (mode.takes == "file" or (first and has_file(Path(first)))):
-            if not first:
-                raise QuestionError(f"{mode.name} requires a file, or `-` for standard input")
-            if (number := first.removeprefix("#")).isdecimal() and not has_file(Path(first)):
-                pipe = f"gh pr diff {clean_line(number, 12)} | chaos-console ask --mode {mode.name} -"
-                raise QuestionError(f"{mode.name} reads files and cannot fetch a pull request; use `{pipe}`")
-            material = await _read_file(first, mode.name)
+        if mode.name == DEFAULT_MODE and (problem := describe_unknown_command(text)):
+            raise QuestionError(problem)
+
+        first_word, _, rest = text.strip().partition(" ")
+        can_name_file = mode.takes != "question" and material is None and not self._is_remote
+        if can_name_file and _is_file_argument(first_word, mode):
+            _check_file_argument(first_word, mode)
+            material = await _read_file(first_word, mode.name)
             text = rest
         elif not text.strip() and not mode.section:
             raise QuestionError("a question is required")
+
         if material is not None and mode.name != LOG_MODE:
             try:
                 decode_material(material)
             except UnreadableFileError as error:
                 raise QuestionError(str(error)) from error
+
         view = self._sources.get_view()
         return AdviceRequest(parse_question(text, view), self._sources, view, material)
 
@@ -201,12 +202,9 @@ class Advisor:
         if not self._model.settings.is_available:
             return _yield_only(by_rules)
         if not self._model.settings.is_free and await self._conversations.get_spent_usd() >= self._settings.budget:
-            return _yield_only(
-                replace(
-                    by_rules,
-                    note=(f"rule-based answer: the daily budget of {self._settings.budget:g} USD is exhausted"),
-                )
-            )
+            note = f"rule-based answer: the daily budget of {self._settings.budget:g} USD is exhausted"
+            return _yield_only(replace(by_rules, note=note))
+
         if not mode.section:
             facts_by_section = await rule_answer.gather_facts(mode, request, for_model=True)
         return self._model.write_answer(by_rules, mode, request, facts_by_section, earlier_turns)
@@ -216,9 +214,14 @@ def is_cluster_needed(question: str, mode: str) -> bool:
     """Return whether a rule-based answer needs live cluster state. A model always receives that state."""
     advice_mode = load_modes().get(mode or DEFAULT_MODE)
     if advice_mode is not None and advice_mode.section:
-        return any(SECTION_TOPICS[name].reads_cluster for part in advice_mode.section for name in part.facts)
+        return any(_needs_cluster(section) for section in advice_mode.section)
+
     choice = choose_topic(parse_question(question, None))
     return choice is not None and choice.topic.reads_cluster
+
+
+def _needs_cluster(section: AnswerSection) -> bool:
+    return any(SECTION_TOPICS[name].reads_cluster for name in section.facts)
 
 
 async def _yield_only(answer: Advice) -> AsyncGenerator[Advice, None]:
@@ -232,6 +235,24 @@ def _find_mode(name: str) -> AdviceMode:
     nearest_name = find_nearest(name, known_modes)
     hint = f"; did you mean {nearest_name}?" if nearest_name else ""
     raise QuestionError(f"unknown mode {clean_line(name, 40)}{hint} (valid modes: {', '.join(known_modes)})")
+
+
+def _is_file_argument(word: str, mode: AdviceMode) -> bool:
+    """Return whether the question's first word is a file name. It always is in a mode that requires a file."""
+    if mode.takes == "file":
+        return True
+    return bool(word) and has_file(Path(word))
+
+
+def _check_file_argument(word: str, mode: AdviceMode) -> None:
+    """Raise `QuestionError` if the file name is missing or is a pull request number."""
+    if not word:
+        raise QuestionError(f"{mode.name} requires a file, or `-` for standard input")
+
+    number = word.removeprefix("#")
+    if number.isdecimal() and not has_file(Path(word)):
+        pipeline = f"gh pr diff {clean_line(number, 12)} | chaos-console ask --mode {mode.name} -"
+        raise QuestionError(f"{mode.name} reads files and cannot fetch a pull request; use `{pipeline}`")
 
 
 async def _read_file(name: str, mode: str) -> AttachedFile:
@@ -248,10 +269,16 @@ async def _read_file(name: str, mode: str) -> AttachedFile:
 def _carry_over_subject(request: AdviceRequest, earlier_turns: Sequence[Turn]) -> AdviceRequest:
     """Prepend the previous question to a follow-up such as `and since when?`."""
     question = request.question
-    goes_on = question.has_match(r"^\s*(and|but|so|then|what about|how about)\b") and len(question.words) <= 3
-    goes_on |= question.has_match(r"^\s*why\b") and not question.words  # `why is it slow` has its own subject
-    if not earlier_turns or not goes_on or question.components or question.faults:
+    if not _is_follow_up(question) or not earlier_turns:
         return request
-    return replace(
-        request, question=parse_question(f"{earlier_turns[-1].question} {question.text}", request.cluster_view)
-    )
+
+    combined_text = f"{earlier_turns[-1].question} {question.text}"
+    return replace(request, question=parse_question(combined_text, request.cluster_view))
+
+
+def _is_follow_up(question: Question) -> bool:
+    if question.components or question.faults:
+        return False
+    if question.has_match(r"^\s*(and|but|so|then|what about|how about)\b"):
+        return len(question.words) <= MAX_FOLLOW_UP_WORDS
+    return question.has_match(r"^\s*why\b") and not question.words  # `why is it slow` has its own subject

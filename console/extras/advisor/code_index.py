@@ -30,29 +30,37 @@ class Description(Struct, frozen=True):
 @cache
 def list_modules() -> tuple[Description, ...]:
     """Return all modules that have a docstring."""
-    return tuple(
-        Description(f"console/{path.relative_to(PACKAGE_ROOT).as_posix()}", _select_text(path.name, docstring[1]))
-        for path in sorted(PACKAGE_ROOT.rglob("*.py"))
-        if (docstring := _MODULE_DOCSTRING.match(path.read_text(encoding="utf-8"))) is not None
-    )
+    modules = []
+    for path in sorted(PACKAGE_ROOT.rglob("*.py")):
+        docstring = _MODULE_DOCSTRING.match(path.read_text(encoding="utf-8"))
+        if docstring is not None:
+            location = f"console/{path.relative_to(PACKAGE_ROOT).as_posix()}"
+            modules.append(Description(location, _select_text(path.name, docstring[1])))
+    return tuple(modules)
 
 
 def find_modules(words: Sequence[str]) -> list[Description]:
     """Return the best matching modules, best first."""
     modules = list_modules()
-    stems = {
-        stem: log(1 + len(modules) / (1 + sum(_has_stem(f"{m.where} {m.text}", stem) for m in modules)))
-        for stem in map(_strip_ending, words)
-    }
-    scores = {module: _score_module(module, stems) for module in modules}
-    best = sorted(scores, key=lambda module: -scores[module])[:MAX_MODULES]
-    return [module for module in best if scores[module] >= MIN_RELATIVE_SCORE * scores[best[0]] > 0]
+    stem_weights = {}
+    for stem in map(_strip_ending, words):
+        module_count = sum(_has_stem(f"{module.where} {module.text}", stem) for module in modules)
+        stem_weights[stem] = log(1 + len(modules) / (1 + module_count))  # inverse document frequency
+
+    scores = {module: _score_module(module, stem_weights) for module in modules}
+    best_score = max(scores.values(), default=0.0)
+    if best_score <= 0:
+        return []
+    top_modules = sorted(scores, key=lambda module: -scores[module])[:MAX_MODULES]
+    return [module for module in top_modules if scores[module] >= MIN_RELATIVE_SCORE * best_score]
 
 
 def measure_coverage(description: Description, words: Sequence[str]) -> float:
     """Return the weighted fraction of `words` found in a description. Words that are rare in the manual weigh more."""
     stems = _weigh_stems(tuple(words))
-    return _sum_weights(f"{description.where} {description.text}", stems) / sum(stems.values()) if stems else 0.0
+    if not stems:
+        return 0.0
+    return _sum_weights(f"{description.where} {description.text}", stems) / sum(stems.values())
 
 
 @cache

@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct, to_builtins
@@ -48,6 +49,9 @@ from .prompts import DEFAULT_MODE, load_modes, translate_question
 from .service import build_offline_advisor
 from .topic_choice import describe_unknown_command
 
+if TYPE_CHECKING:
+    from console.session.live import Session
+
 LOAD_TIMEOUT_S = 4.0  # a rate needs two client reports
 SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which are 5 s apart
 MIN_COLUMNS = 40
@@ -69,7 +73,7 @@ class AskRequest(Struct, frozen=True):
 @click.option("--modes", "list_modes", is_flag=True, help="List the available answer modes.")
 @click.option("--ticket", metavar="T3", default="", help="Continue the conversation about this ticket.")
 @click.option(
-    "--record", "to", metavar="FILE", type=click.Path(path_type=Path), help=("Append the model's answer to FILE.")
+    "--record", "to", metavar="FILE", type=click.Path(path_type=Path), help="Append the model's answer to FILE."
 )
 @click.option("--recorded", metavar="FILE", help="Answer offline from a file written by --record.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
@@ -108,15 +112,17 @@ def ask(
         raise CommandError(
             f"{words[0]} is not a question; use `chaos-console {_SHELL_COMMANDS[words[0]]}`", ExitCode.USAGE
         )
+
     mode, question = translate_question(mode, " ".join(words))
-    if not mode and (unknown := describe_unknown_command(question, _SHELL_COMMANDS)):
-        raise CommandError(unknown, ExitCode.USAGE)
+    if not mode and (problem := describe_unknown_command(question, _SHELL_COMMANDS)):
+        raise CommandError(problem, ExitCode.USAGE)
+
     options = build_options(cluster_args, read_only=True, record=False)
     if recorded is not None:
         options.settings.advisor.recorded = recorded
-    answer = run_async(
-        _stream_answer(options, AskRequest(question, mode, ticket), (lambda _: None) if as_json else _write_piece)
-    )
+    write: Callable[[str], None] = _discard_piece if as_json else _write_piece
+    answer = run_async(_stream_answer(options, AskRequest(question, mode, ticket), write))
+
     if answer.status is DiagnosisStatus.FAILED:
         raise CommandError(answer.error, ExitCode.NOT_RUN if answer.text else ExitCode.USAGE)
     if to is not None:
@@ -142,14 +148,18 @@ def _print_modes(as_json: bool) -> int:
 
 async def _stream_answer(options: Options, request: AskRequest, write: Callable[[str], None]) -> Advice:
     """Stream the answer's text to `write` as it arrives, and return the finished answer."""
-    material = await _read_standard_input(request.mode) if request.question.split()[:1] == ["-"] else None
-    question = request.question.strip().removeprefix("-").strip() if material is not None else request.question
+    question = request.question
+    material = None
+    if question.split()[:1] == ["-"]:
+        material = await _read_standard_input(request.mode)
+        question = question.strip().removeprefix("-").strip()
+
     written_text = ""
     async with (
         _open_advisor(options, question, request.mode) as advisor,
-        aclosing(advisor.ask(question, request.mode, request.ticket, material)) as growing,
+        aclosing(advisor.ask(question, request.mode, request.ticket, material)) as stream,
     ):
-        async for answer in growing:
+        async for answer in stream:
             is_by_rules = answer.author == RULES_AUTHOR and answer.mode == DEFAULT_MODE
             text = wrap_sections(answer.text, _measure_columns()) if is_by_rules else answer.text
             if text.startswith(written_text):  # the final text is shorter if proposed commands were removed
@@ -171,33 +181,37 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
 
     Raises `CommandError` if an explicitly named cluster or the database is unavailable.
     """
-    reason = ""
-    cluster_named = options.sim is not None or options.project or options.pd or options.address
+    offline_reason = ""
+    is_cluster_named = options.sim is not None or any((options.project, options.pd, options.address))
     has_model = build_model_settings(options.settings.diagnose).is_available
-    if cluster_named or has_model or is_cluster_needed(question, mode):
+    if is_cluster_named or has_model or is_cluster_needed(question, mode):
         try:
             session = await start_session(options)
         except CommandError as failure:
-            if cluster_named:
+            if is_cluster_named:
                 raise
-            reason = failure.message
+            offline_reason = failure.message
         else:
             try:
-                await wait_until_observed(session)
-                await session.wait_until(lambda: _is_state_known(session.view()), LOAD_TIMEOUT_S)
-                if re.search(PERCENTILE_WORDS, question, re.IGNORECASE):
-                    await session.wait_until(
-                        lambda: bool(measure_stores_p99_ms(session.view().cluster)), SCRAPES_TIMEOUT_S
-                    )
+                await _wait_for_data(session, question)
                 yield session.advisor(from_shell=True)
             finally:
                 await session.close("the question is answered")
             return
+
     try:
         async with open_database(get_state_dir()) as db:
-            yield build_offline_advisor(db, options.settings, reason)
+            yield build_offline_advisor(db, options.settings, offline_reason)
     except StorageError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
+
+
+async def _wait_for_data(session: Session, question: str) -> None:
+    """Wait until the session has observed enough of the cluster to answer the question."""
+    await wait_until_observed(session)
+    await session.wait_until(lambda: _is_state_known(session.view()), LOAD_TIMEOUT_S)
+    if re.search(PERCENTILE_WORDS, question, re.IGNORECASE):
+        await session.wait_until(lambda: bool(measure_stores_p99_ms(session.view().cluster)), SCRAPES_TIMEOUT_S)
 
 
 def _is_state_known(view: View) -> bool:
@@ -207,6 +221,10 @@ def _is_state_known(view: View) -> bool:
 
 def _measure_columns() -> int:
     return max(MIN_COLUMNS, min(shutil.get_terminal_size().columns, MAX_COLUMNS))
+
+
+def _discard_piece(_: str) -> None:
+    pass
 
 
 def _write_piece(piece: str) -> None:
@@ -219,8 +237,9 @@ def _write_footer(answer: Advice) -> None:
     click.echo()
     if answer.proposals:
         click.echo("\nsuggested commands (enter in the console after `:`)")
-        for p in answer.proposals:
-            click.echo(f"  {p.line}{f'   {p.why}' if p.why else ''}")
+        for proposal in answer.proposals:
+            reason = f"   {proposal.why}" if proposal.why else ""
+            click.echo(f"  {proposal.line}{reason}")
     if answer.sources:
         sources = f"from {'; '.join(answer.sources)}"
         if len(sources) > _measure_columns():

@@ -53,16 +53,28 @@ class ChangeKind(Struct, frozen=True):
 def find_change_kind(wish: str) -> ChangeKind:
     """Classify a requested change by its nearest examples. The result has an empty name if none match."""
     index, kinds = load_change_kinds()
-    return next((kinds[m.topic] for m in index.rank_topics(wish)[:1] if m.score >= MIN_KIND_SCORE), ChangeKind(""))
+    matches = index.rank_topics(wish)
+    if matches and matches[0].score >= MIN_KIND_SCORE:
+        return kinds[matches[0].topic]
+    return ChangeKind("")
 
 
 @cache
 def load_change_kinds() -> tuple[ExampleIndex, dict[str, ChangeKind]]:
     """Load the example index and the change types by name."""
     data = toml_text.decode_toml(KINDS_FILE.read_bytes(), caps.SETTINGS_FILE)
-    examples = [Example(text, name) for name, kind in data["kinds"].items() for text in kind["examples"]]
-    index = ExampleIndex(examples, {w: (group,) for group, words in data["word_groups"].items() for w in words.split()})
-    return index, {name: ChangeKind(name, kind.get("without_code", "")) for name, kind in data["kinds"].items()}
+
+    examples = []
+    kinds = {}
+    for name, table in data["kinds"].items():
+        examples += [Example(text, name) for text in table["examples"]]
+        kinds[name] = ChangeKind(name, table.get("without_code", ""))
+
+    groups_by_word: dict[str, tuple[str, ...]] = {}
+    for group, words in data["word_groups"].items():
+        for word in words.split():
+            groups_by_word[word] = (group,)
+    return ExampleIndex(examples, groups_by_word), kinds
 
 
 def describe_design(request: AdviceRequest) -> list[Fact]:
@@ -70,11 +82,12 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
     kind = find_change_kind(request.question.text)
     words = _list_subject_words(request)
     if kind.name == CLUSTER_KIND:
-        present = describe_redundancy(request) if request.cluster_view is not None else []
-        return [Fact(CLUSTER_DESIGN, "quorum rules"), *present]
+        redundancy = describe_redundancy(request) if request.cluster_view is not None else []
+        return [Fact(CLUSTER_DESIGN, "quorum rules"), *redundancy]
     if steps := _read_steps(kind):
         section = Fact(f"**{kind.name}**\n\n{steps}", f"{EXTENDING_PAGE}: {kind.name}")
         return [section, *_describe_dependencies(_list_named_packages(steps)[:MAX_PACKAGES])]
+
     packages = _find_packages(words)
     facts = [
         *_quote_section(words),
@@ -83,16 +96,23 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
     ]
     if packages and not kind.name:
         facts.insert(0, Fact("No rule covers this change. These packages match by keyword only:", ARCHITECTURE_PAGE))
+    if facts:
+        return facts
+
     head = "No package matches. " if words else ""
     rows = "\n".join(f"- {row.text}" for row in _load_packages().values())
-    return facts or [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
+    return [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
 
 
 def describe_options(request: AdviceRequest) -> list[Fact]:
     """Compare the options with and without code for a known type of change."""
     kind = find_change_kind(request.question.text)
-    if not kind.without_code or not (packages := _list_named_packages(_read_steps(kind))):
+    if not kind.without_code:
         return []
+    packages = _list_named_packages(_read_steps(kind))
+    if not packages:
+        return []
+
     with_code = f"the steps above, in {pluralize(len(packages), 'package')} ({', '.join(packages)})"
     return [Fact(f"- Without code: {kind.without_code}\n- With code: {with_code}.", f"{EXTENDING_PAGE}: {kind.name}")]
 
@@ -103,22 +123,19 @@ def _read_steps(kind: ChangeKind) -> str:
 
 def _list_named_packages(text: str) -> list[str]:
     """Return the packages whose files the text mentions, most frequent first."""
-    return [
-        package
-        for package, _ in Counter(re.findall(r"`console/((?:extras/)?\w+)", text)).most_common()
-        if package in _load_packages()
-    ]
+    mentions = Counter(re.findall(r"`console/((?:extras/)?\w+)", text))
+    return [package for package, _ in mentions.most_common() if package in _load_packages()]
 
 
 def _describe_dependencies(packages: Sequence[str]) -> list[Fact]:
     """Describe each package's imports and dependents, based on the source code."""
     imports = _read_imports()
-    lines = [
-        f"- `{package}` uses {', '.join(sorted(imports[package])) or 'no other package'}. "
-        "A change to its interface affects "
-        f"{', '.join(user for user, targets in imports.items() if package in targets) or 'no other package'}."
-        for package in packages
-    ]
+    lines = []
+    for package in packages:
+        dependents = [other for other, imported in imports.items() if package in imported]
+        dependencies_text = ", ".join(sorted(imports[package])) or "no other package"
+        dependents_text = ", ".join(dependents) or "no other package"
+        lines.append(f"- `{package}` uses {dependencies_text}. A change to its interface affects {dependents_text}.")
     return [Fact("\n".join(lines), "source code imports")] if lines else []
 
 
@@ -129,27 +146,35 @@ def _list_subject_words(request: AdviceRequest) -> list[str]:
 def _load_packages() -> dict[str, code_index.Description]:
     """Return each package's row from the table in docs/architecture.md."""
     rows = manual_pages.split_lines(manual_pages.load_pages().get(ARCHITECTURE_PAGE, ""))
-    packages = {match[1]: code_index.Description("", row) for row in rows if (match := _PACKAGE_ROW.match(row))}
-    return {package: row for package, row in packages.items() if package != "extras"}  # extras are listed separately
+    packages = {}
+    for row in rows:
+        match = _PACKAGE_ROW.match(row)
+        if match and match[1] != "extras":  # extras are listed separately
+            packages[match[1]] = code_index.Description("", row)
+    return packages
 
 
 def _find_packages(words: Sequence[str]) -> list[str]:
     """Return the packages whose descriptions and modules best match the words."""
-    scores = {
-        package: code_index.measure_coverage(row, words)
-        + sum(code_index.measure_coverage(module, words) for module in _find_modules(package, words)) / MAX_MODULES
-        for package, row in _load_packages().items()
-    }
+    scores = {}
+    for package, row in _load_packages().items():
+        row_coverage = code_index.measure_coverage(row, words)
+        module_coverage = sum(code_index.measure_coverage(module, words) for module in _find_modules(package, words))
+        scores[package] = row_coverage + module_coverage / MAX_MODULES
+
     best = sorted(scores, key=lambda package: -scores[package])[:MAX_PACKAGES]
     return [package for package in best if scores[package] > code_index.MIN_RELATIVE_SCORE * scores[best[0]]]
 
 
 def _find_modules(package: str, words: Sequence[str]) -> list[code_index.Description]:
-    modules = (
-        m for m in code_index.list_modules() if m.where.startswith(f"console/{package}/") and "__init__" not in m.where
-    )
-    coverages = {module: code_index.measure_coverage(module, words) for module in modules}
-    return sorted((m for m in coverages if coverages[m]), key=lambda m: -coverages[m])[:MAX_MODULES]
+    """Return the package's modules that match the words, best first."""
+    coverages = {}
+    for module in code_index.list_modules():
+        if module.where.startswith(f"console/{package}/") and "__init__" not in module.where:
+            coverages[module] = code_index.measure_coverage(module, words)
+
+    matching_modules = [module for module, coverage in coverages.items() if coverage]
+    return sorted(matching_modules, key=lambda module: -coverages[module])[:MAX_MODULES]
 
 
 def _describe_package(package: str, words: Sequence[str]) -> Fact:
@@ -163,7 +188,9 @@ def _read_imports() -> dict[str, set[str]]:
     imports = {}
     for package in _load_packages():
         files = [*PACKAGE_FOLDER.glob(f"{package}/**/*.py"), *PACKAGE_FOLDER.glob(f"{package}.py")]
-        names = {name for f in files for name in _PACKAGE_IMPORT.findall(f.read_text(encoding="utf-8"))}
+        names = set[str]()
+        for file in files:
+            names.update(_PACKAGE_IMPORT.findall(file.read_text(encoding="utf-8")))
         imports[package] = {name.replace(".", "/") for name in names} - {package, "extras"}
     return imports
 
@@ -171,7 +198,12 @@ def _read_imports() -> dict[str, set[str]]:
 def _normalize_words(text: str) -> str:
     """Normalize text to lowercase singular words without punctuation."""
     words = re.findall(r"\w+", text.lower().replace("'", ""))
-    return " ".join(w[:-1] if len(w) > 3 and w.endswith("s") and not w.endswith("ss") else w for w in words)
+    return " ".join(map(_singularize, words))
+
+
+def _singularize(word: str) -> str:
+    is_plural = len(word) > 3 and word.endswith("s") and not word.endswith("ss")
+    return word.removesuffix("s") if is_plural else word
 
 
 def _quote_section(words: Sequence[str]) -> list[Fact]:

@@ -24,6 +24,7 @@ from .manual_pages import read_whole_sections
 from .wording import IDLE_WORDS, load_word_groups
 
 Label = tuple[str, str]  # (topic, detail)
+_Neighbor = tuple[float, int]  # (similarity, example index); a plain tuple, because ranking creates thousands
 UNSEEN_COUNT = 0.02  # additive smoothing, so that a missing feature does not rule out a label
 LIKELIHOOD_POWER = 0.3  # weight of the naive Bayes term; 0 uses only the nearest examples
 EXAMPLE_FOLDER = Path(__file__).parent / "examples"
@@ -64,7 +65,8 @@ class FeatureCounts:
             without: The index of an example to exclude for leave-one-out testing, or -1.
         """
         own_label = self._labels[without] if without >= 0 else None
-        known_features = [f for f in features if self._overall[f] > (own_label is not None)]
+        excluded_count = 0 if own_label is None else 1  # the excluded example has each feature once
+        known_features = [f for f in features if self._overall[f] > excluded_count]
         factors = {label: self._weigh_label(label, known_features, left_out=label == own_label) for label in scores}
         ranked_labels = sorted(scores, key=lambda label: (-scores[label] * factors[label], label))
         return [(label, scores[label] * factors[label] / factors[ranked_labels[0]]) for label in ranked_labels]
@@ -76,8 +78,9 @@ class FeatureCounts:
     def _weigh_label(self, label: Label, features: Sequence[str], *, left_out: bool) -> float:
         counts = self._by_label[label]
         total = self._totals[label]
-        logs = (log((max(0, counts[f] - left_out) + UNSEEN_COUNT) / total) for f in features)
-        return exp(LIKELIHOOD_POWER * fsum(logs) / max(1, len(features)))
+        excluded_count = 1 if left_out else 0
+        log_likelihoods = (log((max(0, counts[f] - excluded_count) + UNSEEN_COUNT) / total) for f in features)
+        return exp(LIKELIHOOD_POWER * fsum(log_likelihoods) / max(1, len(features)))
 
 
 class Example(Struct, frozen=True):
@@ -90,7 +93,8 @@ class Example(Struct, frozen=True):
     @property
     def answer(self) -> tuple[str, str]:
         """The classification label: the topic, plus the section for the manual topic."""
-        return self.topic, self.detail if self.topic == MANUAL_TOPIC else ""
+        section = self.detail if self.topic == MANUAL_TOPIC else ""
+        return self.topic, section
 
 
 class Match(Struct, frozen=True):
@@ -108,16 +112,21 @@ class ExampleIndex:
     def __init__(self, examples: Sequence[Example], groups_by_word: dict[str, tuple[str, ...]]) -> None:
         self.examples = examples
         self._groups = groups_by_word
-        self._vocabulary = {w for e in examples for w in split_words(e.text)} | groups_by_word.keys()
+        self._vocabulary = set(groups_by_word)
+        for example in examples:
+            self._vocabulary.update(split_words(example.text))
+
         features = [self._list_features(e.text) for e in examples]
         self._weights = _weigh_features(features, [e.answer for e in examples])
         self._answer_counts = FeatureCounts(features, [e.answer for e in examples])
         self._detail_counts = FeatureCounts(features, [(e.topic, e.detail) for e in examples])
         self._unknown_weight = max(self._weights.values(), default=1.0)
-        self._found_in = defaultdict[str, list[tuple[int, float]]](list)
-        for number, example_features in enumerate(features):
-            for feature, share in self._normalize(example_features).items():
-                self._found_in[feature].append((number, share))
+
+        # The inverted index: each feature's examples, as (example index, feature weight in that example).
+        self._postings = defaultdict[str, list[tuple[int, float]]](list)
+        for index, example_features in enumerate(features):
+            for feature, weight in self._normalize(example_features).items():
+                self._postings[feature].append((index, weight))
 
     def rank_topics(self, text: str, without: int = -1) -> list[Match]:
         """Return the topics that share any feature with the question, most similar first.
@@ -125,41 +134,41 @@ class ExampleIndex:
         Args:
             without: The index of an example to exclude.
         """
-        similarities = defaultdict[int, float](float)
         features = self._list_features(text)
-        for feature, share in self._normalize(features).items():
-            for number, other_weight in self._found_in.get(feature, ()):
-                similarities[number] += share * other_weight
+        similarities = defaultdict[int, float](float)  # cosine similarity by example index
+        for feature, weight in self._normalize(features).items():
+            for index, example_weight in self._postings.get(feature, ()):
+                similarities[index] += weight * example_weight
         similarities.pop(without, None)
-        by_answer = defaultdict[tuple[str, str], list[tuple[float, int]]](list)
-        for number, similarity in similarities.items():
-            by_answer[self.examples[number].answer].append((similarity, number))
-        scores = {answer: _sum_nearest([s for s, _ in scores]) for answer, scores in by_answer.items()}
-        return [
-            Match(
-                answer[0],
-                self._rank_details(by_answer[answer], features, without),
-                score,
-                self.examples[max(by_answer[answer])[1]].text,
-            )
-            for answer, score in self._answer_counts.reweigh_scores(scores, features, without)
-        ]
 
-    def _rank_details(
-        self, scored_examples: Sequence[tuple[float, int]], features: set[str], without: int
-    ) -> tuple[str, ...]:
-        """Rank a topic's subtopics, given its examples as (similarity, index) pairs."""
-        by_detail = defaultdict[tuple[str, str], list[float]](list)
-        for similarity, number in scored_examples:
-            by_detail[self.examples[number].topic, self.examples[number].detail].append(similarity)
-        scores = {label: _sum_nearest(similarities) for label, similarities in by_detail.items()}
+        neighbors_by_label = defaultdict[Label, list[_Neighbor]](list)
+        for index, similarity in similarities.items():
+            neighbors_by_label[self.examples[index].answer].append((similarity, index))
+        scores = {label: _sum_nearest(neighbors) for label, neighbors in neighbors_by_label.items()}
+
+        matches = []
+        for label, score in self._answer_counts.reweigh_scores(scores, features, without):
+            topic, _ = label
+            neighbors = neighbors_by_label[label]
+            _, nearest_index = max(neighbors)
+            nearest = self.examples[nearest_index]
+            matches.append(Match(topic, self._rank_details(neighbors, features, without), score, nearest.text))
+        return matches
+
+    def _rank_details(self, neighbors: Sequence[_Neighbor], features: set[str], without: int) -> tuple[str, ...]:
+        """Rank the subtopics of one topic's neighbors, best first."""
+        neighbors_by_label = defaultdict[Label, list[_Neighbor]](list)
+        for similarity, index in neighbors:
+            example = self.examples[index]
+            neighbors_by_label[example.topic, example.detail].append((similarity, index))
+        scores = {label: _sum_nearest(group) for label, group in neighbors_by_label.items()}
         return tuple(detail for (_, detail), _ in self._detail_counts.reweigh_scores(scores, features, without))
 
     def find_strange_words(self, text: str) -> tuple[list[str], float]:
         """Return the question's unknown words, and their fraction of all its words. Stop words are ignored."""
         words = [w for w in split_words(text) if len(w) > 1 and w not in IDLE_WORDS]
-        strange = [w for w in words if self._correct_spelling(w) not in self._vocabulary]
-        return strange, len(strange) / max(1, len(words))
+        unknown_words = [w for w in words if self._correct_spelling(w) not in self._vocabulary]
+        return unknown_words, len(unknown_words) / max(1, len(words))
 
     def find_unexplained_words(self, text: str, match: Match) -> list[str]:
         """Return the question's words that appear in none of the matched topic's examples, even as a synonym."""
@@ -177,38 +186,53 @@ class ExampleIndex:
 
         Each group is also paired with the first word, which distinguishes a question from a request.
         """
-        words = [self._correct_spelling(w) for w in split_words(text)]
-        groups = sorted({g for w in words for g in self._groups.get(w, ())})
-        pairs = [*pairwise(words), *combinations(groups, 2), *((f"^{w}", g) for w in words[:1] for g in groups)]
-        return {
-            *words,
-            *(f"={g}" for g in groups),
-            *(f"={first_word}={second_word}" for first_word, second_word in pairs),
-        }
+        words = [self._correct_spelling(word) for word in split_words(text)]
+        group_names = set[str]()
+        for word in words:
+            group_names.update(self._groups.get(word, ()))
+        groups = sorted(group_names)
+
+        pairs = [*pairwise(words), *combinations(groups, 2)]
+        if words:
+            pairs += [(f"^{words[0]}", group) for group in groups]
+
+        # A leading `=` marks every feature that is not a plain word.
+        return {*words, *(f"={group}" for group in groups), *(f"={first}={second}" for first, second in pairs)}
 
     def _correct_spelling(self, word: str) -> str:
+        """Return the known word that this is an inflection or misspelling of, or else the word itself."""
         if word in self._vocabulary or len(word) < MIN_SPELLED_LENGTH:
             return word
-        stems = [word.removesuffix(e) + end for e in _ENDINGS if word.endswith(e) for end in ("", "e")]
-        if stem := next((s for s in stems if s in self._vocabulary), ""):
-            return stem
+
+        for ending in _ENDINGS:
+            if word.endswith(ending):
+                stem = word.removesuffix(ending)
+                for candidate in (stem, f"{stem}e"):
+                    if candidate in self._vocabulary:
+                        return candidate
+
         letters = sorted(word)
-        if swapped_word := min(
-            (w for w in self._vocabulary if len(w) == len(word) and sorted(w) == letters), default=""
-        ):
-            return swapped_word
-        near_words = [w for w in self._vocabulary if w[0] == word[0] and abs(len(w) - len(word)) <= 2]
-        return next(iter(get_close_matches(word, near_words, 1, MIN_SPELLING_SIMILARITY)), word)
+        anagrams = [known for known in self._vocabulary if len(known) == len(word) and sorted(known) == letters]
+        if anagrams:
+            return min(anagrams)
+
+        candidates = [known for known in self._vocabulary if known[0] == word[0] and abs(len(known) - len(word)) <= 2]
+        close_matches = get_close_matches(word, candidates, 1, MIN_SPELLING_SIMILARITY)
+        return close_matches[0] if close_matches else word
 
     def _normalize(self, features: Iterable[str]) -> dict[str, float]:
         """Return the feature weights as a unit vector. Unknown words get the maximum weight."""
-        weights = {f: self._weights.get(f, 0.0 if f.startswith("=") else self._unknown_weight) for f in features}
+        weights = {}
+        for feature in features:
+            default = 0.0 if feature.startswith("=") else self._unknown_weight
+            weights[feature] = self._weights.get(feature, default)
         length = sqrt(sum(w * w for w in weights.values())) or 1.0
         return {f: w / length for f, w in weights.items()}
 
 
-def _sum_nearest(similarities: Iterable[float]) -> float:
-    nearest, *others = sorted(similarities, reverse=True)[:MAX_NEIGHBOURS]
+def _sum_nearest(neighbors: Iterable[_Neighbor]) -> float:
+    similarities = sorted([similarity for similarity, _ in neighbors], reverse=True)
+    nearest, *others = similarities[:MAX_NEIGHBOURS]
     return NEAREST_WEIGHT * nearest + sum(others)
 
 
@@ -225,15 +249,16 @@ def _weigh_features(features: Sequence[set[str]], answers: Sequence[tuple[str, s
     for example_features, answer in zip(features, answers, strict=True):
         for feature in example_features:
             counts_by_feature[feature][answer] += 1
+
     weights = {}
     for feature, counts in counts_by_feature.items():
-        shares = [n / sizes[a] + CHANCE_SHARE for a, n in counts.items()]
-        absent = len(sizes) - len(counts)
-        total_share = sum(shares) + absent * CHANCE_SHARE
-        remaining_share = CHANCE_SHARE
-        entropy = -sum(s * log(s / total_share) for s in shares) - absent * remaining_share * log(
-            remaining_share / total_share
-        )
+        # Each label's share is the fraction of its examples with the feature, or `CHANCE_SHARE` if none has it.
+        shares = [count / sizes[answer] + CHANCE_SHARE for answer, count in counts.items()]
+        absent_count = len(sizes) - len(counts)
+        total_share = sum(shares) + absent_count * CHANCE_SHARE
+        present_entropy = -sum(share * log(share / total_share) for share in shares)
+        absent_entropy = -absent_count * CHANCE_SHARE * log(CHANCE_SHARE / total_share)
+        entropy = present_entropy + absent_entropy
         weights[feature] = log(len(sizes)) - entropy / total_share
     return weights
 
@@ -249,7 +274,8 @@ def _read_examples() -> Iterable[Example]:
     for path in sorted(EXAMPLE_FOLDER.glob("*.toml")):
         for topic, topic_examples in _read_table(path).items():
             details = topic_examples if isinstance(topic_examples, dict) else {"": topic_examples}
-            yield from (Example(text, topic, detail) for detail, texts in details.items() for text in texts)
+            for detail, texts in details.items():
+                yield from (Example(text, topic, detail) for text in texts)
     yield from (Example(heading, MANUAL_TOPIC, heading) for heading in read_whole_sections(QUESTIONS_PAGE))
 
 
@@ -258,7 +284,7 @@ def _read_groups() -> dict[str, tuple[str, ...]]:
     for group, words in load_word_groups().items():
         for word in words:
             groups[word].append(group)
-    return {word: tuple(group_words) for word, group_words in groups.items()}
+    return {word: tuple(names) for word, names in groups.items()}
 
 
 def _read_table(path: Path) -> dict[str, Any]:

@@ -33,20 +33,20 @@ _DURATION_PATTERN = re.compile(r"(?i)\bfor (\d{1,4}) ?(s|secs?|seconds?|m|mins?|
 
 def describe_faults(request: AdviceRequest) -> list[Fact]:
     """Describe up to two named fault types. If there are two, first explain how to distinguish them."""
-    named_kinds = [k for k in request.question.faults if k in FAULTS]
-    apart = _compare_faults(named_kinds[0], named_kinds[1]) if len(named_kinds) > 1 else []
-    return [*apart, *(_describe_fault(FAULTS[k], request) for k in named_kinds[:2])]
+    named_kinds = [kind for kind in request.question.faults if kind in FAULTS][:2]
+    comparison = _compare_faults(*named_kinds) if len(named_kinds) == 2 else []
+    return [*comparison, *(_describe_fault(FAULTS[kind], request) for kind in named_kinds)]
 
 
 def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
     # A fault that is usually undetectable shares another fault type's diagnosis, but not its remediation.
     advice = None if is_usually_invisible(spec.kind) else load_signatures().get(find_answer_word(spec.kind))
-    repair = (
-        f"\n\nRemediation: {advice.adapt_to(TYPICAL_CLUES).action.format(c='the target')}" if advice is not None else ""
-    )
-    felt = _find_client_effect(spec.kind, request)
-    clients = f" Client impact: {felt}." if felt else ""
-    text = f"**{spec.kind}**: {spec.title}. {spec.help} Symptoms: {spec.signature}.{clients}{repair}"
+    text = f"**{spec.kind}**: {spec.title}. {spec.help} Symptoms: {spec.signature}."
+    if client_impact := _find_client_effect(spec.kind, request):
+        text += f" Client impact: {client_impact}."
+    if advice is not None:
+        remediation = advice.adapt_to(TYPICAL_CLUES).action.format(c="the target")
+        text += f"\n\nRemediation: {remediation}"
     return Fact(text, f"docs/faults.md: {spec.kind}", propose_injection(spec, request))
 
 
@@ -63,8 +63,10 @@ def _asks_for_fault(request: AdviceRequest) -> bool:
     matches = request.question.has_match
     if matches(_OTHER_INTENT):
         return False
+    if matches(_INJECTION_VERB):
+        return True
     is_request = matches(_REQUEST) or matches(rf"^\W*{_DAMAGE}")
-    return matches(_INJECTION_VERB) or (is_request and matches(_DAMAGE) and matches(_CLUSTER_PART))
+    return is_request and matches(_DAMAGE) and matches(_CLUSTER_PART)
 
 
 def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[SuggestedAction, ...]:
@@ -73,25 +75,37 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[SuggestedAct
         return ()
     if request.cluster_view is None or request.cluster_view.read_only or request.sources.in_drill:
         return ()
-    fitting_components = [c for c in request.question.components if _can_inject(spec, c, request)]
-    if Role.PD in spec.targets and Role.STORE in spec.targets and request.question.has_match(_PD_AS_TARGET):
-        fitting_components.append("pd-follower" if request.question.has_match(r"\bfollower") else "pd-leader")
-    target = (
-        fitting_components[0] if fitting_components else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")
-    )
-    match = _DURATION_PATTERN.search(request.question.text)
-    seconds = PROPOSED_DURATION_S
-    if match:
-        unit_s = 60 if match[2].lower().startswith("m") else 1
-        seconds = int(match[1]) * unit_s
-    return (SuggestedAction(f"inject {spec.kind} {target} {seconds}", "shows a preview first; reverts automatically"),)
+
+    command = f"inject {spec.kind} {_choose_target(spec, request)} {_parse_duration_s(request.question.text)}"
+    return (SuggestedAction(command, "shows a preview first; reverts automatically"),)
+
+
+def _choose_target(spec: Fault, request: AdviceRequest) -> str:
+    """Return the component or PD role that the question names, or else the fault's default target."""
+    question = request.question
+    for name in question.components:
+        if _can_inject(spec, name, request):
+            return name
+    if Role.PD in spec.targets and Role.STORE in spec.targets and question.has_match(_PD_AS_TARGET):
+        return "pd-follower" if question.has_match(r"\bfollower") else "pd-leader"
+    if not spec.targets:
+        return "random"
+    return _DEFAULT_TARGETS[spec.targets[0]]
+
+
+def _parse_duration_s(text: str) -> int:
+    match = _DURATION_PATTERN.search(text)
+    if match is None:
+        return PROPOSED_DURATION_S
+    unit_s = 60 if match[2].lower().startswith("m") else 1
+    return int(match[1]) * unit_s
 
 
 def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
     cluster = request.view.cluster
-    is_pd = name in cluster.members
-    is_store = name in cluster.stores
-    return (is_pd and Role.PD in spec.targets) or (is_store and Role.STORE in spec.targets)
+    if name in cluster.members and Role.PD in spec.targets:
+        return True
+    return name in cluster.stores and Role.STORE in spec.targets
 
 
 def _compare_faults(first_kind: str, second_kind: str) -> list[Fact]:
@@ -101,9 +115,13 @@ def _compare_faults(first_kind: str, second_kind: str) -> list[Fact]:
         signature = load_signatures().get(find_answer_word(kind))
         if signature is not None:
             lines.append(f"- to confirm **{kind}**: {signature.confirm}")
-    for first, second in ((first_kind, second_kind), (second_kind, first_kind)):
-        texts = (text for s in _list_scenarios(first) for i, text in s.look_alikes.items() if _has_kind(i, second))
-        lines += [f"- with **{second}**: {text}" for text in texts]
+
+    for kind, other_kind in ((first_kind, second_kind), (second_kind, first_kind)):
+        for scenario in _list_scenarios(kind):
+            for look_alike_id, difference in scenario.look_alikes.items():
+                if _has_kind(look_alike_id, other_kind):
+                    lines.append(f"- with **{other_kind}**: {difference}")
+
     head = f"{first_kind} and {second_kind} look alike. How to distinguish them:"
     return [Fact("\n".join([head, "", *dict.fromkeys(lines)]), "signatures and failure scenarios")] if lines else []
 

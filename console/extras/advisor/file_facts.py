@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import stat
 from collections.abc import Mapping
 from contextlib import suppress
 from enum import StrEnum
@@ -38,6 +39,7 @@ MAX_CONTAINERS = 20  # maximum containers to inspect
 KNOWN_KINDS = "a diff, a Compose file, an experiment, settings, a post-mortem"
 _FORMAT_BY_SUFFIX = {".yml": "yaml", ".yaml": "yaml", ".json": "yaml", ".toml": "toml"}
 _FORMAT_START = re.compile(r"^(?:(?P<yaml>(?:services|method):)|(?P<toml>\[(?:safety|diagnose|observe|tls)\]))", re.M)
+_SETTINGS_TABLES = {"observe", "safety", "diagnose", "alerts", "tls", "map", "screen", "record", "advisor"}
 
 
 async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFile:
@@ -51,6 +53,7 @@ async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFil
         cap.check_size(len(raw))
         text = text_file.decode_text(raw, cap)
         return AttachedFile(name, strip_unprintable(text) if "\x1b[" in text else text)  # `git diff --color`
+
     log = LogStream(stream)
     summary = LogSummary()
     first_bytes = b""
@@ -58,9 +61,8 @@ async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFil
         summary.add_block(block)
         first_bytes += block[: MAX_BEGINNING_BYTES - len(first_bytes)]
         await asyncio.sleep(0)  # keep the UI responsive and allow cancellation
-    return AttachedFile(
-        name, first_bytes.decode(errors="replace"), summary.format(log.gaps) if first_bytes.strip() else ""
-    )
+    summary_text = summary.format(log.gaps) if first_bytes.strip() else ""
+    return AttachedFile(name, first_bytes.decode(errors="replace"), summary_text)
 
 
 class UnreadableFileError(ValueError):
@@ -75,14 +77,17 @@ def check_file(request: AdviceRequest) -> list[Fact]:
         return [Fact("The input is empty, so nothing was checked.", clean_line(request.material.name, 120))]
     name = clean_line(request.material.name, 120)
     try:
-        kind, found, checked = check_material(request.material)
+        kind, weaknesses, checked = check_material(request.material)
     except UnreadableFileError as error:
         return [Fact(f"Nothing was checked: {error}.", name)]
     if kind:
-        return [Fact(format_weaknesses(found, checked), f"{name}, checked as {kind}")]
-    unchecked_text = f"Nothing was checked: {checked} is not a supported type ({KNOWN_KINDS})."
-    summary = log_text.LogSummary.from_text(request.material.text)
-    return [Fact(f"{unchecked_text}\n\nRead as a log: {summary.format()}" if summary.is_log else unchecked_text, name)]
+        return [Fact(format_weaknesses(weaknesses, checked), f"{name}, checked as {kind}")]
+
+    text = f"Nothing was checked: {checked} is not a supported type ({KNOWN_KINDS})."
+    summary = LogSummary.from_text(request.material.text)
+    if summary.is_log:
+        text += f"\n\nRead as a log: {summary.format()}"
+    return [Fact(text, name)]
 
 
 def summarize_log_file(request: AdviceRequest) -> list[Fact]:
@@ -120,19 +125,24 @@ def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
     text = material.text
     if diff_file.is_diff(text):
         return FileKind.DIFF, [*diff_file.find_weaknesses(text), *diff_file.list_unread(text)], diff_file.CHECKED_POINTS
+
     documents = decode_material(material)
     data = documents[0] if documents else {}
     if any(map(compose_file.is_compose, documents)):
-        weaknesses = [w for document in documents for w in compose_file.find_weaknesses(document)]
+        weaknesses = []
+        for document in documents:
+            weaknesses += compose_file.find_weaknesses(document)
         return FileKind.COMPOSE, weaknesses, compose_file.CHECKED_POINTS
     if postmortem_text.is_postmortem(text):
         return FileKind.POSTMORTEM, postmortem_text.find_weaknesses(text), postmortem_text.CHECKED_POINTS
     if "method" in data or "steady-state-hypothesis" in data:
         return FileKind.EXPERIMENT, experiment_file.find_weaknesses(text, material.name), experiment_file.CHECKED_POINTS
-    if data.keys() & {"observe", "safety", "diagnose", "alerts", "tls", "map", "screen", "record", "advisor"}:
+    if data.keys() & _SETTINGS_TABLES:
         return FileKind.SETTINGS, settings_file.find_weaknesses(data), settings_file.CHECKED_POINTS
+
     kinds = ", ".join(dict.fromkeys(str(d["kind"]) for d in documents if "kind" in d))
-    return "", [], f"a Kubernetes object ({clean_line(kinds, 100)})" if kinds else "this file"
+    description = f"a Kubernetes object ({clean_line(kinds, 100)})" if kinds else "this file"
+    return "", [], description
 
 
 def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
@@ -141,27 +151,30 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
     Raises `UnreadableFileError` if the file name or content indicates one of these formats but parsing fails.
     """
     text = material.text
-    reasons = {}
+    errors_by_format = {}
     try:
         documents = yaml_text.decode_yaml_documents(text, caps.EXPERIMENT_FILE, as_compose=True)
         if mappings := [data for data, _ in documents if isinstance(data, Mapping)]:
             return mappings
     except ValueError as error:
-        line = f"line {error.line} " if isinstance(error, yaml_text.YamlError) else "it "
-        reasons["yaml"] = f"{line}cannot be read as YAML or JSON: {error}"
+        subject = f"line {error.line} " if isinstance(error, yaml_text.YamlError) else "it "
+        errors_by_format["yaml"] = f"{subject}cannot be read as YAML or JSON: {error}"
     with suppress(ValueError):  # tab-indented JSON is not valid YAML
         return [read_mapping(json_text.decode_json(text, caps.EXPERIMENT_FILE))]
     try:
         return [toml_text.decode_toml(text.encode(errors="replace"), caps.EXPERIMENT_FILE)]
     except ValueError as error:
-        reasons["toml"] = str(error)
+        errors_by_format["toml"] = str(error)
     if diff_file.is_diff(text):
         return []
-    promised_format = _FORMAT_BY_SUFFIX.get(Path(material.name).suffix.lower())
-    if promised_format is None and (start := _FORMAT_START.search(text)) and not postmortem_text.is_postmortem(text):
-        promised_format = start.lastgroup
-    if promised_format in reasons:
-        raise UnreadableFileError(clean_line(f"{material.name}: {reasons[promised_format]}", 400))
+
+    expected_format = _FORMAT_BY_SUFFIX.get(Path(material.name).suffix.lower())
+    if expected_format is None:
+        marker = _FORMAT_START.search(text)
+        if marker and not postmortem_text.is_postmortem(text):  # a post-mortem may quote a config file
+            expected_format = marker.lastgroup
+    if expected_format in errors_by_format:
+        raise UnreadableFileError(clean_line(f"{material.name}: {errors_by_format[expected_format]}", 400))
     return []
 
 
@@ -170,26 +183,28 @@ async def describe_exposure(request: AdviceRequest) -> list[Fact]:
     if request.cluster_view is None or request.sources.read_details is None:
         return []
     lines = []
-    read = 0
+    inspected_count = 0
     for name in sorted(request.view.cluster.instances)[:MAX_CONTAINERS]:
         rows = dict((await request.sources.read_details(name)).inspected)
         if rows:
-            read += 1
+            inspected_count += 1
         ports = rows.get("ports", "")
         if "0.0.0.0:" in ports or "[::]:" in ports or ":::" in ports:
             lines.append(f"- **{name}** listens on all interfaces: {ports}")
         if "production" in rows.get("labels", ""):
             lines.append(f"- **{name}** is labeled production")
-    none = "All published ports are bound to loopback, and nothing is labeled production."
-    return [Fact("\n".join(lines) or none, "live state: ports and labels")] if read else []
+
+    if not inspected_count:
+        return []
+    text = "\n".join(lines) or "All published ports are bound to loopback, and nothing is labeled production."
+    return [Fact(text, "live state: ports and labels")]
 
 
 def check_compose_file(request: AdviceRequest) -> list[Fact]:
     """Check the attached file, or else the running project's Compose files if they are available locally."""
     if request.material is not None:
         return check_file(request)
-    instances = request.cluster_view.cluster.instances.values() if request.cluster_view is not None else ()
-    paths = next((c.labels[CONFIG_FILES_LABEL] for c in instances if c.labels.get(CONFIG_FILES_LABEL)), "")
+    paths = _find_compose_paths(request)
     if not paths:
         return [Fact("The cluster's Compose file is unknown; specify one.", "labels")]
     facts = []
@@ -203,17 +218,27 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
     return facts
 
 
+def _find_compose_paths(request: AdviceRequest) -> str:
+    """Return the comma-separated Compose file paths from the container labels, or an empty string."""
+    if request.cluster_view is None:
+        return ""
+    for instance in request.cluster_view.cluster.instances.values():
+        if paths := instance.labels.get(CONFIG_FILES_LABEL):
+            return paths
+    return ""
+
+
 def check_own_settings(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - independent of the question
     """Check the console's config file and its permissions."""
     path = get_config_path()
     try:
         data = toml_text.decode_toml(path.read_bytes()[: caps.SETTINGS_FILE.most_bytes], caps.SETTINGS_FILE)
-        readable = path.stat().st_mode & 0o077
+        shared_permissions = path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
     except FileNotFoundError:
         return [Fact("There is no config file, so the defaults apply: one target at a time.", str(path))]
     except (OSError, ValueError) as error:
         return [Fact(f"Failed to read the config file: {error}.", str(path))]
     weaknesses = settings_file.find_weaknesses(data)
-    if readable and any(w.gravity == "critical" for w in weaknesses):
+    if shared_permissions and any(w.gravity == "critical" for w in weaknesses):
         weaknesses.append(Weakness("critical", str(path), "readable by other users on this host", "`chmod 600`."))
     return [Fact(format_weaknesses(weaknesses, settings_file.CHECKED_POINTS), f"checks of {path}")]

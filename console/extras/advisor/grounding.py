@@ -36,6 +36,8 @@ _COMPONENT_PATTERN = re.compile(r"\b(?:tikv|pd|store|ycsb)[-_]?\d+\b", re.IGNORE
 _TICKET_PATTERN = re.compile(r"\bT\d+\b")
 _NUMBER_PATTERN = re.compile(r"(?<![\w.])\d[\d,]*(?:\.\d+)?")
 _SMALL_COUNT = 10  # small counts are always allowed, as in "two of three"
+_ABSOLUTE_TOLERANCE = 0.51  # allows rounding to a whole number
+_RELATIVE_TOLERANCE = 0.01
 
 
 def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[SuggestedAction, ...], int]:
@@ -49,28 +51,34 @@ def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[Suggeste
 
 def is_possible(line: str, view: View | None) -> bool:
     """Return whether the command and its arguments exist. The guard decides later whether it is allowed."""
-    verb, *rest = line.split() or [""]
+    verb, *arguments = line.split() or [""]
     if verb not in PROPOSABLE_COMMANDS:
         return False
     if not PROPOSABLE_COMMANDS[verb]:
-        return not rest
-    names = _list_components(view)
+        return not arguments
+
+    components = _list_components(view)
     if verb == "inject":
-        target = rest[1] if len(rest) > 1 else ""
-        return (
-            len(rest) > 1
-            and rest[0] in FAULTS
-            and (target in names or target in ROLES_BY_SELECTOR or is_open_selector(target))
-        )
+        if len(arguments) < 2 or arguments[0] not in FAULTS:
+            return False
+        target = arguments[1]
+        return target in components or target in ROLES_BY_SELECTOR or is_open_selector(target)
     if verb == "details":
-        return len(rest) == 1 and rest[0] in names
+        return len(arguments) == 1 and arguments[0] in components
     if verb == "revert":
-        return (
-            len(rest) == 1
-            and view is not None
-            and any(rest[0] in (i.id, *(t.service for t in i.targets)) for i in view.active)
-        )
-    return bool(rest)
+        return len(arguments) == 1 and arguments[0] in _list_revertible(view)
+    return bool(arguments)
+
+
+def _list_revertible(view: View | None) -> set[str]:
+    """Return the IDs and targets of the active injections."""
+    if view is None:
+        return set()
+    names = set()
+    for injection in view.active:
+        names.add(injection.id)
+        names.update(target.service for target in injection.targets)
+    return names
 
 
 def _list_components(view: View | None) -> set[str]:
@@ -79,10 +87,10 @@ def _list_components(view: View | None) -> set[str]:
 
 def remove_duplicates(proposals: Iterable[SuggestedAction]) -> tuple[SuggestedAction, ...]:
     """Deduplicate the suggested commands and keep at most `MAX_PROPOSALS`."""
-    first: dict[str, SuggestedAction] = {}
+    first_by_line: dict[str, SuggestedAction] = {}
     for proposal in proposals:
-        first.setdefault(proposal.line, proposal)
-    return tuple(first.values())[:MAX_PROPOSALS]
+        first_by_line.setdefault(proposal.line, proposal)
+    return tuple(first_by_line.values())[:MAX_PROPOSALS]
 
 
 def find_citations(text: str) -> list[str]:
@@ -92,24 +100,29 @@ def find_citations(text: str) -> list[str]:
 
 def find_invented(text: str, known_text: str, view: View | None) -> list[str]:
     """Return the components, tickets and numbers in an answer that do not appear in `known_text`."""
-    names = set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.instances}
-    lowered_text = known_text.lower()
-    bare = _CITATION_PATTERN.sub("", text)
-    unknown = [n for n in _COMPONENT_PATTERN.findall(bare) if n not in names and n.lower() not in lowered_text]
-    unknown += [t for t in _TICKET_PATTERN.findall(bare) if t not in known_text]
-    figures = {_parse_number(n) for n in _NUMBER_PATTERN.findall(known_text)}
-    unknown += [
-        n
-        for n in _NUMBER_PATTERN.findall(bare)
-        if _parse_number(n) > _SMALL_COUNT and not _is_near(_parse_number(n), figures)
-    ]
-    return list(dict.fromkeys(unknown))
+    components = _list_components(view)
+    lowered_known_text = known_text.lower()
+    answer = _CITATION_PATTERN.sub("", text)
+
+    invented = []
+    for name in _COMPONENT_PATTERN.findall(answer):
+        if name not in components and name.lower() not in lowered_known_text:
+            invented.append(name)
+
+    invented += [ticket for ticket in _TICKET_PATTERN.findall(answer) if ticket not in known_text]
+
+    known_numbers = {_parse_number(number) for number in _NUMBER_PATTERN.findall(known_text)}
+    for number in _NUMBER_PATTERN.findall(answer):
+        value = _parse_number(number)
+        if value > _SMALL_COUNT and not _is_near(value, known_numbers):
+            invented.append(number)
+    return list(dict.fromkeys(invented))
 
 
 def _parse_number(number: str) -> float:
     return float(number.replace(",", "").rstrip(".") or 0)
 
 
-def _is_near(value: float, figures: Iterable[float]) -> bool:
+def _is_near(value: float, known_numbers: Iterable[float]) -> bool:
     """Return whether the value matches one of the known numbers, allowing for rounding."""
-    return any(abs(value - f) <= max(0.51, 0.01 * f) for f in figures)
+    return any(abs(value - known) <= max(_ABSOLUTE_TOLERANCE, _RELATIVE_TOLERANCE * known) for known in known_numbers)

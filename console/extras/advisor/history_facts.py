@@ -45,8 +45,11 @@ _ABSENCE_PATTERN = re.compile(
 _COMPONENT_NAME = re.compile(r"(?:[\w-]+-)?(?:tikv|pd)-?\d+")
 _FAILED_RUNS = r"^\W*(?:which|what|(?:did |have )?any|list|show)\b(?!.*\bla(?:te)?st\b).*\b(?:fail(?:ed)?|rejected)\b"
 _UNCONFIRMED_STATUSES = (Status.REJECTED.value, Status.FAILED.value, INTERRUPTED)
+_SHOWN_TICKET_EVENTS = ("note", TicketEvent.DIAGNOSED, TicketEvent.ENDED)
 MAX_SHOWN = 5
 MAX_FOUND = 3  # maximum full-text search results
+SLOW_ATTEMPT_S = 120
+POINTS_PER_HINT = 10  # must match `HINT_PRICE` in the drills package
 NOTHING_RECORDED = "nothing was recorded. Events are recorded only while a console or `chaos-console watch` is running"
 
 
@@ -62,22 +65,23 @@ def parse_period(text: str, now: float) -> Period | None:
     text = text.lower()
     local = datetime.fromtimestamp(now).astimezone()
     midnight = local.replace(hour=0, minute=0, second=0, microsecond=0)
+
     if match := _LENGTH_PATTERN.search(text):
         number = parse_int(match[1]) or _NUMBERS.get(match[1] or "", 1)
         name = f"last {match[2]}" if number == 1 else f"last {number} {match[2]}s"
         return Period(now - number * _UNIT_HOURS[match[2]] * 3600, f"In the {name}")
     if re.search(r"\b(night|tonight|overnight)\b", text):
         evening_start = midnight.replace(hour=EVENING_HOUR)
-        return Period(
-            (evening_start if local.hour >= EVENING_HOUR else evening_start - timedelta(days=1)).timestamp(),
-            "Since the evening",
-        )
+        if local.hour < EVENING_HOUR:
+            evening_start -= timedelta(days=1)
+        return Period(evening_start.timestamp(), "Since the evening")
     if "yesterday" in text:
         return Period((midnight - timedelta(days=1)).timestamp(), "Since yesterday")
     if re.search(r"\b(today|this morning|this afternoon)\b", text):
         return Period(midnight.timestamp(), "Today")
     for number, name in enumerate(WEEKDAY_NAMES):
-        if re.search(rf"\b{name}\b", text) or (name == "saturday" and "weekend" in text):
+        means_weekend = name == "saturday" and "weekend" in text
+        if re.search(rf"\b{name}\b", text) or means_weekend:
             days_back = (local.weekday() - number) % 7 or 7
             return Period((midnight - timedelta(days=days_back)).timestamp(), f"Since {name.title()}")
     if "this week" in text:
@@ -88,22 +92,24 @@ def parse_period(text: str, now: float) -> Period | None:
 async def describe_progress(request: AdviceRequest) -> list[Fact]:
     """Summarize the current user's drill progress."""
     db = request.sources.db
-    start = "`chaos-console drill run` starts the first."
+    how_to_start = "`chaos-console drill run` starts the first."
     if db is None:
-        return [Fact(f"No drill history found. {start}", "drills")]
+        return [Fact(f"No drill history found. {how_to_start}", "drills")]
     try:
         user_attempts = await drill_attempts.list_attempts(db, read_login()["user"])
     except StorageError as error:
         return [Fact(f"Failed to read your drill history: {error}.", "drills")]
     if not user_attempts:
-        return [Fact(f"You have not attempted any drills yet. {start}", "drills")]
-    passed = {a.drill for a in user_attempts if a.passed}
-    failed = Counter(a.drill for a in user_attempts if not a.passed and a.drill not in passed)
-    slow = [a for a in user_attempts if a.passed and a.seconds > 120]
+        return [Fact(f"You have not attempted any drills yet. {how_to_start}", "drills")]
+
+    passed = {attempt.drill for attempt in user_attempts if attempt.passed}
+    failed = Counter(attempt.drill for attempt in user_attempts if not attempt.passed and attempt.drill not in passed)
+    slow = [attempt for attempt in user_attempts if attempt.passed and attempt.seconds > SLOW_ATTEMPT_S]
     lines = [f"{pluralize(len(user_attempts), 'attempt')}, {pluralize(len(passed), 'drill')} passed."]
-    lines += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
-    if any(a.hints for a in user_attempts):
-        lines.append(f"- hints cost you {sum(a.hints for a in user_attempts) * 10} points so far")
+    lines += [f"- not passed yet: {name}, tried {count} times" for name, count in failed.most_common(3)]
+    if any(attempt.hints for attempt in user_attempts):
+        hint_count = sum(attempt.hints for attempt in user_attempts)
+        lines.append(f"- hints cost you {hint_count * POINTS_PER_HINT} points so far")
     if len(slow) > 2:
         lines.append("- your answers are correct but slow: find the outlier column first, then the cause")
     return [Fact("\n".join(lines), "your drills")]
@@ -132,32 +138,38 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     except UnavailableError as error:
         return [Fact(f"Failed to read tickets: {error}.", "tickets")]
     all_runs = await _list_readable_runs(request)
+
     named_components = _list_named_components(request)
-    period_tickets = [
-        t
-        for t in tickets
-        if (t.over_wall or time.time()) >= period.since
-        and (not named_components or named_components & set(t.component.split(",")))
-    ]
-    period_runs = [] if named_components else [r for r in all_runs if r.began_wall >= period.since]
-    injection_facts = await _list_injected(request, period.since)
-    demo_count = sum(r.is_demo for r in period_runs)
-    period_runs = [r for r in period_runs if not r.is_demo]
-    numbers = {
-        "incident": len(period_tickets),
-        "experiment": len(period_runs),
-        "demo": demo_count,
-        "injected fault": len(injection_facts),
+    period_tickets = [ticket for ticket in tickets if (ticket.over_wall or time.time()) >= period.since]
+    period_runs = [run for run in all_runs if run.began_wall >= period.since]
+    if named_components:
+        period_tickets = [ticket for ticket in period_tickets if named_components & set(ticket.component.split(","))]
+        period_runs = []  # runs are not listed by component
+
+    injections = await _list_injected(request, period.since)
+    return [_summarize_period(period, period_tickets, period_runs, injections)]
+
+
+def _summarize_period(
+    period: Period, tickets: Sequence[Ticket], runs: Sequence[ReportEntry], injections: Sequence[str]
+) -> Fact:
+    experiment_runs = [run for run in runs if not run.is_demo]
+    counts_by_noun = {
+        "incident": len(tickets),
+        "experiment": len(experiment_runs),
+        "demo": len(runs) - len(experiment_runs),
+        "injected fault": len(injections),
     }
-    counts = [pluralize(number, word) for word, number in numbers.items() if number]
-    lines = [f"- {_format_ticket(t)}" for t in period_tickets[:MAX_SHOWN]] + [
-        f"- {_format_run(r)}" for r in period_runs[:MAX_SHOWN]
-    ]
-    if injection_facts:
-        lines.append(f"- injected: {', '.join(injection_facts[:MAX_SHOWN])}")
-    text = f"{period.name}: {', '.join(counts) or NOTHING_RECORDED}."
-    proposals = (SuggestedAction("incidents", "shows tickets with their history"),) if period_tickets else ()
-    return [Fact("\n".join([text, "", *lines]).strip(), "tickets, runs and injections", proposals)]
+    counts = [pluralize(count, noun) for noun, count in counts_by_noun.items() if count]
+
+    lines = [f"{period.name}: {', '.join(counts) or NOTHING_RECORDED}.", ""]
+    lines += [f"- {_format_ticket(ticket)}" for ticket in tickets[:MAX_SHOWN]]
+    lines += [f"- {_format_run(run)}" for run in experiment_runs[:MAX_SHOWN]]
+    if injections:
+        lines.append(f"- injected: {', '.join(injections[:MAX_SHOWN])}")
+
+    proposals = (SuggestedAction("incidents", "shows tickets with their history"),) if tickets else ()
+    return Fact("\n".join(lines).strip(), "tickets, runs and injections", proposals)
 
 
 def _list_named_components(request: AdviceRequest) -> set[str]:
@@ -171,21 +183,28 @@ async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
     named_components = _list_named_components(request)
     if db is None or request.sources.has_secret or request.sources.in_drill:
         return []
+
+    injections = []
     try:
-        labs = [lab.id for lab in await list_labs(db) if _is_current_lab(lab, request.cluster_view)]
-        injections = [i for lab in labs for i in await Journal(db, lab).list_recent()]
+        for lab in await list_labs(db):
+            if _is_current_lab(lab, request.cluster_view):
+                injections += await Journal(db, lab.id).list_recent()
     except StorageError:
         return []
-    matching_injections = [
-        i for i in injections if i.began_wall >= since and (not named_components or i.component in named_components)
-    ]
-    return [f"{i.kind} on {i.component}" for i in sorted(matching_injections, key=lambda i: -i.began_wall)]
+
+    injections = [injection for injection in injections if injection.began_wall >= since]
+    if named_components:
+        injections = [injection for injection in injections if injection.component in named_components]
+    injections.sort(key=lambda injection: -injection.began_wall)
+    return [f"{injection.kind} on {injection.component}" for injection in injections]
 
 
 def _is_current_lab(lab: KnownLab, view: View | None) -> bool:
     """Return whether a lab is the current one or an earlier simulation of it. Without a view, all labs match."""
+    if view is None:
+        return True
     is_simulated = lab.id.startswith(EMBEDDED_PREFIX)
-    return view is None or (lab.project == view.project and is_simulated == (view.mode is Mode.SIMULATED))
+    return lab.project == view.project and is_simulated == (view.mode is Mode.SIMULATED)
 
 
 async def describe_tickets(request: AdviceRequest) -> list[Fact]:
@@ -197,41 +216,51 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
         all_tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
         return [Fact(f"Failed to read tickets: {error}.", "tickets")]
-    named_tickets = request.question.tickets
-    if named_tickets:
-        found = [t for t in all_tickets if t.id in named_tickets]
-        missing_ids = [n for n in named_tickets if n not in {t.id for t in found}]
-        missing = [Fact(f"There is no ticket {', '.join(missing_ids)}.", "tickets")] if missing_ids else []
-        return [*[await _describe_ticket(t, request) for t in found], *missing]
-    wanted_words = {*_list_named_components(request), *request.question.faults}
-    matching_tickets = [
-        t for t in all_tickets if wanted_words & {*t.component.split(","), str(t.diagnosis.get("fault"))}
-    ]
-    if wanted_words and not matching_tickets:
-        return [Fact(f"There is no ticket about {', '.join(sorted(wanted_words))}.", "tickets")]
+    if request.question.tickets:
+        return await _describe_named_tickets(all_tickets, request)
+
+    subjects = {*_list_named_components(request), *request.question.faults}
+    matching_tickets = [t for t in all_tickets if subjects & {*t.component.split(","), str(t.diagnosis.get("fault"))}]
+    if subjects and not matching_tickets:
+        return [Fact(f"There is no ticket about {', '.join(sorted(subjects))}.", "tickets")]
     listed_tickets = matching_tickets or list(all_tickets)
     if not listed_tickets:
         return [Fact("There are no tickets: no lasting incident has been detected on this cluster.", "tickets")]
+
     open_count = sum(t.is_open for t in listed_tickets)
-    head = (
-        f"{pluralize(len(listed_tickets), 'ticket')}; {f'{open_count} still open' if open_count else 'all have ended'}."
-    )
+    open_text = f"{open_count} still open" if open_count else "all have ended"
+    head = f"{pluralize(len(listed_tickets), 'ticket')}; {open_text}."
     if request.question.has_match(r"\b(long(est)?|worst)\b"):
         listed_tickets.sort(key=_measure_duration, reverse=True)
         head += f" The longest is {listed_tickets[0].id}."
     elif not matching_tickets and request.question.has_match(r"\b(most|often)\b"):
-        counts = Counter[str]()
-        for ticket in listed_tickets:
-            counts[ticket.component] += ticket.count
-        head += f" Most often: {counts.most_common(1)[0][0]}."
+        head += f" Most often: {_find_most_affected(listed_tickets)}."
+
     shown_tickets = listed_tickets[:MAX_SHOWN]
-    return [
-        Fact(
-            "\n".join([head, "", *(f"- {_format_ticket(t)}" for t in shown_tickets)]),
-            f"tickets {', '.join(t.id for t in shown_tickets)}",
-            (SuggestedAction("incidents", "shows tickets with their history"),),
-        )
-    ]
+    rows = [f"- {_format_ticket(ticket)}" for ticket in shown_tickets]
+    shown_ids = ", ".join(ticket.id for ticket in shown_tickets)
+    proposals = (SuggestedAction("incidents", "shows tickets with their history"),)
+    return [Fact("\n".join([head, "", *rows]), f"tickets {shown_ids}", proposals)]
+
+
+async def _describe_named_tickets(all_tickets: Sequence[Ticket], request: AdviceRequest) -> list[Fact]:
+    named_ids = request.question.tickets
+    facts = [await _describe_ticket(ticket, request) for ticket in all_tickets if ticket.id in named_ids]
+
+    known_ids = {ticket.id for ticket in all_tickets}
+    missing_ids = [ticket_id for ticket_id in named_ids if ticket_id not in known_ids]
+    if missing_ids:
+        facts.append(Fact(f"There is no ticket {', '.join(missing_ids)}.", "tickets"))
+    return facts
+
+
+def _find_most_affected(tickets: Sequence[Ticket]) -> str:
+    """Return the component with the most occurrences across the tickets."""
+    counts = Counter[str]()
+    for ticket in tickets:
+        counts[ticket.component] += ticket.count
+    component, _ = counts.most_common(1)[0]
+    return component
 
 
 def _measure_duration(ticket: Ticket) -> float:
@@ -242,28 +271,40 @@ def _measure_duration(ticket: Ticket) -> float:
 def _format_ticket(ticket: Ticket) -> str:
     end_text = "ongoing" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f}s"
     times = f"{ticket.count} times, last " if ticket.count > 1 else "once, "
+    origin = ", deliberately injected" if ticket.injection else ""
     return (
         f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
-        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.label}"
-        f"{', deliberately injected' if ticket.injection else ''}"
+        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.label}{origin}"
     )
 
 
 async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     history = await request.sources.tickets.read_history(ticket.id)
-    narrative = ticket.narrative
+    lines = [f"{_format_ticket(ticket)}. {_find_current_narrative(ticket, request)}".strip()]
+    if ticket.is_open and not ticket.injection and ticket.action:
+        lines += ["", f"What to do: {ticket.action}"]
+
+    notes = [f"- {event.label}: {event.text}" for event in history if event.what in _SHOWN_TICKET_EVENTS]
+    if notes:
+        lines += ["", *notes[-MAX_SHOWN:]]
+
+    proposals = (SuggestedAction("incidents", f"shows {ticket.id} with its evidence"),)
+    return Fact("\n".join(lines), f"ticket {ticket.id}", proposals)
+
+
+def _find_current_narrative(ticket: Ticket, request: AdviceRequest) -> str:
+    """Return the live narrative of an ongoing incident, because the stored one may be out of date."""
     view = request.cluster_view
-    if view is not None and narrative and ticket.over_wall is None:  # the stored narrative may be out of date
-        open_incident_ids = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
-        present = None if request.sources.in_drill else view.verdicts.get(next(open_incident_ids, ""))
-        narrative = present.narrative if present else narrative
-    notes = [f"- {e.label}: {e.text}" for e in history if e.what in ("note", TicketEvent.DIAGNOSED, TicketEvent.ENDED)][
-        -MAX_SHOWN:
-    ]
-    action = ticket.action if ticket.is_open and not ticket.injection else ""
-    advice = ["", f"What to do: {action}"] if action else []
-    text = "\n".join([f"{_format_ticket(ticket)}. {narrative}".strip(), *advice, *(["", *notes] if notes else [])])
-    return Fact(text, f"ticket {ticket.id}", (SuggestedAction("incidents", f"shows {ticket.id} with its evidence"),))
+    if view is None or request.sources.in_drill:
+        return ticket.narrative
+    if not ticket.narrative or ticket.over_wall is not None:
+        return ticket.narrative
+
+    for incident in view.incidents:
+        if incident.ended is None and incident.component == ticket.component:
+            diagnosis = view.verdicts.get(incident.id)
+            return diagnosis.narrative if diagnosis else ticket.narrative
+    return ticket.narrative
 
 
 async def describe_runs(request: AdviceRequest) -> list[Fact]:
@@ -276,26 +317,31 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
         return [
             Fact("There are no runs yet.", "reports", (SuggestedAction("experiments", "lists available experiments"),))
         ]
-    text = request.question.text
-    named_runs = [r for r in all_runs if r.id in text or r.id.rpartition("-")[2] in request.question.words]
-    if request.question.has_match(r"\bcompare\b|\bdifferen|\bagainst\b|\btwo (last|newest)\b"):
+
+    question = request.question
+    if question.has_match(r"\bcompare\b|\bdifferen|\bagainst\b|\btwo (last|newest)\b"):
         return await compare_runs(request)
-    if not named_runs and not request.question.has_match(r"\bdemos?\b"):
-        all_runs = tuple(r for r in all_runs if not r.is_demo) or all_runs
-    if not named_runs and request.question.has_match(_FAILED_RUNS):
+    for run in all_runs:
+        if run.id in question.text or run.id.rpartition("-")[2] in question.words:
+            return [_describe_run(run)]
+
+    if not question.has_match(r"\bdemos?\b"):
+        all_runs = tuple(run for run in all_runs if not run.is_demo) or all_runs
+    if question.has_match(_FAILED_RUNS):
         return [_list_unconfirmed(all_runs)]
-    matching_runs = named_runs or [r for r in all_runs if _matches_question(r, request)] or list(all_runs)
-    lines = [f"- {_format_run(r)}" for r in matching_runs[1:MAX_SHOWN]] if not named_runs else []
-    earlier_lines = (
-        ["", "Earlier runs:", "", *lines] if lines and request.question.has_match(r"\bruns\b|\bexperiments\b") else []
-    )
-    return [
-        Fact(
-            "\n".join([_format_run(matching_runs[0]), *earlier_lines]),
-            f"run {matching_runs[0].id}",
-            (SuggestedAction("reports", "shows its report"),),
-        ),
-    ]
+
+    matching_runs = [run for run in all_runs if _matches_question(run, request)] or list(all_runs)
+    asks_for_several = question.has_match(r"\bruns\b|\bexperiments\b")
+    earlier_runs = matching_runs[1:MAX_SHOWN] if asks_for_several else []
+    return [_describe_run(matching_runs[0], earlier_runs)]
+
+
+def _describe_run(run: ReportEntry, earlier_runs: Sequence[ReportEntry] = ()) -> Fact:
+    lines = [_format_run(run)]
+    if earlier_runs:
+        lines += ["", "Earlier runs:", ""]
+        lines += [f"- {_format_run(earlier_run)}" for earlier_run in earlier_runs]
+    return Fact("\n".join(lines), f"run {run.id}", (SuggestedAction("reports", "shows its report"),))
 
 
 def _list_unconfirmed(all_runs: Sequence[ReportEntry]) -> Fact:
@@ -351,7 +397,8 @@ async def compare_runs(request: AdviceRequest) -> list[Fact]:
     if len(all_runs) < 2:
         return [Fact("A comparison requires two runs.", "reports")]
     named_runs = [r for r in all_runs if r.id in request.question.text]
-    return await _build_comparison(request, *(named_runs if len(named_runs) == 2 else all_runs[:2]))
+    first_run, second_run = named_runs if len(named_runs) == 2 else all_runs[:2]
+    return await _build_comparison(request, first_run, second_run)
 
 
 async def search_records(request: AdviceRequest) -> list[Fact]:
@@ -361,8 +408,10 @@ async def search_records(request: AdviceRequest) -> list[Fact]:
         results = await request.sources.search.find(" ".join(words)) if len(words) > 1 else ()
     except UnavailableError:
         return []
-    records = [f for f in results if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION, FoundIn.FAULT, FoundIn.SCENARIO)]
-    return [Fact(f"{f.title}: {f.snippet}", f"{f.where.label} {f.name}") for f in records[:MAX_FOUND]]
+    records = [
+        hit for hit in results if hit.where not in (FoundIn.AUDIT, FoundIn.QUESTION, FoundIn.FAULT, FoundIn.SCENARIO)
+    ]
+    return [Fact(f"{hit.title}: {hit.snippet}", f"{hit.where.label} {hit.name}") for hit in records[:MAX_FOUND]]
 
 
 async def suggest_next(request: AdviceRequest) -> list[Fact]:
@@ -386,11 +435,9 @@ async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
                 f"Try the `{experiment.name}` experiment, which has not been run yet. It tests: {experiment.hypothesis}"
             )
             return [Fact(text, f"library: {experiment.name}", (SuggestedAction("experiments", "view and run it"),))]
-    rejected_runs = [r for r in latest_by_experiment.values() if r.status == "HYPOTHESIS_REJECTED"]
-    return [
-        Fact(
-            f"All library experiments have been run. This one was rejected and is worth rerunning: {_format_run(r)}",
-            r.id,
-        )
-        for r in rejected_runs[:1]
-    ]
+
+    for run in latest_by_experiment.values():
+        if run.status == "HYPOTHESIS_REJECTED":
+            text = "All library experiments have been run. This one was rejected and is worth rerunning"
+            return [Fact(f"{text}: {_format_run(run)}", run.id)]
+    return []

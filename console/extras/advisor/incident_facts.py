@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import Diagnosis, SuggestedAction
 from console.model.fault_catalogue import FAULTS
@@ -16,49 +18,65 @@ from .live_facts import DRILL_NOTICE, MOST_INCIDENTS, describe_cluster_state
 MAX_LOG_LINES = 5
 MAX_LINE_LENGTH = 160  # characters
 MIN_SURE_CONFIDENCE = 0.9
+MAX_HYPOTHESES = 3
 _CAUSES = ("disk", "network", "cpu", "memory")
 
 
-def _find_incident(request: AdviceRequest) -> tuple[Incident, Diagnosis] | None:
+class _Subject(NamedTuple):
+    """The incident that a question is about."""
+
+    incident: Incident
+    diagnosis: Diagnosis
+
+
+def _find_incident(request: AdviceRequest) -> _Subject | None:
     """Return the latest diagnosed incident and its diagnosis. Returns None if there is none, or in a drill.
 
     Incidents on components named in the question are preferred, and among those, open incidents.
     """
     if request.sources.in_drill:
         return None
-    diagnosed_incidents = [i for i in request.view.incidents if i.sure and i.id in request.view.verdicts]
-    named_incidents = [
-        i for i in diagnosed_incidents if set(i.components) & set(request.question.components)
-    ] or diagnosed_incidents
-    open_incidents = [i for i in named_incidents if i.ended is None] or named_incidents
-    return (open_incidents[-1], request.view.verdicts[open_incidents[-1].id]) if open_incidents else None
+    view = request.view
+    diagnosed_incidents = [i for i in view.incidents if i.sure and i.id in view.verdicts]
+    if not diagnosed_incidents:
+        return None
+
+    named_incidents = [i for i in diagnosed_incidents if set(i.components) & set(request.question.components)]
+    candidates = named_incidents or diagnosed_incidents
+    open_incidents = [i for i in candidates if i.ended is None]
+    latest = (open_incidents or candidates)[-1]
+    return _Subject(latest, view.verdicts[latest.id])
 
 
 async def describe_detection(request: AdviceRequest) -> list[Fact]:
     """Describe which sources detected the incident, and their time to detect."""
+    if request.sources.in_drill:
+        return [Fact(DRILL_NOTICE, "drill")]
     subject = _find_incident(request)
     if subject is None:
-        return [Fact(DRILL_NOTICE, "drill") if request.sources.in_drill else await _describe_past_detection(request)]
-    incident = subject[0]
-    detection_times = sorted(incident.find_detection_times().items(), key=lambda pair: pair[1])
-    rows = [f"- {vantage}: after {t - incident.began:.1f}s" for vantage, t in detection_times]
-    silent = [v for v in ("docker", "probe", "pd", "workload") if v not in dict(detection_times)]
-    if silent:
-        rows.append(f"- {', '.join(silent)}: not detected so far")
-    onset = subject[1].onset or incident.began
+        return [await _describe_past_detection(request)]
+
+    incident, diagnosis = subject
+    onset = diagnosis.onset or incident.began
     head = f"{incident.component}: started {request.view.cluster.t - onset:.0f}s ago"
     if onset < 0:
-        head = f"{head}, before this console connected."
-        rows = ["Time to detect is therefore unknown."]
+        lines = [f"{head}, before this console connected.", "", "Time to detect is therefore unknown."]
     else:
-        head += ". Detected by:"
-    return [
-        Fact(
-            "\n".join([head, "", *rows]),
-            format_live_source(incident.id),
-            (SuggestedAction("timeline", "full event timeline"),),
-        )
-    ]
+        lines = [f"{head}. Detected by:", "", *_list_detection_times(incident)]
+
+    proposals = (SuggestedAction("timeline", "full event timeline"),)
+    return [Fact("\n".join(lines), format_live_source(incident.id), proposals)]
+
+
+def _list_detection_times(incident: Incident) -> list[str]:
+    """List each source's time to detect, fastest first, and then the sources that have detected nothing."""
+    times_by_source = incident.find_detection_times()
+    fastest_first = sorted(times_by_source, key=lambda source: times_by_source[source])
+    rows = [f"- {source}: after {times_by_source[source] - incident.began:.1f}s" for source in fastest_first]
+    silent_sources = [source for source in ("docker", "probe", "pd", "workload") if source not in times_by_source]
+    if silent_sources:
+        rows.append(f"- {', '.join(silent_sources)}: not detected so far")
+    return rows
 
 
 async def _describe_past_detection(request: AdviceRequest) -> Fact:
@@ -67,14 +85,14 @@ async def _describe_past_detection(request: AdviceRequest) -> Fact:
         tickets = await request.sources.tickets.list_tickets()
     except UnavailableError:
         tickets = ()
+
     named_components = set(request.question.components)
-    matching_tickets = [
-        t
-        for t in tickets
-        if t.evidence and (not named_components or named_components.intersection(t.component.split(",")))
-    ]
+    matching_tickets = [t for t in tickets if t.evidence]
+    if named_components:
+        matching_tickets = [t for t in matching_tickets if named_components.intersection(t.component.split(","))]
     if not matching_tickets:
         return Fact("No incident has been detected.", format_live_source("incidents"))
+
     ticket = max(matching_tickets, key=lambda t: t.began_wall)
     head = (
         f"The last incident was **{ticket.id}** ({ticket.component}: {ticket.symptom}, "
@@ -86,24 +104,24 @@ async def _describe_past_detection(request: AdviceRequest) -> Fact:
 async def describe_log(request: AdviceRequest) -> list[Fact]:
     """Summarize the log of the named component, or of the component with the incident, and show its last lines."""
     subject = _find_incident(request)
-    names = request.question.components or (subject[0].components if subject is not None else ())
+    names = request.question.components
+    if not names and subject is not None:
+        names = subject.incident.components
     if request.sources.read_details is None:
         return [Fact("Logs are unavailable.", format_live_source("logs"))]
     if not names:
         return [Fact("Name the component whose log you want to see.", format_live_source("logs"))]
-    details = await request.sources.read_details(names[0])
-    proposal = (SuggestedAction(f"details {names[0]}", "follows the full log"),)
+
+    name = names[0]
+    details = await request.sources.read_details(name)
+    proposals = (SuggestedAction(f"details {name}", "follows the full log"),)
     if details.error or not details.log:
-        return [
-            Fact(
-                f"Failed to read the {names[0]} log: {details.error or 'it is empty'}.",
-                format_live_source("logs"),
-                proposal,
-            )
-        ]
-    last = "\n".join(f"    {text[:MAX_LINE_LENGTH]}" for text in details.log[-MAX_LOG_LINES:])
-    message = f"**{names[0]}**: {log_text.summarize_log(chr(10).join(details.log))}\n\nIts last lines:\n\n{last}"
-    return [Fact(message, f"log of {names[0]}", proposal)]
+        reason = details.error or "it is empty"
+        return [Fact(f"Failed to read the {name} log: {reason}.", format_live_source("logs"), proposals)]
+
+    summary = log_text.summarize_log("\n".join(details.log))
+    last_lines = "\n".join(f"    {line[:MAX_LINE_LENGTH]}" for line in details.log[-MAX_LOG_LINES:])
+    return [Fact(f"**{name}**: {summary}\n\nIts last lines:\n\n{last_lines}", f"log of {name}", proposals)]
 
 
 def compare_explanations(request: AdviceRequest) -> list[Fact]:
@@ -111,62 +129,82 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
     subject = _find_incident(request)
     if subject is None:
         return []
-    incident, verdict = subject
-    message = _answer_either_or(request, verdict)
-    for h in verdict.hypotheses[:3]:
-        lines = [f"**{h.fault} of {h.component}**, {h.confidence:.0%}"]
-        lines += [f"- for: {text}" for text in h.supporting[:3]] + [f"- against: {text}" for text in h.against[:2]]
-        if h.test:
-            lines.append(f"- deciding test: {h.test}")
-        message.append("\n".join([lines[0], "", *lines[1:]]))
-    ambiguity = verdict.ambiguity
-    decide = (
-        (SuggestedAction("decide", f"runs that test: {ambiguity.test}"),)
-        if ambiguity is not None and ambiguity.probe
-        else ()
-    )
-    return [Fact("\n\n".join(message), format_live_source(f"{incident.id}, rule-based"), decide)] if message else []
+
+    incident, diagnosis = subject
+    paragraphs = _answer_either_or(request, diagnosis)
+    for hypothesis in diagnosis.hypotheses[:MAX_HYPOTHESES]:
+        lines = [f"**{hypothesis.fault} of {hypothesis.component}**, {hypothesis.confidence:.0%}", ""]
+        lines += [f"- for: {text}" for text in hypothesis.supporting[:3]]
+        lines += [f"- against: {text}" for text in hypothesis.against[:2]]
+        if hypothesis.test:
+            lines.append(f"- deciding test: {hypothesis.test}")
+        paragraphs.append("\n".join(lines))
+    if not paragraphs:
+        return []
+
+    proposals: tuple[SuggestedAction, ...] = ()
+    ambiguity = diagnosis.ambiguity
+    if ambiguity is not None and ambiguity.probe:
+        proposals = (SuggestedAction("decide", f"runs that test: {ambiguity.test}"),)
+    return [Fact("\n\n".join(paragraphs), format_live_source(f"{incident.id}, rule-based"), proposals)]
 
 
-def _answer_either_or(request: AdviceRequest, verdict: Diagnosis) -> list[str]:
+def _answer_either_or(request: AdviceRequest, diagnosis: Diagnosis) -> list[str]:
     """Return "Neither." if the question offers two causes and the diagnosis confidently names a third."""
     offered_causes = [cause for cause in _CAUSES if cause in request.question.words]
-    fault = FAULTS.get(verdict.fault)
-    if len(offered_causes) < 2 or fault is None or verdict.confidence < MIN_SURE_CONFIDENCE:
+    fault = FAULTS.get(diagnosis.fault)
+    if len(offered_causes) < 2 or fault is None or diagnosis.confidence < MIN_SURE_CONFIDENCE:
         return []
-    return [] if any(cause in f"{fault.family} {fault.kind}" for cause in offered_causes) else ["Neither."]
+    is_offered = any(cause in f"{fault.family} {fault.kind}" for cause in offered_causes)
+    return [] if is_offered else ["Neither."]
 
 
 def describe_action(request: AdviceRequest) -> list[Fact]:
     """Return the recommended action and its risks."""
     subject = _find_incident(request)
-    if subject is None or subject[1].is_over or not subject[1].action:
-        return [] if subject is None else [Fact("No action is needed.", format_live_source("incidents"))]
-    verdict = subject[1]
-    lines = [verdict.action, *(f"    {c}" for c in verdict.commands[:3])]
-    if verdict.risks:
-        lines.append("\n".join(f"- risk: {r}" for r in verdict.risks))
+    if subject is None:
+        return []
+    diagnosis = subject.diagnosis
+    if diagnosis.is_over or not diagnosis.action:
+        return [Fact("No action is needed.", format_live_source("incidents"))]
+
+    lines = [diagnosis.action, *(f"    {command}" for command in diagnosis.commands[:3])]
+    if diagnosis.risks:
+        lines.append("\n".join(f"- risk: {risk}" for risk in diagnosis.risks))
     return [Fact("\n\n".join(lines), format_live_source("rule-based advice"))]
 
 
 def describe_runbook(request: AdviceRequest) -> list[Fact]:
     """Return the runbook for the named or diagnosed fault: confirm, fix and verify."""
     subject = _find_incident(request) if request.cluster_view is not None else None
-    kinds = request.question.faults or ((subject[1].fault,) if subject is not None else ())
-    facts = []
-    for kind in kinds[:MOST_INCIDENTS]:
-        if kind not in load_signatures():
-            continue
-        advice = load_signatures()[kind].adapt_to(TYPICAL_CLUES)
-        names = {"c": "COMPONENT", "container": "CONTAINER", "network": "NETWORK", "store_id": "STORE_ID", "place": ""}
-        check = [f"Confirm the diagnosis. {advice.confirm}"]
-        act = [advice.action.format(**names), *(f"`{c.format(**names)}`" for c in advice.commands)]
-        after = ["Verify recovery: wait until the header is GREEN and throughput is back to baseline."]
-        lines = [f"{n}. {text}" for n, text in enumerate([*check, *act, *after], 1)]
-        risks = [f"- risk: {r}" for r in advice.risks]
-        sentences = [f"**{kind}**", "", *lines, *(["", *risks] if risks else [])]
-        facts.append(Fact("\n".join(sentences), f"advice on {kind}"))
-    return facts
+    kinds = request.question.faults
+    if not kinds and subject is not None:
+        kinds = (subject.diagnosis.fault,)
+    return [_build_runbook(kind) for kind in kinds[:MOST_INCIDENTS] if kind in load_signatures()]
+
+
+def _build_runbook(kind: str) -> Fact:
+    advice = load_signatures()[kind].adapt_to(TYPICAL_CLUES)
+    placeholders = {
+        "c": "COMPONENT",
+        "container": "CONTAINER",
+        "network": "NETWORK",
+        "store_id": "STORE_ID",
+        "place": "",
+    }
+    steps = [
+        f"Confirm the diagnosis. {advice.confirm}",
+        advice.action.format(**placeholders),
+        *(f"`{command.format(**placeholders)}`" for command in advice.commands),
+        "Verify recovery: wait until the header is GREEN and throughput is back to baseline.",
+    ]
+
+    lines = [f"**{kind}**", ""]
+    lines += [f"{number}. {step}" for number, step in enumerate(steps, 1)]
+    if advice.risks:
+        lines.append("")
+        lines += [f"- risk: {risk}" for risk in advice.risks]
+    return Fact("\n".join(lines), f"advice on {kind}")
 
 
 def describe_handover(request: AdviceRequest) -> list[Fact]:
@@ -176,7 +214,7 @@ def describe_handover(request: AdviceRequest) -> list[Fact]:
     if view.read_only:
         lines.append("- read-only")
     if view.load_on is not None:
-        lines.append(f"- the workload is {'on' if view.load_on else 'off'}")
+        lines.append("- the workload is on" if view.load_on else "- the workload is off")
     if view.experiment and view.experiment.running:
         lines.append(f"- running experiment: {view.experiment.name}")
     return [*describe_cluster_state(request), Fact("\n".join(lines), format_live_source("console"))]

@@ -12,9 +12,13 @@ _LONG_KEY = r"(?:ctrl|shift|control|strg)[+-]\w+|f\d{1,2}|esc|escape|enter|retur
 _KEY_PATTERNS = tuple(
     re.compile(pattern)
     for pattern in (
+        # "press f"
         rf"(?i:\b(?:press|presses|pressing|pressed|hit|hitting|key|button|type))\s+(?:the\s+)?`?((?i:{_LONG_KEY})|\S)`?(?=[\s?.,!]|$)",
+        # "the f key", "f does nothing"
         rf"(?:^|\s)`?({_LONG_KEY}|[^\s`])`?(?:\s+(?i:key|button)\b|\s+does\s+(?:nothing|not)\b)",
+        # "what does f do"
         rf"(?i:\bdoes)\s+(?:the\s+)?`?({_LONG_KEY}|[^\s`])`?(?:\s+key)?\s+do\b",
+        # a long key name on its own, such as "ctrl+r"
         rf"(?:^|\s)`?({_LONG_KEY})`?(?=[\s?.,!]|$)",
     )
 )
@@ -25,25 +29,38 @@ _KEY_ENTRY = re.compile(
 
 def find_named_keys(text: str) -> tuple[str, ...]:
     """Return the keys mentioned in a question, in the manual's notation."""
-    key_names = [m[1] for pattern in _KEY_PATTERNS for m in pattern.finditer(text)]
-    names = (n if len(n) == 1 else n.lower().replace("-", "+") for n in key_names)
-    return tuple(dict.fromkeys(_SPELLED_KEYS.get(n, n) for n in names))
+    keys = []
+    for pattern in _KEY_PATTERNS:
+        keys += [_normalize_key(match[1]) for match in pattern.finditer(text)]
+    return tuple(dict.fromkeys(keys))
+
+
+def _normalize_key(name: str) -> str:
+    if len(name) == 1:  # single characters are case-sensitive
+        return name
+    name = name.lower().replace("-", "+")
+    return _SPELLED_KEYS.get(name, name)
 
 
 def describe_key(name: str) -> list[str]:
     """Describe a key, with one line for each context in which it is bound."""
-    return [_format_key(place, e) for place, e in _list_key_entries() if name in (e["keys"], *e["keys"].split("/"))]
+    return [_format_key(place, entry) for place, entry in _find_key_entries(name)]
 
 
 def find_actions(name: str) -> set[str]:
     """Return the IDs of the actions that a key is bound to."""
-    return {e["action"] for _, e in _list_key_entries() if name in (e["keys"], *e["keys"].split("/"))}
+    return {entry["action"] for _, entry in _find_key_entries(name)}
 
 
-def _list_key_entries() -> list[tuple[str, re.Match[str]]]:
-    """Return each entry in the key reference with its section heading."""
-    sections = read_whole_sections(KEYS_PAGE)
-    return [(place, entry) for place, text in sections.items() for entry in _KEY_ENTRY.finditer(text)]
+def _find_key_entries(name: str) -> list[tuple[str, re.Match[str]]]:
+    """Return a key's entries in the key reference, each with its section heading."""
+    entries = []
+    for heading, text in read_whole_sections(KEYS_PAGE).items():
+        for entry in _KEY_ENTRY.finditer(text):
+            keys = entry["keys"]  # one key, which may be `/`, or several separated by slashes
+            if name == keys or name in keys.split("/"):
+                entries.append((heading, entry))
+    return entries
 
 
 def _format_key(place: str, entry: re.Match[str]) -> str:

@@ -6,7 +6,7 @@ import re
 
 from console.model.cluster import Probe, Store
 from console.model.component import Role, natural_sort_key
-from console.model.diagnosis import SuggestedAction, format_confidence
+from console.model.diagnosis import Diagnosis, SuggestedAction, format_confidence
 from console.model.fault import Injection
 from console.model.health.cluster_level import Level, count_well, list_reasons
 from console.model.health.component_health import (
@@ -26,6 +26,8 @@ from .fact import AdviceRequest, Fact, format_list, format_live_source
 
 MOST_INCIDENTS = 3
 MAX_REASONS = 5
+MAX_COMPONENTS = 4
+MAX_COMMANDS = 3
 NOTHING_INJECTED = "No active faults. `ctrl+r` reverts all faults at any time."
 PERCENTILE_WORDS = r"\bp99\b|percentile"
 DRILL_NOTICE = "In a drill, you diagnose the fault. Submit with `:answer KIND COMPONENT`."
@@ -42,25 +44,24 @@ def describe_open_incidents(request: AdviceRequest) -> list[Fact]:
     view = request.view
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill"), *describe_cluster_state(request)]
-    incidents = _list_open(view)
+
+    open_incidents = _list_open(view)
     named_components = set(request.question.components)
-    matching_incidents = [i for i in incidents if set(i.components) & named_components]
-    aside = (
-        []
-        if matching_incidents or not named_components
-        else [
-            Fact(
-                f"No fault has been detected in {', '.join(sorted(named_components))} itself.",
-                format_live_source("incidents"),
-            ),
-            *describe_components(request),
-        ]
-    )
-    if lines := [_explain_incident(i, view) for i in (matching_incidents or incidents)[:MOST_INCIDENTS]]:
-        return [*aside, *lines]
+    matching_incidents = [i for i in open_incidents if set(i.components) & named_components]
+    facts = []
+    if named_components and not matching_incidents:
+        text = f"No fault has been detected in {', '.join(sorted(named_components))} itself."
+        facts = [Fact(text, format_live_source("incidents")), *describe_components(request)]
+
+    if open_incidents:
+        shown_incidents = (matching_incidents or open_incidents)[:MOST_INCIDENTS]
+        return facts + [_explain_incident(incident, view) for incident in shown_incidents]
+
+    facts = facts or describe_cluster_state(request)
     ended_incidents = [i for i in view.incidents if i.ended is not None and i.sure]
-    past = [_explain_incident(i, view) for i in ended_incidents[-1:]]
-    return [*(aside or describe_cluster_state(request)), *past]
+    if ended_incidents:
+        facts.append(_explain_incident(ended_incidents[-1], view))
+    return facts
 
 
 def describe_repair(request: AdviceRequest) -> list[Fact]:
@@ -68,22 +69,34 @@ def describe_repair(request: AdviceRequest) -> list[Fact]:
     view = request.view
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill")]
-    facts = []
-    for incident in _list_open(view)[:MOST_INCIDENTS]:
-        verdict = view.verdicts.get(incident.id)
-        reverts = propose_reverts(view, incident.components)
-        if verdict is None or verdict.is_over or not (verdict.action or reverts):
-            facts.append(_explain_incident(incident, view))
-            continue
-        commands = "".join(f"\n\n    {c}" for c in verdict.commands[:3])
-        action_text = _describe_own_fault(view, incident.components) if reverts else f"{verdict.action}{commands}"
-        source = format_live_source(f"{incident.id}, rule-based")
-        facts.append(Fact(f"{action_text}\n\nCause: **{verdict.fault} of {verdict.component}**.", source, reverts))
-    if facts:
-        return facts
+    if open_incidents := _list_open(view):
+        return [_recommend_repair(incident, view) for incident in open_incidents[:MOST_INCIDENTS]]
+
     (state,) = describe_cluster_state(request)
     message = "No action is needed." if view.level is Level.GREEN else "No incident is open."
     return [Fact(f"{message} {state.text}", state.source)]
+
+
+def _recommend_repair(incident: Incident, view: View) -> Fact:
+    """Recommend a revert or the diagnosis's action. If there is neither, explain the incident instead."""
+    diagnosis = view.verdicts.get(incident.id)
+    if diagnosis is None or diagnosis.is_over:
+        return _explain_incident(incident, view)
+
+    reverts = propose_reverts(view, incident.components)
+    if reverts:
+        action = _describe_own_fault(view, incident.components)
+    elif diagnosis.action:
+        action = _format_action(diagnosis)
+    else:
+        return _explain_incident(incident, view)
+    text = f"{action}\n\nCause: **{diagnosis.fault} of {diagnosis.component}**."
+    return Fact(text, format_live_source(f"{incident.id}, rule-based"), reverts)
+
+
+def _format_action(diagnosis: Diagnosis) -> str:
+    commands = "".join(f"\n\n    {command}" for command in diagnosis.commands[:MAX_COMMANDS])
+    return f"{diagnosis.action}{commands}"
 
 
 def describe_latest_incident(request: AdviceRequest) -> list[Fact]:
@@ -91,9 +104,10 @@ def describe_latest_incident(request: AdviceRequest) -> list[Fact]:
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill")]
     confirmed_incidents = [i for i in request.view.incidents if i.sure]
-    still_open = [incident for incident in confirmed_incidents if incident.ended is None]
-    newest = (still_open or confirmed_incidents)[-1:]
-    return [_explain_incident(incident, request.view, with_action=False) for incident in newest]
+    candidates = _list_open(request.view) or confirmed_incidents
+    if not candidates:
+        return []
+    return [_explain_incident(candidates[-1], request.view, with_action=False)]
 
 
 def _explain_incident(incident: Incident, view: View, *, with_action: bool = True) -> Fact:
@@ -102,35 +116,36 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
     Args:
         with_action: Include the recommended action.
     """
-    verdict = view.verdicts.get(incident.id)
+    diagnosis = view.verdicts.get(incident.id)
     name = incident.components[0] if len(incident.components) == 1 else ""
     proposals = [SuggestedAction(f"details {name}", "its container and its log")] if name else []
-    if verdict is None:
+    if diagnosis is None:
         findings_text = "; ".join(f.text for f in incident.findings[:3])
         return Fact(f"**{incident.component}**: {findings_text}.", format_live_source(incident.id), tuple(proposals))
-    confidence = format_confidence(verdict.confidence)
-    text = f"{verdict.narrative}\n\nRule-based diagnosis: **{verdict.fault} of {verdict.component}** ({confidence})."
+
+    cause = f"**{diagnosis.fault} of {diagnosis.component}** ({format_confidence(diagnosis.confidence)})"
+    text = f"{diagnosis.narrative}\n\nRule-based diagnosis: {cause}."
     reverts = propose_reverts(view, incident.components)
-    if reverts and not verdict.is_over:
-        text += f"\n\n{_describe_own_fault(view, incident.components)}"
-    elif with_action and not verdict.is_over and verdict.action:
-        commands = "".join(f"\n\n    {c}" for c in verdict.commands[:3])
-        text += f"\n\nWhat to do: {verdict.action}{commands}"
-    if verdict.ambiguity is not None:
-        proposals.append(
-            SuggestedAction("decide", f"runs a read-only test that tells {' from '.join(verdict.ambiguity.between)}")
-        )
-    return Fact(
-        text,
-        format_live_source(f"{incident.id}, rule-based"),
-        (*reverts, *proposals),
-    )
+    if not diagnosis.is_over:
+        if reverts:
+            text += f"\n\n{_describe_own_fault(view, incident.components)}"
+        elif with_action and diagnosis.action:
+            text += f"\n\nWhat to do: {_format_action(diagnosis)}"
+
+    if diagnosis.ambiguity is not None:
+        alternatives = " from ".join(diagnosis.ambiguity.between)
+        proposals.append(SuggestedAction("decide", f"runs a read-only test that tells {alternatives}"))
+    return Fact(text, format_live_source(f"{incident.id}, rule-based"), (*reverts, *proposals))
 
 
 def _describe_own_fault(view: View, components: tuple[str, ...]) -> str:
     """Explain that this console injected the components' fault, and when it ends."""
-    ends = [_describe_end(i, view) for i in view.active if {t.service for t in i.targets} & set(components)]
-    return f"This console injected it: `ctrl+r` reverts it. It {ends[-1]}."
+    injections = [i for i in view.active if _targets_any(i, components)]
+    return f"This console injected it: `ctrl+r` reverts it. It {_describe_end(injections[-1], view)}."
+
+
+def _targets_any(injection: Injection, components: tuple[str, ...]) -> bool:
+    return any(target.service in components for target in injection.targets)
 
 
 def _describe_end(injection: Injection, view: View) -> str:
@@ -143,7 +158,7 @@ def _describe_end(injection: Injection, view: View) -> str:
 
 def propose_reverts(view: View, components: tuple[str, ...] = ()) -> tuple[SuggestedAction, ...]:
     """Suggest reverting this console's injections on the given components, or on all by default."""
-    own_injections = [i for i in view.active if not components or {t.service for t in i.targets} & set(components)]
+    own_injections = [i for i in view.active if not components or _targets_any(i, components)]
     return tuple(SuggestedAction(f"revert {i.id}", f"reverts {i.kind} on {i.component}") for i in own_injections)
 
 
@@ -152,24 +167,20 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
     view = request.view
     cluster = request.view.cluster
     parts = []
-    for role, word in ((Role.STORE, "store"), (Role.PD, "PD member")):
-        all_of = list_components(cluster, role)
+    for role, noun in ((Role.STORE, "store"), (Role.PD, "PD member")):
+        total = pluralize(len(list_components(cluster, role)), noun)
         healthy_count = count_well(cluster, role)
-        parts.append(
-            f"{pluralize(len(all_of), word)}, health not yet known"
-            if healthy_count is None
-            else f"{healthy_count} of {pluralize(len(all_of), word)} healthy"
-        )
+        if healthy_count is None:
+            parts.append(f"{total}, health not yet known")
+        else:
+            parts.append(f"{healthy_count} of {total} healthy")
+
     reasons = [] if request.sources.in_drill else list_reasons(cluster, view.incidents)
     unhealthy_text = f" Unhealthy: {'; '.join(reasons[:MAX_REASONS])}." if reasons else ""
     ops = MEASURES_BY_NAME["throughput"].read_cluster(cluster)
-    load = "" if ops is None else f"; throughput is {ops:,.0f} ops/s"
-    return [
-        Fact(
-            f"The cluster is {view.level.value}: {', '.join(parts)}{load}.{unhealthy_text}",
-            format_live_source("health"),
-        )
-    ]
+    load_text = "" if ops is None else f"; throughput is {ops:,.0f} ops/s"
+    text = f"The cluster is {view.level.value}: {', '.join(parts)}{load_text}.{unhealthy_text}"
+    return [Fact(text, format_live_source("health"))]
 
 
 def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
@@ -178,17 +189,15 @@ def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
         return []
     known_names = {name.lower() for name in request.question.components}
     unknown = [w for w in request.question.words if re.fullmatch(r"(tikv|pd)-?\d+", w) and w not in known_names]
-    return (
-        [Fact(f"This cluster has no {' and no '.join(unknown)}.", format_live_source("components"))] if unknown else []
-    )
+    if not unknown:
+        return []
+    return [Fact(f"This cluster has no {' and no '.join(unknown)}.", format_live_source("components"))]
 
 
 def describe_components(request: AdviceRequest) -> list[Fact]:
     """Return the state of each named component, with its open incidents."""
-    named_components = request.question.components[:4]
-    open_incidents = (
-        [] if request.sources.in_drill else [i for i in request.view.incidents if i.ended is None and i.sure]
-    )
+    named_components = request.question.components[:MAX_COMPONENTS]
+    open_incidents = [] if request.sources.in_drill else _list_open(request.view)
     matching_incidents = [i for i in open_incidents if set(i.components) & set(named_components)]
     return [
         *(_explain_incident(i, request.view) for i in matching_incidents),
@@ -239,36 +248,34 @@ def describe_members(request: AdviceRequest) -> list[Fact]:
     followers = [n for n in list_components(cluster, Role.PD) if n != cluster.leader]
     if cluster.leader is None:
         return [Fact(f"No PD leader is known; members: {', '.join(followers) or 'none'}.", format_live_source("PD"))]
-    return [
-        Fact(
-            f"**{cluster.leader}** is the PD leader; {'follower' if len(followers) == 1 else 'followers'}: "
-            f"{', '.join(followers) or 'none'}.",
-            format_live_source("PD"),
-            (SuggestedAction(f"details {cluster.leader}"),),
-        )
-    ]
+
+    label = "follower" if len(followers) == 1 else "followers"
+    text = f"**{cluster.leader}** is the PD leader; {label}: {', '.join(followers) or 'none'}."
+    return [Fact(text, format_live_source("PD"), (SuggestedAction(f"details {cluster.leader}"),))]
 
 
 def describe_stores(request: AdviceRequest) -> list[Fact]:
     """Return one line for each store, and name the one with the most leaders."""
     cluster = request.view.cluster
     healths = evaluate_components(cluster, Role.STORE)
-    lost_stores = [h.name for h in healths if h.condition is Condition.LOST]
+    lost_stores = [health.name for health in healths if health.condition is Condition.LOST]
     leaders_by_store = {
-        n: s.pd.leaders for n, s in cluster.stores.items() if s.pd is not None and s.pd.leaders is not None
+        store_name: store.pd.leaders
+        for store_name, store in cluster.stores.items()
+        if store.pd is not None and store.pd.leaders is not None
     }
     store_lines = [
-        f"{h.name}: {h.condition.label}, {h.why}; leads {leaders_by_store.get(h.name, '?')} "
-        f"regions{_format_cpu(h.name, request)}"
-        for h in healths
+        f"{health.name}: {health.condition.label}, {health.why}; leads {leaders_by_store.get(health.name, '?')} "
+        f"regions{_format_cpu(health.name, request)}"
+        for health in healths
     ]
     lost_text = f"down: {', '.join(lost_stores)}" if lost_stores else "none down"
     message = f"{pluralize(len(healths), 'store')}, {lost_text}."
-    if leaders_by_store and max(leaders_by_store.values()) > min(leaders_by_store.values()):
-        most_leading = min(
-            (n for n in leaders_by_store if leaders_by_store[n] == max(leaders_by_store.values())), key=natural_sort_key
-        )
-        message += f" {most_leading} has the most leaders."
+
+    leader_counts = set(leaders_by_store.values())
+    if len(leader_counts) > 1:
+        busiest_stores = [name for name, count in leaders_by_store.items() if count == max(leader_counts)]
+        message += f" {min(busiest_stores, key=natural_sort_key)} has the most leaders."
     elif len(leaders_by_store) > 1:
         message += " All lead the same number of regions."
     return [Fact(f"{message}\n\n{format_list(store_lines)}", format_live_source("stores"))]
@@ -277,18 +284,18 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
 def describe_versions(request: AdviceRequest) -> list[Fact]:
     """List the running versions and images, as reported by PD and the platform."""
     cluster = request.view.cluster
-    found = list[str]()
+    lines = []
     for name in sorted({*cluster.stores, *cluster.instances}, key=natural_sort_key):
         store = cluster.stores.get(name)
-        box = cluster.instances.get(name)
-        facts = (
-            [f"version {store.pd.version}"] if store is not None and store.pd is not None and store.pd.version else []
-        )
-        if box is not None and box.image:
-            facts.append(f"image {box.image}")
-        if facts:
-            found.append(f"{name}: {', '.join(facts)}")
-    return [Fact(format_list(found) or "The running versions are unknown.", format_live_source("PD and the platform"))]
+        instance = cluster.instances.get(name)
+        parts = []
+        if store is not None and store.pd is not None and store.pd.version:
+            parts.append(f"version {store.pd.version}")
+        if instance is not None and instance.image:
+            parts.append(f"image {instance.image}")
+        if parts:
+            lines.append(f"{name}: {', '.join(parts)}")
+    return [Fact(format_list(lines) or "The running versions are unknown.", format_live_source("PD and the platform"))]
 
 
 def describe_regions(request: AdviceRequest) -> list[Fact]:
@@ -296,25 +303,32 @@ def describe_regions(request: AdviceRequest) -> list[Fact]:
     regions = request.view.cluster.regions
     if regions.total is None:
         return [Fact("PD has not reported the number of regions.", format_live_source("regions"))]
-    problem_counts = [f"{n} {kind}" for kind, n in sorted(regions.counts.items()) if n]
-    replica_text = (
-        f"with problems: {', '.join(problem_counts)}" if problem_counts else "PD reports all as fully replicated"
-    )
-    if not (lost_replicas := _describe_lost_replicas(request)):
-        return [Fact(f"{pluralize(regions.total, 'region')}; {replica_text}.", format_live_source("regions"))]
-    pd_text = f"PD, which lags, reports {', '.join(problem_counts) or 'no problems'}"
-    return [Fact(f"{pluralize(regions.total, 'region')}. {lost_replicas}. {pd_text}.", format_live_source("regions"))]
+
+    total = pluralize(regions.total, "region")
+    problems = ", ".join(f"{count} {kind}" for kind, count in sorted(regions.counts.items()) if count)
+    if lost_replicas := _describe_lost_replicas(request):
+        text = f"{total}. {lost_replicas}. PD, which lags, reports {problems or 'no problems'}."
+    elif problems:
+        text = f"{total}; with problems: {problems}."
+    else:
+        text = f"{total}; PD reports all as fully replicated."
+    return [Fact(text, format_live_source("regions"))]
 
 
 def _describe_lost_replicas(request: AdviceRequest) -> str:
     """Describe how many regions have a replica on each down store. Empty if there are none, or in a drill."""
+    if request.sources.in_drill:
+        return ""
+
     cluster = request.view.cluster
-    lost_stores = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
-    regions_by_store = {
-        n: pd.regions for n in lost_stores if n in cluster.stores and (pd := cluster.stores[n].pd) and pd.regions
-    }
-    parts = (f"{count:,} are missing a replica on {name}, which is down" for name, count in regions_by_store.items())
-    return "" if request.sources.in_drill else "; ".join(parts)
+    parts = []
+    for health in evaluate_components(cluster, Role.STORE):
+        if health.condition is not Condition.LOST or health.name not in cluster.stores:
+            continue
+        pd = cluster.stores[health.name].pd
+        if pd and pd.regions:
+            parts.append(f"{pd.regions:,} are missing a replica on {health.name}, which is down")
+    return "; ".join(parts)
 
 
 def describe_data_safety(request: AdviceRequest) -> list[Fact]:
@@ -329,34 +343,34 @@ def describe_data_safety(request: AdviceRequest) -> list[Fact]:
 def describe_load(request: AdviceRequest) -> list[Fact]:
     """Describe the current client throughput, latency and error rate, and the baseline throughput."""
     cluster = request.view.cluster
-    now = {name: MEASURES_BY_NAME[name].read_cluster(cluster) for name in ("throughput", "latency", "errors")}
-    if now["throughput"] is None:
-        off = is_load_running(cluster) is False
-        reason = "the workload is off" if off else "no client has reported yet"
-        return [
-            Fact(
-                f"No throughput data: {reason}.",
-                format_live_source("clients"),
-                (SuggestedAction("load"),) if off else (),
-            )
-        ]
+    throughput = MEASURES_BY_NAME["throughput"].read_cluster(cluster)
+    latency_ms = MEASURES_BY_NAME["latency"].read_cluster(cluster)
+    error_percent = MEASURES_BY_NAME["errors"].read_cluster(cluster)
+    source = format_live_source("clients")
+    if throughput is None:
+        if is_load_running(cluster) is False:  # None means unknown
+            return [Fact("No throughput data: the workload is off.", source, (SuggestedAction("load"),))]
+        return [Fact("No throughput data: no client has reported yet.", source)]
+
     baseline = measure_baseline_ops(cluster)
-    message = f"Throughput is {now['throughput']:,.0f} ops/s"
+    message = f"Throughput is {throughput:,.0f} ops/s"
     if baseline is not None:
         message += f" (baseline {baseline:,.0f})"
-    if now["latency"] is not None:
-        message += f", mean latency {now['latency']:.1f}ms"
-    if now["errors"] is not None:
-        message += f", {now['errors']:.1f}% errors"
-    last = find_last_interval(cluster)
+    if latency_ms is not None:
+        message += f", mean latency {latency_ms:.1f}ms"
+    if error_percent is not None:
+        message += f", {error_percent:.1f}% errors"
+
+    last_interval = find_last_interval(cluster)
     if (stores_p99 := measure_stores_p99_ms(cluster)) is not None:
         message += f"; current store-side p99 is {stores_p99:.1f}ms across reads and writes"
     elif request.question.has_match(PERCENTILE_WORDS):
         message += "; current store-side p99 is unavailable"
-    if last is not None and last.p99_us is not None:
-        message += f"; p99 since the client started is {last.p99_us / 1000:.1f}ms"
-    switch = (SuggestedAction("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
-    return [Fact(f"{message}.", format_live_source("clients"), switch)]
+    if last_interval is not None and last_interval.p99_us is not None:
+        message += f"; p99 since the client started is {last_interval.p99_us / 1000:.1f}ms"
+
+    proposals = (SuggestedAction("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
+    return [Fact(f"{message}.", source, proposals)]
 
 
 def describe_injections(request: AdviceRequest) -> list[Fact]:
@@ -382,66 +396,77 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
 def describe_block(request: AdviceRequest) -> list[Fact]:
     """Explain what currently blocks injection and how to fix it, or else report the last refusal."""
     named_keys = key_names.find_named_keys(request.question.text)
-    facts = (
-        [] if FAULT_KEYS.intersection(named_keys) else [fact for key in named_keys[:1] for fact in _describe_key(key)]
-    )
-    if request.cluster_view is None:
-        return facts
-    reasons = _list_blocks(request.view, is_secret=request.sources.has_secret or request.sources.in_drill)
-    is_view_only = request.view.read_only or request.view.playback is not None
-    if facts and not is_view_only and not _INJECTING_ACTIONS & key_names.find_actions(named_keys[0]):
-        return facts  # the guard only affects keys that inject
-    if reasons or facts:
-        return [*(Fact(text, format_live_source("console"), proposals) for text, proposals in reasons), *facts]
-    refusals = [e.refusal for e in request.view.timeline if e.refusal]
-    last = f" The last refusal: {refusals[-1]}." if refusals else ""
+    key_facts = []
+    if named_keys and not FAULT_KEYS.intersection(named_keys):
+        key_facts.append(_describe_key(named_keys[0]))
+    view = request.cluster_view
+    if view is None:
+        return key_facts
+
+    is_view_only = view.read_only or view.playback is not None
+    if key_facts and not is_view_only and not _INJECTING_ACTIONS & key_names.find_actions(named_keys[0]):
+        return key_facts  # the guard only affects keys that inject
+
+    block = _find_block(view, is_secret=request.sources.has_secret or request.sources.in_drill)
+    if block is not None:
+        return [block, *key_facts]
+    if key_facts:
+        return key_facts
+
+    refusals = [entry.refusal for entry in view.timeline if entry.refusal]
+    refusal_text = f" The last refusal: {refusals[-1]}." if refusals else ""
     text = (
-        f"Nothing blocks injections now: the console is armed.{last} Press `f` on the dashboard; `esc` returns there "
-        "from any other screen."
+        f"Nothing blocks injections now: the console is armed.{refusal_text} Press `f` on the dashboard; `esc` returns "
+        "there from any other screen."
     )
     return [Fact(text, format_live_source("console"))]
 
 
-def _describe_key(name: str) -> list[Fact]:
+def _describe_key(name: str) -> Fact:
     """Return where a key works and what it does there."""
-    key_rows = key_names.describe_key(name)
-    lines = (
-        [f"`{name}` works only here:", "", *(f"- {text}" for text in key_rows)]
-        if key_rows
-        else [f"`{name}` does nothing."]
-    )
-    return [Fact("\n".join(lines), key_names.KEYS_PAGE)]
+    bindings = key_names.describe_key(name)
+    if not bindings:
+        return Fact(f"`{name}` does nothing.", key_names.KEYS_PAGE)
+    rows = [f"- {binding}" for binding in bindings]
+    return Fact("\n".join([f"`{name}` works only here:", "", *rows]), key_names.KEYS_PAGE)
 
 
-def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[SuggestedAction, ...]]]:
+def _find_block(view: View, *, is_secret: bool) -> Fact | None:
     """Return the first reason that injection is blocked, checked in the same order as the guard.
 
     Args:
         is_secret: Whether the active faults must stay hidden.
     """
+    source = format_live_source("console")
     if view.playback is not None:
-        return [("This is a recording, so faults cannot be injected.", ())]
+        return Fact("This is a recording, so faults cannot be injected.", source)
     if view.read_only:
         reason = f" {view.read_only_reason}" if view.read_only_reason else ""
-        return [
-            (f"The console is read-only, so `f` and all other keys that change the cluster are disabled.{reason}", ())
-        ]
+        text = f"The console is read-only, so `f` and all other keys that change the cluster are disabled.{reason}"
+        return Fact(text, source)
     if view.disarmed:
         text = (
             f"The console is disarmed, so injection is blocked: {view.disarmed}. The kill switch `ctrl+r` disarms it "
             "after reverting all faults. Press `A` and give a reason to re-enable `f`."
         )
-        return [(text, (SuggestedAction("arm", "allows faults again, with a reason"),))]
+        return Fact(text, source, (SuggestedAction("arm", "allows faults again, with a reason"),))
     if view.journal:
-        return [(f"Injection is blocked because the journal is not writable: {view.journal}.", ())]
-    targets = {t.service for i in view.active for t in i.targets}
-    if len(targets) >= view.limit > 0 and targets:
-        busy = "A hidden fault" if is_secret else ", ".join(f"{i.kind} on {i.component}" for i in view.active)
+        return Fact(f"Injection is blocked because the journal is not writable: {view.journal}.", source)
+    if _is_at_target_limit(view):
+        active_faults = ", ".join(f"{injection.kind} on {injection.component}" for injection in view.active)
+        shown_faults = "A hidden fault" if is_secret else active_faults
         text = (
-            f"Still active: {busy}. The limit is {pluralize(view.limit, 'target')}: revert it, or raise `limit` under "
-            "`[safety]` in the config file."
+            f"Still active: {shown_faults}. The limit is {pluralize(view.limit, 'target')}: revert it, or raise "
+            "`limit` under `[safety]` in the config file."
         )
-        return [(text, () if is_secret else propose_reverts(view))]
+        return Fact(text, source, () if is_secret else propose_reverts(view))
     if view.level is Level.BLIND:
-        return [("Injection is blocked while the console cannot observe the cluster.", ())]
-    return []
+        return Fact("Injection is blocked while the console cannot observe the cluster.", source)
+    return None
+
+
+def _is_at_target_limit(view: View) -> bool:
+    targets = set[str]()
+    for injection in view.active:
+        targets.update(target.service for target in injection.targets)
+    return view.limit > 0 and len(targets) >= view.limit

@@ -37,7 +37,10 @@ class ManualSection(Struct, frozen=True):
 
 def find_manual_root() -> Path | None:
     """Return the docs directory, which is next to the package in a checkout and inside it in a wheel."""
-    return next((r for r in (PACKAGE_ROOT / "docs", PACKAGE_ROOT.parent / "docs") if (r / "keys.md").is_file()), None)
+    for root in (PACKAGE_ROOT / "docs", PACKAGE_ROOT.parent / "docs"):
+        if (root / "keys.md").is_file():
+            return root
+    return None
 
 
 @cache
@@ -57,11 +60,15 @@ def read_whole_sections(page: str) -> dict[str, str]:
 
 def split_sections(page: str, text: str) -> list[ManualSection]:
     """Split a page at its headings, ignoring `#` comments in code blocks."""
-    marks = [mark for mark in _HEADING_OR_CODE.finditer(text) if mark[1]]
-    ends = [*(mark.start() for mark in marks[1:]), len(text)]
+    headings = [match for match in _HEADING_OR_CODE.finditer(text) if match[1]]
+    if not headings:
+        return []
+
+    page_title = headings[0][1]
+    section_ends = [*(heading.start() for heading in headings[1:]), len(text)]
     return [
-        ManualSection(page, marks[0][1], mark[1].replace("`", ""), text[mark.end() : end].strip())
-        for mark, end in zip(marks, ends, strict=False)
+        ManualSection(page, page_title, heading[1].replace("`", ""), text[heading.end() : end].strip())
+        for heading, end in zip(headings, section_ends, strict=True)
     ]
 
 
@@ -69,7 +76,8 @@ def split_lines(text: str) -> list[str]:
     """Split a section into self-contained lines: short paragraphs, list items, table rows and lines of code."""
     lines: list[str] = []
     for number, part in enumerate(text.split(_FENCE)):
-        if number % 2:
+        is_code_block = number % 2 == 1
+        if is_code_block:
             lines += _split_code(part)
             continue
         for block in _BLOCK_BOUNDARY.split(_LINK_PATTERN.sub(r"\1", part).strip()):
@@ -83,17 +91,34 @@ def _split_code(block: str) -> Iterator[str]:
     for line in block.splitlines()[1:]:
         code, _, comment = " ".join(line.split()).partition(" # ")
         is_table = re.fullmatch(r"\[+[\w.-]+\]+", code) is not None
-        table = f"{code} " if is_table else table
-        if code and (comment or not is_table):
-            yield f"`{'' if is_table else table}{code.replace('`', '')}`{f': {comment}' if comment else ''}"
+        if is_table:
+            table = f"{code} "
+        if not code:
+            continue
+
+        prefix = "" if is_table else table
+        inline_code = f"`{prefix}{code.replace('`', '')}`"
+        if comment:
+            yield f"{inline_code}: {comment}"
+        elif not is_table:
+            yield inline_code
 
 
 def _split_table(block: str) -> Iterator[str]:
     """Yield each table row as `first cell: other cells`, labeling the third and later cells by column."""
-    head, *rows = ([c.strip() for c in _CELL_BORDER.split(row.strip("| "))] for row in block.splitlines())
-    names = ["", *(f"{name}: " if name and head.count(name) == 1 else "" for name in head[2:])]
-    for first, *cells in rows[1:]:
-        yield f"{first}: {'; '.join(name + cell for name, cell in zip(names, cells, strict=False) if cell)}"
+    header, *rows = (_split_cells(row) for row in block.splitlines())
+    labels = [""]  # the second column has no label
+    for title in header[2:]:
+        is_unique = bool(title) and header.count(title) == 1
+        labels.append(f"{title}: " if is_unique else "")
+
+    for first_cell, *cells in rows[1:]:  # the first row is the `---` separator
+        labeled_cells = [label + cell for label, cell in zip(labels, cells, strict=False) if cell]
+        yield f"{first_cell}: {'; '.join(labeled_cells)}"
+
+
+def _split_cells(row: str) -> list[str]:
+    return [cell.strip() for cell in _CELL_BORDER.split(row.strip("| "))]
 
 
 def _split_paragraph(block: str) -> Iterator[str]:

@@ -12,6 +12,7 @@ from functools import cache
 from itertools import pairwise
 from math import log
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -56,6 +57,11 @@ _PLAIN_WORDS = frozenset((
 Term = Mapping[str, float]  # equivalent phrases and their weights
 
 
+class _IndexedSection(NamedTuple):
+    section: ManualSection
+    lines: tuple[str, ...]
+
+
 class FoundSection(Struct, frozen=True):
     """A section that matches a question."""
 
@@ -67,10 +73,14 @@ class FoundSection(Struct, frozen=True):
         """Return the best line and other good lines that fit in `max_length` characters, in page order."""
         if sum(map(len, self.lines)) <= max_length:
             return list(self.lines)
-        chosen: list[int] = []
-        for number in sorted(range(len(self.lines)), key=lambda n: -self.line_scores[n]):
-            max_length -= len(self.lines[number])
-            if chosen and (max_length < 0 or self.line_scores[number] < min_share * self.line_scores[chosen[0]]):
+
+        best, *others = sorted(range(len(self.lines)), key=lambda n: -self.line_scores[n])
+        min_score = min_share * self.line_scores[best]
+        chosen = [best]
+        length = len(self.lines[best])
+        for number in others:
+            length += len(self.lines[number])
+            if length > max_length or self.line_scores[number] < min_score:
                 break
             chosen.append(number)
         return [self.lines[number] for number in sorted(chosen)]
@@ -84,10 +94,14 @@ class ManualIndex:
 
     def __init__(self, pages: Mapping[str, str]) -> None:
         self._page_weights, descriptions = _read_contents(pages.get(CONTENTS_PAGE, ""))
-        sections = [s for page, text in pages.items() if page != CONTENTS_PAGE for s in split_sections(page, text)]
-        self._sections = [(s, lines) for s in sections if (lines := tuple(split_lines(s.text)))]
-        self._section_of_line = [number for number, (_, lines) in enumerate(self._sections) for _ in lines]
-        self._vocabulary: set[str] = {word for text in pages.values() for word in _WORD_PATTERN.findall(text.lower())}
+        self._sections = _list_indexed_sections(pages)
+        self._section_of_line: list[int] = []  # the section index for each row of the `lines` table
+        for number, (_, lines) in enumerate(self._sections):
+            self._section_of_line += [number] * len(lines)
+        self._vocabulary: set[str] = set()
+        for text in pages.values():
+            self._vocabulary.update(_WORD_PATTERN.findall(text.lower()))
+
         self._lock = threading.Lock()
         self._db = sqlite3.connect(":memory:", check_same_thread=False)
         section_rows = []
@@ -96,6 +110,7 @@ class ManualIndex:
             page = f"{section.page_title} {descriptions.get(section.page, '')}"
             section_rows.append((page, section.heading, "", "\n".join(lines)))
             line_rows += [(section.page_title, section.heading, _find_term(section, line), line) for line in lines]
+
         for table, rows in (("sections", section_rows), ("lines", line_rows)):
             self._db.execute(f"CREATE VIRTUAL TABLE {table} USING fts5({', '.join(COLUMN_WEIGHTS)}, tokenize=porter)")
             self._db.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", rows)  # noqa: S608 - the names are fixed
@@ -104,33 +119,46 @@ class ManualIndex:
         """Return the matching sections, best first. The result is empty for an off-topic question."""
         if self._is_off_topic(question):
             return []
+
         terms = self._list_terms(question)
-        section_scores = self._score_rows("sections", terms, COLUMN_WEIGHTS)
-        best_lines = defaultdict[int, float](float)
-        for line, score in self._score_rows("lines", terms, COLUMN_WEIGHTS).items():
-            number = self._section_of_line[line]
-            best_lines[number] = max(best_lines[number], score)
-        asked_words = {_normalize_term(phrase) for term in terms for phrase in term}
-        scores = {
-            number: (section_scores.get(number, 0.0) + LINE_WEIGHT * best_lines[number])
-            * self._page_weights.get(self._sections[number][0].page, 1.0)
-            * (1 + HEADING_BONUS * _measure_share(self._sections[number][0].heading, asked_words) ** 2)
-            for number in sorted({*section_scores, *best_lines})
-        }
+        scores = self._score_sections(terms)
         line_scores = self._score_rows("lines", terms, EXCERPT_WEIGHTS)
-        found = []
         min_score = MIN_SECTION_SHARE * max(scores.values(), default=0.0)
+
+        results = []
         for number in sorted(scores, key=lambda n: -scores[n])[:limit]:
             if scores[number] < min_score:
                 break
             section, lines = self._sections[number]
-            first = self._section_of_line.index(number)
-            found.append(FoundSection(section, lines, tuple(line_scores.get(first + n, 0) for n in range(len(lines)))))
-        return found
+            first_row = self._section_of_line.index(number)
+            excerpt_scores = tuple(line_scores.get(first_row + offset, 0) for offset in range(len(lines)))
+            results.append(FoundSection(section, lines, excerpt_scores))
+        return results
 
     def weigh_word(self, word: str) -> float:
         """Return a word's inverse document frequency, treating each line as a document."""
         return self._measure_rarity(len(self._match_phrase("lines", word)))
+
+    def _score_sections(self, terms: Sequence[Term]) -> dict[int, float]:
+        """Return the score of each matching section, by section index."""
+        text_scores = self._score_rows("sections", terms, COLUMN_WEIGHTS)
+        best_line_scores = defaultdict[int, float](float)
+        for row, score in self._score_rows("lines", terms, COLUMN_WEIGHTS).items():
+            number = self._section_of_line[row]
+            best_line_scores[number] = max(best_line_scores[number], score)
+
+        asked_words = set[str]()
+        for term in terms:
+            asked_words.update(map(_normalize_term, term))
+
+        scores = {}
+        for number in sorted({*text_scores, *best_line_scores}):
+            section = self._sections[number].section
+            match_score = text_scores.get(number, 0.0) + LINE_WEIGHT * best_line_scores[number]
+            page_weight = self._page_weights.get(section.page, 1.0)
+            heading_factor = 1 + HEADING_BONUS * _measure_share(section.heading, asked_words) ** 2
+            scores[number] = match_score * page_weight * heading_factor
+        return scores
 
     def _is_off_topic(self, question: Question) -> bool:
         """Return whether most of the question's keywords are missing from the manual, ignoring typos."""
@@ -145,18 +173,26 @@ class ManualIndex:
     def _list_terms(self, question: Question) -> list[Term]:
         """Return the search terms: words with their synonyms, adjacent word pairs, and named faults and keys."""
         words = [self._correct_spelling(word) for word in _split_question(question)]
-        telling = [word for word in dict.fromkeys(words) if word not in _FILLER_WORDS]
-        terms: list[Term] = [
-            {word: PLAIN_WEIGHT} if word in _PLAIN_WORDS else {**self._weigh_synonyms(word), word: 1.0}
-            for word in telling
-        ]
-        if not any(self._match_phrase("sections", word) for word in telling):
+        keywords = [word for word in dict.fromkeys(words) if word not in _FILLER_WORDS]
+
+        terms: list[Term] = []
+        for word in keywords:
+            if word in _PLAIN_WORDS:
+                terms.append({word: PLAIN_WEIGHT})
+            else:
+                terms.append({**self._weigh_synonyms(word), word: 1.0})
+        if not any(self._match_phrase("sections", word) for word in keywords):  # fall back to the filler words
             terms += [{word: 1.0} for word in dict.fromkeys(words) if word in _FILLER_WORDS]
-        terms += [{f"{a} {b}": PHRASE_WEIGHT} for a, b in dict.fromkeys(pairwise(words)) if {a, b} <= set(telling)]
+
+        for first, second in dict.fromkeys(pairwise(words)):
+            if first in keywords and second in keywords:
+                terms.append({f"{first} {second}": PHRASE_WEIGHT})
+
         names = [*question.faults, *find_named_keys(question.text)[:1]]
-        if len(telling) <= MAX_TERM_QUESTION_WORDS:
-            names += [_normalize_term(term) for term in (*telling, " ".join(telling)) if len(term) > 1]
-        return [*terms, *({_encode_name(name): NAME_WEIGHT} for name in dict.fromkeys(names))]
+        if len(keywords) <= MAX_TERM_QUESTION_WORDS:
+            names += [_normalize_term(term) for term in (*keywords, " ".join(keywords)) if len(term) > 1]
+        terms += [{_encode_name(name): NAME_WEIGHT} for name in dict.fromkeys(names)]
+        return terms
 
     def _weigh_synonyms(self, word: str) -> dict[str, float]:
         """Return a word's synonyms with their search weights.
@@ -165,13 +201,23 @@ class ManualIndex:
         """
         weights: dict[str, float] = {}
         forms = {word, *(word.removesuffix(ending) for ending in ("s", "d", "ed", "led", "ing", "ly"))}
-        for group in (group for group in load_word_groups().values() if forms.intersection(group)):
-            rows = {other: {row for row, _ in self._match_phrase("lines", other)} for other in group}
-            rarity = self._measure_rarity(len(set[int]().union(*rows.values())))
-            for other in (other for other in group if rows[other]):
-                weight = SYNONYM_WEIGHT * rarity / self._measure_rarity(len(rows[other]))
-                weights[other] = max(weights.get(other, 0.0), weight)
-        return weights | {name: SYNONYM_WEIGHT for form in forms for name in _load_manual_words().get(form, ())}
+        for group in load_word_groups().values():
+            if not forms.intersection(group):
+                continue
+            rows_by_synonym = {synonym: self._find_line_rows(synonym) for synonym in group}
+            group_rarity = self._measure_rarity(len(set[int]().union(*rows_by_synonym.values())))
+            for synonym, rows in rows_by_synonym.items():
+                if rows:
+                    weight = SYNONYM_WEIGHT * group_rarity / self._measure_rarity(len(rows))
+                    weights[synonym] = max(weights.get(synonym, 0.0), weight)
+
+        for form in forms:
+            for manual_term in _load_manual_words().get(form, ()):
+                weights[manual_term] = SYNONYM_WEIGHT
+        return weights
+
+    def _find_line_rows(self, phrase: str) -> set[int]:
+        return {row for row, _ in self._match_phrase("lines", phrase)}
 
     def _measure_rarity(self, line_count: int) -> float:
         return log(1 + len(self._section_of_line) / (1 + line_count))
@@ -182,10 +228,16 @@ class ManualIndex:
         is_known = any(word in words for words in known_words)
         if is_known or len(word) < MIN_SPELLED_LENGTH or self._match_phrase("sections", word):
             return word
+
         candidates = [known for known in self._vocabulary if known[0] == word[0]]
-        beginnings = [word[:end] for end in range(len(word), MIN_SPELLED_LENGTH - 1, -1) if word[:end] in candidates]
-        alike: list[str] = get_close_matches(word, candidates, 1, MIN_SPELLING_SIMILARITY)
-        return [*alike, *beginnings, word][0]
+        close_matches: list[str] = get_close_matches(word, candidates, 1, MIN_SPELLING_SIMILARITY)
+        if close_matches:
+            return close_matches[0]
+
+        for length in range(len(word), MIN_SPELLED_LENGTH - 1, -1):
+            if word[:length] in candidates:
+                return word[:length]
+        return word
 
     def _score_rows(self, table: str, terms: Iterable[Term], columns: Mapping[str, float]) -> dict[int, float]:
         """Sum the term scores for each row, counting only the best phrase of each term."""
@@ -208,8 +260,9 @@ class ManualIndex:
         """
         weights = ", ".join(map(str, columns.values()))
         sql = f"SELECT rowid - 1, -bm25({table}, {weights}) FROM {table} WHERE {table} MATCH ?"  # noqa: S608
+        words = " ".join(_WORD_PATTERN.findall(phrase))
         with self._lock:
-            return self._db.execute(sql, (f'"{" ".join(_WORD_PATTERN.findall(phrase))}"',)).fetchall()
+            return self._db.execute(sql, (f'"{words}"',)).fetchall()
 
 
 @cache
@@ -226,6 +279,18 @@ def _load_manual_words() -> dict[str, list[str]]:
         for word in words.split():
             names_by_word[word].append(name)
     return dict(names_by_word)
+
+
+def _list_indexed_sections(pages: Mapping[str, str]) -> list[_IndexedSection]:
+    """Return the non-empty sections of all pages except the table of contents."""
+    sections = []
+    for page, text in pages.items():
+        if page == CONTENTS_PAGE:
+            continue
+        for section in split_sections(page, text):
+            if lines := tuple(split_lines(section.text)):
+                sections.append(_IndexedSection(section, lines))
+    return sections
 
 
 def _split_question(question: Question) -> list[str]:
@@ -251,12 +316,18 @@ def _find_term(section: ManualSection, line: str) -> str:
     For faults, keys and glossary terms, it includes a token that matches only the exact name.
     """
     match = _TERM_PATTERN.match(line)
-    term = next(filter(None, match.groups())) if match else ""
+    term = ""
+    if match:
+        bold, code, plain = match.groups()
+        term = bold or code or plain
+
     if section.page == KEYS_PAGE:
         return " ".join(_encode_name(key) for key in {term, *term.split("/")} if key)
     if section.page == GLOSSARY_PAGE:
         return " ".join([term, *(_encode_name(_normalize_term(name)) for name in term.split(", "))])
-    return term or (_encode_name(section.heading) if section.page == FAULTS_PAGE else "")
+    if section.page == FAULTS_PAGE and not term:
+        return _encode_name(section.heading)
+    return term
 
 
 def _measure_share(heading: str, asked_words: set[str]) -> float:

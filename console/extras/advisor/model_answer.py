@@ -55,21 +55,32 @@ class NumberedFacts(Struct, frozen=True):
 
 def number_facts(facts_by_section: Sequence[tuple[AnswerSection | None, list[Fact]]]) -> NumberedFacts:
     """Deduplicate, sanitize and number the facts, up to `MAX_FACTS_LENGTH`."""
+    facts_by_text = {}
+    for _, section_facts in facts_by_section:
+        for fact in section_facts:
+            facts_by_text[fact.text] = fact
+
     lines = []
     sources = dict[str, str]()
     size = 0
-    for fact in {f.text: f for _, section_facts in facts_by_section for f in section_facts}.values():
+    for fact in facts_by_text.values():
         name = f"S{len(sources) + 1}"
-        line = f"[{name}] ({clean_line(fact.source, 120)}) {clean_block(fact.text, 3000)}"
-        line += "".join(
-            f"\n:{clean_line(p.line, 200)}{f' - {clean_line(p.why, 120)}' if p.why else ''}" for p in fact.proposals
-        )
+        line = _format_fact(name, fact)
         size += measure_size(line)
         if size > MAX_FACTS_LENGTH:
             break
         sources[name] = clean_line(fact.source, 200)
         lines.append(line)
     return NumberedFacts("\n".join(lines), sources)
+
+
+def _format_fact(name: str, fact: Fact) -> str:
+    """Format a fact for the prompt, with each of its suggested commands on a separate line."""
+    lines = [f"[{name}] ({clean_line(fact.source, 120)}) {clean_block(fact.text, 3000)}"]
+    for proposal in fact.proposals:
+        reason = f" - {clean_line(proposal.why, 120)}" if proposal.why else ""
+        lines.append(f":{clean_line(proposal.line, 200)}{reason}")
+    return "\n".join(lines)
 
 
 def build_request_body(
@@ -80,14 +91,18 @@ def build_request_body(
     earlier_turns: Sequence[Turn],
     looks: int,
 ) -> tuple[dict[str, Any], str]:
-    """Return the request body and the random token that delimits its untrusted content."""
+    """Return the request body and the random token that delimits its untrusted content.
+
+    Args:
+        looks: The number of tool calls that the model may make. With 0, no tools are offered.
+    """
     fence = token_hex(8)
     material = fence_text(fence, _build_material(request, facts, earlier_turns))
-    exam = request.sources.in_drill
+    in_drill = request.sources.in_drill
     system = SYSTEM_PROMPT.format(
         words=mode.words,
         commands=", ".join(f":{verb} {usage}".strip() for verb, usage in PROPOSABLE_COMMANDS.items()),
-        exam=DRILL_RULE if exam else "",
+        exam=DRILL_RULE if in_drill else "",
         prompt=_build_prompt(mode),
     )
     request_body: dict[str, Any] = {
@@ -102,7 +117,7 @@ def build_request_body(
             }
         ],
     }
-    if looks and not exam and request.cluster_view is not None:
+    if looks and not in_drill and request.cluster_view is not None:
         request_body["tools"] = list(MODEL_TOOLS)
     return request_body, fence
 
@@ -113,8 +128,8 @@ def _format_question(request: AdviceRequest) -> str:
 
 def _build_prompt(mode: AdviceMode) -> str:
     sections = "\n".join(f"## {part.name}\n({part.asks})" for part in mode.section)
-    shape = f"\n\nAnswer in exactly these sections, in this order:\n\n{sections}" if sections else ""
-    return mode.prompt.strip() + shape
+    outline = f"\n\nAnswer in exactly these sections, in this order:\n\n{sections}" if sections else ""
+    return mode.prompt.strip() + outline
 
 
 def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier_turns: Sequence[Turn]) -> str:
@@ -122,11 +137,14 @@ def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier_turns:
     parts = ["FACTS", facts.text or "none"]
     if earlier_turns:
         parts += ["SAID BEFORE, oldest first"]
-        parts += [f"asked: {clean_line(t.question, 400)}\nanswered: {clean_block(t.text, 1200)}" for t in earlier_turns]
-    if request.material is not None:
-        cut = ", only its beginning; say so" if len(request.material.text) > MAX_MATERIAL_LENGTH else ""
         parts += [
-            f"FILE {clean_line(request.material.name, 120)}{cut}",
+            f"asked: {clean_line(turn.question, 400)}\nanswered: {clean_block(turn.text, 1200)}"
+            for turn in earlier_turns
+        ]
+    if request.material is not None:
+        truncation_note = ", only its beginning; say so" if len(request.material.text) > MAX_MATERIAL_LENGTH else ""
+        parts += [
+            f"FILE {clean_line(request.material.name, 120)}{truncation_note}",
             clean_block(request.material.text, MAX_MATERIAL_LENGTH),
         ]
     return "\n".join(parts)
@@ -156,42 +174,49 @@ class ModelAuthor:
         """Stream the model's answer. If the model fails before producing text, yield the rule-based answer."""
         facts = number_facts(facts_by_section)
         model = self.settings.model
-        looks = self.settings.looks if self._run_tool is not None else 0
-        request_body, fence = build_request_body(model, mode, request, facts, earlier_turns=earlier_turns, looks=looks)
+        max_tool_calls = self.settings.looks if self._run_tool is not None else 0
+        request_body, fence = build_request_body(
+            model, mode, request, facts, earlier_turns=earlier_turns, looks=max_tool_calls
+        )
         if self._audit is not None:
             await self._audit("model", advice=mode.name, question=by_rules.question, model=model)
+
         answer = replace(
             by_rules, author=model, status=DiagnosisStatus.STREAMING, text="", sources=(), proposals=(), note=""
         )
         # Estimate the input tokens, in case the answer is canceled before the API reports usage.
-        size = int(measure_size(str(request_body)) / CHARS_PER_TOKEN)
+        estimated_tokens_in = int(measure_size(str(request_body)) / CHARS_PER_TOKEN)
         yield answer
+
         client = ModelClient(self.settings)
         tool_output = ""
         try:
             async with aclosing(
-                client.stream_conversation(request_body, fence, self._run_tool if looks else None)
+                client.stream_conversation(request_body, fence, self._run_tool if max_tool_calls else None)
             ) as stream:
                 async for chunk in stream:
                     if isinstance(chunk, Message):
                         break
                     if isinstance(chunk, ToolCall):
                         tool_output += chunk.message
-                    answer = self._add_chunk(answer, chunk, size)
+                    answer = self._add_chunk(answer, chunk, estimated_tokens_in)
                     yield answer
-        except DiagnosisError as failed:
-            yield _build_failed_answer(by_rules, answer, clean_line(failed, 300))
+        except DiagnosisError as error:
+            yield _build_failed_answer(by_rules, answer, clean_line(error, 300))
             return
         finally:
             await client.close()
-        before = "\n".join(t.text for t in earlier_turns)
-        yield _build_finished_answer(answer, mode, request, facts, f"{tool_output}\n{before}")
 
-    def _add_chunk(self, answer: Advice, chunk: Chunk, size: int) -> Advice:
+        earlier_answers = "\n".join(t.text for t in earlier_turns)
+        yield _build_finished_answer(answer, mode, request, facts, f"{tool_output}\n{earlier_answers}")
+
+    def _add_chunk(self, answer: Advice, chunk: Chunk, estimated_tokens_in: int) -> Advice:
         if isinstance(chunk, (NarrativeText, Thinking)):
             text = answer.text + (chunk.text if isinstance(chunk, NarrativeText) else "")
-            out = max(answer.tokens_out, int(measure_size(text) / CHARS_PER_TOKEN))
-            return self._add_cost(replace(answer, text=text), TokenUsage(answer.tokens_in or size, out))
+            tokens_out = max(answer.tokens_out, int(measure_size(text) / CHARS_PER_TOKEN))
+            return self._add_cost(
+                replace(answer, text=text), TokenUsage(answer.tokens_in or estimated_tokens_in, tokens_out)
+            )
         if isinstance(chunk, TokenUsage):
             return self._add_cost(answer, chunk)
         if isinstance(chunk, ToolCall):
@@ -220,23 +245,24 @@ def _build_finished_answer(
     answer: Advice, mode: AdviceMode, request: AdviceRequest, facts: NumberedFacts, tool_output: str
 ) -> Advice:
     """Extract the suggested commands, resolve the citations and flag any unverified claims."""
-    text, proposals, impossible = extract_proposals(answer.text, request.cluster_view)
-    names = find_citations(text)
+    text, proposals, invalid_count = extract_proposals(answer.text, request.cluster_view)
+    citations = find_citations(text)
     material = request.material.text if request.material is not None else ""
-    unknown = find_invented(
+    invented = find_invented(
         text, "\n".join((facts.text, tool_output, material, request.question.text)), request.cluster_view
     )
-    doubts = [f"cites {n}, which is not a given fact" for n in names if n not in facts.sources]
-    if unknown:
-        doubts.append(f"uses names or numbers without a source: {', '.join(unknown[:6])}")
-    if impossible:
-        doubts.append(f"{pluralize(impossible, 'invalid command')} omitted")
-    doubts += find_flaws(mode, text)
+
+    warnings = [f"cites {name}, which is not a given fact" for name in citations if name not in facts.sources]
+    if invented:
+        warnings.append(f"uses names or numbers without a source: {', '.join(invented[:6])}")
+    if invalid_count:
+        warnings.append(f"{pluralize(invalid_count, 'invalid command')} omitted")
+    warnings += find_flaws(mode, text)
     return replace(
         answer,
         status=DiagnosisStatus.DONE,
         text=text,
         proposals=proposals,
-        sources=(*(f"[{n}] {facts.sources[n]}" for n in names if n in facts.sources), *answer.sources),
-        note=f"unverified: {'; '.join(doubts)}" if doubts else "",
+        sources=(*(f"[{name}] {facts.sources[name]}" for name in citations if name in facts.sources), *answer.sources),
+        note=f"unverified: {'; '.join(warnings)}" if warnings else "",
     )

@@ -44,13 +44,15 @@ def find_recording(path: Path, question: str, mode: str) -> RecordedAnswer | Non
     """Return the latest answer to this or a very similar question, or None. Raises `NoRecordingError`."""
     try:
         lines = text_file.read_file(path, caps.OWN_FILE).splitlines()
-        recordings = [r for line in lines if (r := msgspec.json.decode(line, type=RecordedAnswer)).mode == mode]
+        recordings = [msgspec.json.decode(line, type=RecordedAnswer) for line in lines]
     except (OSError, ValueError) as error:
         raise NoRecordingError(f"{path}: {getattr(error, 'strerror', None) or error}") from error
-    by_words = {_normalize_question(r.question): r for r in recordings}
-    return by_words.get(_normalize_question(question)) or by_words.get(
-        find_nearest(_normalize_question(question), by_words)
-    )
+
+    by_question = {_normalize_question(r.question): r for r in recordings if r.mode == mode}
+    normalized_question = _normalize_question(question)
+    if normalized_question in by_question:
+        return by_question[normalized_question]
+    return by_question.get(find_nearest(normalized_question, by_question))
 
 
 def _normalize_question(question: str) -> str:

@@ -38,9 +38,12 @@ async def gather_facts(
     """
     if not mode.section:
         return [(None, await _gather_for_question(request, for_model=for_model))]
-    return [
-        (part, await _gather_topics((SECTION_TOPICS[name] for name in part.facts), request)) for part in mode.section
-    ]
+
+    facts_by_section: list[tuple[AnswerSection | None, list[Fact]]] = []
+    for section in mode.section:
+        topics = (SECTION_TOPICS[name] for name in section.facts)
+        facts_by_section.append((section, await _gather_topics(topics, request)))
+    return facts_by_section
 
 
 async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> list[Fact]:
@@ -50,11 +53,20 @@ async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> li
         facts = await search_records(request)
     else:
         facts = await _gather_for_choice(choice, request, for_model=for_model)
-        is_known = split_words(choice.understood_as) in ([], split_words(request.question.text))
-        if facts and choice.is_certain and (is_known or request.question.components):
+        is_unambiguous = not _is_reworded(choice, request) or bool(request.question.components)
+        if facts and choice.is_certain and is_unambiguous:
             return facts
+
     sections = await asyncio.to_thread(search_manual, request, for_model=for_model)
-    return [*facts, *sections] if choice is None or choice.is_likely else [*sections, *facts]
+    if choice is None or choice.is_likely:
+        return [*facts, *sections]
+    return [*sections, *facts]
+
+
+def _is_reworded(choice: Choice, request: AdviceRequest) -> bool:
+    """Return whether the topic was chosen by an example whose words differ from the question's."""
+    example_words = split_words(choice.understood_as)
+    return bool(example_words) and example_words != split_words(request.question.text)
 
 
 async def _gather_for_choice(choice: Choice, request: AdviceRequest, *, for_model: bool) -> list[Fact]:
@@ -64,14 +76,17 @@ async def _gather_for_choice(choice: Choice, request: AdviceRequest, *, for_mode
     facts = await gather_topic(choice.topic, narrow_request(request, choice.detail))
     if facts and choice.topic.reads_cluster:
         facts = [*describe_unknown_components(request), *facts]
-    if facts and not for_model and split_words(choice.understood_as) not in ([], split_words(request.question.text)):
+    if facts and not for_model and _is_reworded(choice, request):
         facts[0] = replace(facts[0], text=f'{UNDERSTOOD_NOTICE} "{choice.understood_as}":\n\n{facts[0].text}')
     return facts
 
 
 async def _gather_topics(topics: Iterable[Topic], request: AdviceRequest) -> list[Fact]:
-    facts = [fact for topic in topics for fact in await gather_topic(topic, request)]
-    return list({f.text: f for f in facts}.values())
+    facts_by_text = {}
+    for topic in topics:
+        for fact in await gather_topic(topic, request):
+            facts_by_text[fact.text] = fact
+    return list(facts_by_text.values())
 
 
 def build_answer(
@@ -81,24 +96,34 @@ def build_answer(
     request: AdviceRequest,
 ) -> Advice:
     """Build an answer from the facts."""
-    texts = [_format_section(part, section_facts) for part, section_facts in facts_by_section]
-    every = [fact for _, section_facts in facts_by_section for fact in section_facts]
-    omitted_sections = [part.name for part, section_facts in facts_by_section if part is not None and not section_facts]
-    omission_text = (
-        f", omitting sections that need judgment ({', '.join(omitted_sections)})" if omitted_sections else ""
-    )
+    texts = []
+    all_facts = []
+    omitted_sections = []
+    for section, facts in facts_by_section:
+        texts.append(_format_section(section, facts))
+        all_facts += facts
+        if section is not None and not facts:
+            omitted_sections.append(section.name)
+
+    proposals = []
+    for fact in all_facts:
+        proposals += [proposal for proposal in fact.proposals if is_possible(proposal.line, request.cluster_view)]
+
+    omission_text = ""
+    if omitted_sections:
+        omission_text = f", omitting sections that need judgment ({', '.join(omitted_sections)})"
     return Advice(
         question=question,
         mode=mode.name,
         author=RULES_AUTHOR,
         status=DiagnosisStatus.DONE,
         text=clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
-        sources=tuple(dict.fromkeys(clean_line(f.source, 200) for f in every)),
-        proposals=remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.cluster_view)),
+        sources=tuple(dict.fromkeys(clean_line(fact.source, 200) for fact in all_facts)),
+        proposals=remove_duplicates(proposals),
         note=f"rule-based answer{omission_text}; with ANTHROPIC_API_KEY a model {mode.adds}",
     )
 
 
-def _format_section(part: AnswerSection | None, section_facts: Sequence[Fact]) -> str:
+def _format_section(section: AnswerSection | None, section_facts: Sequence[Fact]) -> str:
     passage = "\n\n".join(f.text for f in section_facts)
-    return f"## {part.name}\n\n{passage}" if part is not None and passage else passage
+    return f"## {section.name}\n\n{passage}" if section is not None and passage else passage

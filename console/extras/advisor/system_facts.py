@@ -34,16 +34,22 @@ def save_document(view: View, folder: Path) -> Path:
 
 def _build_document(view: View) -> str:
     cluster = view.cluster
-    members = [(name, "leader" if name == cluster.leader else "follower") for name in cluster.members]
-    stores = [
-        (name, pd.id, pd.address, pd.version, pd.capacity, pd.regions, pd.leaders)
-        for name, store in cluster.stores.items()
-        if (pd := store.pd) is not None
-    ]
+    members = []
+    for name in cluster.members:
+        role = "leader" if name == cluster.leader else "follower"
+        members.append((name, role))
+
+    stores = []
+    for name, store in cluster.stores.items():
+        pd = store.pd
+        if pd is not None:
+            stores.append((name, pd.id, pd.address, pd.version, pd.capacity, pd.regions, pd.leaders))
+
     services = [(c.name, c.role.value, c.image, c.host, ", ".join(c.addresses)) for c in cluster.instances.values()]
     faults = [(e.fault.kind, e.fault.title) for e in view.faults if e.availability.ok]
     results = (check_experiment(read_document(path)) for path in library.list_files())
     experiments = [(e.name, e.hypothesis) for e in results if isinstance(e, Experiment)]
+
     parts = (
         f"# {escape_markdown_cell(view.project, MAX_CELL_LENGTH)}",
         f"A {view.mode.value} cluster, as observed at {format_utc(view.wall)}.",
@@ -57,21 +63,28 @@ def _build_document(view: View) -> str:
 
 
 def _format_section(title: str, head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    cells = [
-        ["-" if cell in (None, "") else escape_markdown_cell(str(cell), MAX_CELL_LENGTH) for cell in row]
-        for row in sorted(rows, key=lambda row: natural_sort_key(str(row[0])))
-    ]
-    table = "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *cells))
-    return f"## {title}\n\n{table if cells else 'None found.'}"
+    """Format a heading and a Markdown table, sorted by its first column."""
+    sorted_rows = sorted(rows, key=lambda row: natural_sort_key(str(row[0])))
+    if not sorted_rows:
+        return f"## {title}\n\nNone found."
+
+    table = [head, ["---"] * len(head)]
+    for row in sorted_rows:
+        table.append([_format_cell(cell) for cell in row])
+    lines = [f"| {' | '.join(cells)} |" for cells in table]
+    return "\n".join([f"## {title}", "", *lines])
+
+
+def _format_cell(value: object) -> str:
+    return "-" if value in (None, "") else escape_markdown_cell(str(value), MAX_CELL_LENGTH)
 
 
 def describe_system(request: AdviceRequest) -> list[Fact]:
     """Describe the system's components and the available experiments."""
-    from console.experiments import library
-
+    experiment_names = ", ".join(path.stem for path in library.list_files())
     return [
         Fact(describe_parts(request.view), format_live_source("PD and the platform")),
-        Fact(f"Experiments: {', '.join(path.stem for path in library.list_files())}", "the experiment library"),
+        Fact(f"Experiments: {experiment_names}", "the experiment library"),
     ]
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import math
 import re
+import stat
 import statistics
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
@@ -41,6 +43,11 @@ class TradeOff(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     claims: list[str]
 
 
+class _RoundTrip(NamedTuple):
+    rtt_ms: float
+    component: str
+
+
 @cache
 def load_tensions() -> dict[str, TradeOff]:
     """Return all tensions by name."""
@@ -69,12 +76,14 @@ def _find_tension(text: str) -> str | None:
     """Find the trade-off that the text mentions, by name or by either side of its title."""
     words = set(re.findall(r"[a-z]+", text.lower()))
     tensions = load_tensions()
-    by_side = (
-        name
-        for name, known_tension in tensions.items()
-        if words.intersection(known_tension.title.lower().split(" and "))
-    )
-    return next((name for name in tensions if name in words), None) or next(by_side, None)
+    for name in tensions:
+        if name in words:
+            return name
+    for name, tension in tensions.items():
+        sides = tension.title.lower().split(" and ")
+        if words.intersection(sides):
+            return name
+    return None
 
 
 async def _read_figure(name: str, request: AdviceRequest) -> str:
@@ -87,8 +96,12 @@ async def _read_figure(name: str, request: AdviceRequest) -> str:
 async def _measure_data_folder(request: AdviceRequest) -> str:
     del request
     folder = get_state_dir()
-    size = await asyncio.to_thread(lambda: sum(p.stat().st_size for p in folder.rglob("*") if p.is_file()))
+    size = await asyncio.to_thread(_sum_file_sizes, folder)
     return f"{folder}, {size / 1e6:,.1f} MB"
+
+
+def _sum_file_sizes(folder: Path) -> int:
+    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
 
 
 async def _count_model_requests(request: AdviceRequest) -> str:
@@ -117,7 +130,14 @@ async def _measure_reverts(request: AdviceRequest) -> str:
 
 async def _count_slow_injections(request: AdviceRequest) -> str:
     times = [t.injected_s for t in await _list_times(request) if t.injected_s is not None]
-    return f"{sum(s > SLOW_INJECTION_S for s in times)} of {len(times)}" if times else NOT_MEASURED
+    return _format_slow_count(times, SLOW_INJECTION_S)
+
+
+def _format_slow_count(times: Sequence[float], threshold: float) -> str:
+    if not times:
+        return NOT_MEASURED
+    slow_count = sum(duration > threshold for duration in times)
+    return f"{slow_count} of {len(times)}"
 
 
 def _summarize_seconds(values: Sequence[float | None]) -> str:
@@ -134,18 +154,21 @@ async def _count_available_kinds(request: AdviceRequest) -> str:
     view = request.cluster_view
     if view is None or not all(e.availability.known for e in view.faults):
         return f"{len(FAULTS)}; `chaos-console faults` checks which work here"
-    return f"{len(view.faults)}, of which {sum(e.availability.ok for e in view.faults)} work here"
+    available_count = sum(e.availability.ok for e in view.faults)
+    return f"{len(view.faults)}, of which {available_count} work here"
 
 
 async def _count_open_folders(request: AdviceRequest) -> str:
     del request
     folder = get_state_dir()
-    return "1 of 1" if folder.exists() and folder.stat().st_mode & 0o077 else "0 of 1"
+    is_open_to_others = folder.exists() and folder.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
+    return "1 of 1" if is_open_to_others else "0 of 1"
 
 
 async def _count_refusals(request: AdviceRequest) -> str:
     counts = [] if request.sources.db is None else await list_counts(request.sources.db, 0, math.inf)
-    return f"{sum(c.number for c in counts if c.name == 'refused'):,}"
+    refusal_count = sum(count.number for count in counts if count.name == "refused")
+    return f"{refusal_count:,}"
 
 
 async def _count_costly_days(request: AdviceRequest) -> str:
@@ -167,28 +190,31 @@ async def _read_model_cost(request: AdviceRequest) -> str:
 
 async def _list_hosts(request: AdviceRequest) -> str:
     view = request.cluster_view
-    hosts = sorted({c.host for c in view.cluster.instances.values() if c.host}) if view is not None else []
+    if view is None:
+        return "1"
+    hosts = sorted({instance.host for instance in view.cluster.instances.values() if instance.host})
     return f"{pluralize(len(hosts), 'host')}: {', '.join(hosts)}" if hosts else "1"
 
 
-def _list_answer_times(request: AdviceRequest) -> list[tuple[float, str]]:
-    """Return (latest round-trip time in ms, component) for each probed port."""
+def _list_answer_times(request: AdviceRequest) -> list[_RoundTrip]:
+    """Return the latest round-trip time of each probed port."""
     view = request.cluster_view
     if view is None:
         return []
-    probes = [(name, view.cluster.get_port_probe(name).rtt_ms) for name in view.cluster.stores]
-    probes += [(name, p.rtt_ms) for name in view.cluster.members for p in view.cluster.get_probes(name).values()]
-    return [(rtt, name) for name, rtt in probes if rtt is not None]
+    probes = [(name, view.cluster.get_port_probe(name)) for name in view.cluster.stores]
+    for name in view.cluster.members:
+        probes += [(name, probe) for probe in view.cluster.get_probes(name).values()]
+    return [_RoundTrip(probe.rtt_ms, name) for name, probe in probes if probe.rtt_ms is not None]
 
 
 async def _measure_slowest_answer(request: AdviceRequest) -> str:
     slowest = max(_list_answer_times(request), default=None)
-    return NOT_MEASURED if slowest is None else f"{slowest[0]:.1f}ms ({slowest[1]})"
+    return NOT_MEASURED if slowest is None else f"{slowest.rtt_ms:.1f}ms ({slowest.component})"
 
 
 async def _count_slow_answers(request: AdviceRequest) -> str:
-    times = _list_answer_times(request)
-    return f"{sum(ms > SLOW_ANSWER_MS for ms, _ in times)} of {len(times)}" if times else NOT_MEASURED
+    times = [round_trip.rtt_ms for round_trip in _list_answer_times(request)]
+    return _format_slow_count(times, SLOW_ANSWER_MS)
 
 
 FIGURE_READERS: dict[str, FigureReader] = {

@@ -51,10 +51,13 @@ def describe_unknown_command(question: str, extra_commands: Iterable[str] = ()) 
     first, *rest = question.split() or [""]
     if not _COMMAND_PATTERN.fullmatch(first):
         return ""
+
     names = (*list_commands(), *(f"{RESOLVE_PREFIX}{name}" for name in load_tensions()))
     commands = sorted({*(f"/{name}" for name in names), *extra_commands})
-    if first in commands or (rest and not find_nearest(first[1:], (c[1:] for c in commands))):
+    if first in commands:
         return ""
+    if rest and not find_nearest(first[1:], (command[1:] for command in commands)):
+        return ""  # a path
     return describe_not_found("command", first, commands)
 
 
@@ -81,55 +84,71 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
         return Choice(QUESTION_TOPICS["history"])
     if question.has_match(_ABOUT_CODE):
         return Choice(CODE_TOPIC, is_certain=False)
+
     is_about_use = question.has_match(_ABOUT_USE)
     action_topics = _ACTION_TOPICS if question.has_match(_ABOUT_PRESENT) else _list_likely_topics(view)
     if is_about_use and not action_topics:
         return None
-    _, strange_share = load_index().find_strange_words(question.text)
-    matches = _rank_matches(question.text, view)
-    manual_score = next((m.score for m in matches if m.topic == MANUAL_TOPIC), 0.0)
-    best = next((m for m in matches if m.topic != MANUAL_TOPIC), None)
-    if best is not None and best.score * (1 - strange_share) ** 2 < max(MIN_SCORE, MIN_MANUAL_SHARE * manual_score):
-        best = None
-    if ticket and not question.components and (best is None or _stays_with_ticket(best)):
+
+    best, manual_score = _find_best_match(question, view)
+    if ticket and not question.components and _stays_with_ticket(best):
         return Choice(QUESTION_TOPICS["history"], is_certain=best is not None and not is_about_use)
-    if best is None or (is_about_use and best.topic not in action_topics):
+    if best is None:
+        return None
+    if is_about_use and best.topic not in action_topics:
         return None
     unexplained_words = load_index().find_unexplained_words(question.text, best)
-    is_suggested = bool(question.components) or best.topic in _list_likely_topics(view)
     if len(unexplained_words) >= MIN_UNRELATED_WORDS and not question.components:
         return None
-    is_certain = (
-        not is_about_use
-        and question.has_match(_ASKS_FOR_STATE)
-        and best.topic != "data"  # live state cannot show what a fault might do to data
-        and best.score >= max(CERTAIN_SCORE, manual_score + MIN_LEAD)
-        and not unexplained_words
-    )
-    is_example = split_words(best.example) == split_words(question.text)
+
     asks_for_state = question.has_match(_ASKS_FOR_STATE) and not is_about_use
-    is_likely = is_certain or is_suggested or (asks_for_state and is_example)
+    is_clear_match = best.score >= max(CERTAIN_SCORE, manual_score + MIN_LEAD) and not unexplained_words
+    # Live state cannot show what a fault might do to data.
+    is_certain = asks_for_state and is_clear_match and best.topic != "data"
+
+    is_suggested = bool(question.components) or best.topic in _list_likely_topics(view)
+    is_known_question = asks_for_state and split_words(best.example) == split_words(question.text)
+    is_likely = is_certain or is_suggested or is_known_question
     return Choice(QUESTION_TOPICS[best.topic], best.details[0], best.example, is_certain, is_likely)
+
+
+def _find_best_match(question: Question, view: View | None) -> tuple[Match | None, float]:
+    """Return the best topic other than the manual, or None if it scores too low, and the manual's score."""
+    _, unknown_share = load_index().find_strange_words(question.text)
+    matches = _rank_matches(question.text, view)
+    manual_matches = [match for match in matches if match.topic == MANUAL_TOPIC]
+    topic_matches = [match for match in matches if match.topic != MANUAL_TOPIC]
+    manual_score = manual_matches[0].score if manual_matches else 0.0
+    if not topic_matches:
+        return None, manual_score
+
+    best = topic_matches[0]
+    discounted_score = best.score * (1 - unknown_share) ** 2
+    if discounted_score < max(MIN_SCORE, MIN_MANUAL_SHARE * manual_score):
+        return None, manual_score
+    return best, manual_score
 
 
 def _has_incident(view: View) -> bool:
     return any(i.ended is None and i.sure for i in view.incidents)
 
 
-def _stays_with_ticket(match: Match) -> bool:
+def _stays_with_ticket(match: Match | None) -> bool:
     """Return whether a follow-up question is still about the current ticket.
 
     It is, unless it clearly matches a topic that is unrelated to incidents.
     """
-    return match.score < CERTAIN_SCORE or QUESTION_TOPICS[match.topic].of_incident
+    return match is None or match.score < CERTAIN_SCORE or QUESTION_TOPICS[match.topic].of_incident
 
 
 def _rank_matches(text: str, view: View | None) -> list[Match]:
     """Rank the matching topics, boosting those that the current state suggests."""
     likely = _list_likely_topics(view)
-    matches = [
-        replace(m, score=m.score * LIKELY_FACTOR) if m.topic in likely else m for m in load_index().rank_topics(text)
-    ]
+    matches = []
+    for match in load_index().rank_topics(text):
+        if match.topic in likely:
+            match = replace(match, score=match.score * LIKELY_FACTOR)
+        matches.append(match)
     return sorted(matches, key=lambda m: -m.score)
 
 
@@ -140,7 +159,9 @@ def _list_likely_topics(view: View | None) -> set[str]:
     likely = {"injected"} if view.active else set[str]()
     if _has_incident(view):
         likely |= {"health", "repair"}
-    return likely | ({"blocked"} if view.disarmed or view.read_only else set())
+    if view.disarmed or view.read_only:
+        likely.add("blocked")
+    return likely
 
 
 def narrow_request(request: AdviceRequest, detail: str) -> AdviceRequest:

@@ -45,7 +45,6 @@ _SYNONYMS_BY_KIND = {
     "disk-slow": "slow disk, disk is slow, disk failure, disk problem, disk problems, disks are slow",
     "hot-keys": "hot region",
 }
-_KIND_BY_SYNONYM = {synonym: kind for kind, words in _SYNONYMS_BY_KIND.items() for synonym in words.split(", ")}
 
 
 class Question(Struct, frozen=True):
@@ -98,5 +97,7 @@ def _find_faults(words: list[str]) -> tuple[str, ...]:
             flat = flat.replace(phrase, "  ")
     # The words of a compound name can appear in any order, as in "make the disk hang".
     named_kinds += [kind.value for kind in FaultWord if "-" in kind and set(kind.split("-")) <= set(flat.split())]
-    named_kinds += [kind for phrase, kind in _KIND_BY_SYNONYM.items() if f" {phrase} " in flat]
+    for kind, synonyms in _SYNONYMS_BY_KIND.items():
+        if any(f" {synonym} " in flat for synonym in synonyms.split(", ")):
+            named_kinds.append(kind)
     return tuple(dict.fromkeys(named_kinds))

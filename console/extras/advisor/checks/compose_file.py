@@ -21,7 +21,8 @@ from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 UNKNOWN_VALUE = "$VARIABLE"  # placeholder for a variable without a default
 MAX_NESTING = 10  # maximum depth of variables nested in defaults
 _DOLLAR_SIGN = "\ue000"  # placeholder for `$$` during interpolation
-_UNKNOWN_MARK = "\ue001"
+_UNKNOWN_MARK = "\ue001"  # placeholder for `UNKNOWN_VALUE`, which would itself be interpolated
+# The groups are the operator (`-`, `?` or `+`) and its argument, as in `${NAME:-default}`.
 _VARIABLE_PATTERN = re.compile(r"\$\{\w++(?::?([-?+])([^${}]*+))?\}|\$[A-Za-z_]\w*+")
 CRITICAL_PORTS = {2379: "PD", 2380: "PD peer", 20160: "TiKV", 20180: "TiKV status", 2375: "Docker"}
 KNOWN_PORTS = {**CRITICAL_PORTS, 4000: "TiDB", 9090: "Prometheus", 3000: "Grafana"}
@@ -30,6 +31,7 @@ _REMEDY = "Use Compose secrets or an environment variable such as `${NAME:?}`."
 _PAIR_FIELDS = ("environment", "labels", "args", "annotations", "options", "driver_opts")
 _REFERENCE_FIELDS = ("secrets", "credential_spec", "ports", "volumes", "depends_on", "networks", "image", "env_file")
 _SWITCH_WORDS = "true|false|yes|no|on|off|none|null|enabled?|disabled?|required|optional|[01]"
+# Values that are not secrets even under a secret name: switches, file paths, variables and command substitutions.
 _NO_SECRET = rf"(?:{_SWITCH_WORDS}|(?:~|\.{{0,2}})/[\w.-]++(?>/[\w.-]++)++|\.{{1,2}}/[\w.-]++|file:\S++)"
 _NO_SECRET_VALUE = re.compile(rf"(?i){_NO_SECRET}|\$\{{?\w++\}}?|\$\(.*\)")
 _NO_SECRET_PART = re.compile(
@@ -63,6 +65,7 @@ _STRONG_CAPABILITIES = {
 _NAMESPACE_FIELDS = ("network_mode", "pid", "ipc", "uts", "userns_mode", "cgroup")
 _LIST_FIELDS = ("ports", "volumes", "cap_add", "security_opt", "devices", "device_cgroup_rules", "volumes_from")
 _FILE_FIELDS = ("env_file", "label_file")
+_INHERITED_FIELDS = ("extends", "image", "mem_limit", "deploy", "privileged")
 _KNOWN_FIELD = re.compile(  # the remaining service fields in the Compose specification
     r"x-.*|annotations|attach|blkio_config|build|cap_drop|cgroup_parent|command|configs|container_name|cpu_\w+|cpus|cpuset"
     r"|credential_spec|depends_on|deploy|develop|dns(_opt|_search)?|domainname|entrypoint|environment|expose|extends"
@@ -79,10 +82,15 @@ def interpolate(value: Any) -> str:
     """Return a value as text, with each variable replaced by its default or by `UNKNOWN_VALUE`."""
     text = "" if value is None else str(value).replace("$$", _DOLLAR_SIGN)
     for _ in range(MAX_NESTING):
-        text, count = _VARIABLE_PATTERN.subn(lambda match: match[2] if match[1] == "-" else _UNKNOWN_MARK, text)
+        text, count = _VARIABLE_PATTERN.subn(_substitute_default, text)
         if not count:
             break
     return text.replace(_DOLLAR_SIGN, "$").replace(_UNKNOWN_MARK, UNKNOWN_VALUE)
+
+
+def _substitute_default(variable: re.Match[str]) -> str:
+    operator, argument = variable.groups()
+    return argument if operator == "-" else _UNKNOWN_MARK
 
 
 def is_true(value: Any) -> bool:
@@ -94,7 +102,14 @@ def read_pairs(value: Any) -> dict[str, Any]:
     """Convert a mapping or a list of `NAME=value` strings to a dict."""
     if isinstance(value, Mapping):
         return {str(name): item for name, item in value.items()}
-    return dict(str(item).partition("=")[::2] for item in value) if isinstance(value, list) else {}
+    if not isinstance(value, list):
+        return {}
+
+    pairs = {}
+    for item in value:
+        name, _, text = str(item).partition("=")
+        pairs[name] = text
+    return pairs
 
 
 def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator[Weakness]:
@@ -103,36 +118,44 @@ def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator
     Args:
         is_member: Whether the service is PD or TiKV, in which case every TCP port is critical.
     """
-    if isinstance(port, Mapping):
-        host, target, protocol = (interpolate(port.get(name)) for name in ("host_ip", "target", "protocol"))
-    else:
-        text, _, protocol = interpolate(port).strip().partition("/")
-        head, _, target = text.rpartition(":")
-        host = head.rpartition(":")[0]
+    host, target, protocol = _parse_port(port)
     reach = _describe_reach(host.strip("[]"))
-    ports = _PORT_RANGE.fullmatch(target)
-    if reach == "":
+    if reach == "":  # loopback
         return
-    if reach is None or ports is None:
-        reason = (
-            "has a variable without a default" if UNKNOWN_VALUE in host + target else ("is not valid Compose syntax")
-        )
+
+    port_range = _PORT_RANGE.fullmatch(target)
+    if reach is None or port_range is None:
+        reason = "has a variable without a default" if UNKNOWN_VALUE in host + target else "is not valid Compose syntax"
         yield Weakness(UNREAD, location, f"`{port}` {reason}, so it may be exposed to other hosts")
         return
-    is_tcp = protocol.lower() in ("", "tcp")
-    known_ports = [n for n in KNOWN_PORTS if is_tcp and int(ports[1]) <= n <= int(ports[2] or ports[1])]
-    if known_ports:
-        names = f" ({', '.join(KNOWN_PORTS[n] for n in known_ports)})"
-    elif is_tcp:
-        names = ""
+
+    if protocol.lower() in ("", "tcp"):
+        first_port = int(port_range[1])
+        last_port = int(port_range[2] or port_range[1])
+        known_ports = [number for number in KNOWN_PORTS if first_port <= number <= last_port]
+        is_critical = is_member or any(number in CRITICAL_PORTS for number in known_ports)
+        names = ", ".join(KNOWN_PORTS[number] for number in known_ports)
+        label = f"{target} ({names})" if names else target
     else:
-        names = f"/{protocol}"
+        is_critical = False
+        label = f"{target}/{protocol}"
     yield Weakness(
-        CRITICAL if (is_member and is_tcp) or CRITICAL_PORTS.keys() & known_ports else WARNING,
+        CRITICAL if is_critical else WARNING,
         location,
-        f"port {target}{names} is open to {reach}",
+        f"port {label} is open to {reach}",
         f"Bind it to 127.0.0.1, or protect it with TLS: `127.0.0.1:…:{target}`.",
     )
+
+
+def _parse_port(port: Any) -> tuple[str, str, str]:
+    """Return the bind address, container port and protocol of a `ports` entry in long or short syntax."""
+    if isinstance(port, Mapping):
+        return interpolate(port.get("host_ip")), interpolate(port.get("target")), interpolate(port.get("protocol"))
+
+    mapping, _, protocol = interpolate(port).strip().partition("/")  # HOST:PUBLISHED:TARGET/PROTOCOL
+    host_and_published, _, target = mapping.rpartition(":")
+    host = host_and_published.rpartition(":")[0]
+    return host, target, protocol
 
 
 def _describe_reach(host: str) -> str | None:
@@ -159,16 +182,19 @@ def find_secrets(location: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
             yield from find_secrets(place, value)
         elif isinstance(value, list) and any(isinstance(item, Mapping) for item in value):
             yield from find_secrets(place, {str(n): item for n, item in enumerate(value)})
-        elif _has_secret(" ".join(map(interpolate, value if isinstance(value, list) else [value]))):
-            yield Weakness(CRITICAL, place, "plaintext secret in the file", _REMEDY)
+        else:
+            items = value if isinstance(value, list) else [value]
+            if _has_secret(" ".join(map(interpolate, items))):
+                yield Weakness(CRITICAL, place, "plaintext secret in the file", _REMEDY)
 
 
 def _check_variable(location: str, name: str, value: str) -> Iterator[Weakness]:
-    is_named = is_secret_name(name) and not _NO_SECRET_NAME.search(name)
+    has_secret_name = is_secret_name(name) and not _NO_SECRET_NAME.search(name)
     is_literal = bool(value) and UNKNOWN_VALUE not in value and not _NO_SECRET_VALUE.fullmatch(value)
+    is_literal_secret = has_secret_name and is_literal
     if _NO_PASSWORD_NAME.search(name) and is_true(value):
         yield Weakness(WARNING, location, f"{name} allows anyone to log in")
-    elif (is_named and is_literal) or _has_secret(value):
+    elif is_literal_secret or _has_secret(value):
         yield Weakness(CRITICAL, location, f"{name} is stored in plaintext", _REMEDY)
 
 
@@ -181,8 +207,8 @@ def _has_secret(text: str) -> bool:
                 return True
             word = _URL_ACCOUNT.sub("", word)
         words.append("" if "initial-cluster-token" in word else word)
-    plain = _NO_SECRET_PART.sub("$X", _DRIVER_ACCOUNT.sub("", " ".join(words)))
-    return redact_shapes(plain) != plain
+    remaining_text = _NO_SECRET_PART.sub("$X", _DRIVER_ACCOUNT.sub("", " ".join(words)))
+    return redact_shapes(remaining_text) != remaining_text
 
 
 def is_compose(data: Mapping[str, Any]) -> bool:
@@ -191,11 +217,9 @@ def is_compose(data: Mapping[str, Any]) -> bool:
 
 
 def _is_first_version(data: Mapping[str, Any]) -> bool:
-    return (
-        "services" not in data
-        and bool(data)
-        and all(read_mapping(s).keys() & {"image", "build"} for s in data.values())
-    )
+    if not data or "services" in data:
+        return False
+    return all(read_mapping(service).keys() & {"image", "build"} for service in data.values())
 
 
 def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
@@ -205,13 +229,15 @@ def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
     weaknesses = []
     if not services:
         weaknesses.append(Weakness(UNREAD, "services", "missing or not a mapping"))
+
     for name, own_fields in services.items():
         location = f"services.{name}"
         if not isinstance(own_fields, Mapping):
             weaknesses.append(Weakness(UNREAD, location, "not a mapping"))
             continue
         service = _extend_service(own_fields, services)
-        weaknesses += [w for check in _SERVICE_CHECKS for w in check(location, service)]
+        for check in _SERVICE_CHECKS:
+            weaknesses.extend(check(location, service))
     return [*weaknesses, *_check_other_parts(data)]
 
 
@@ -225,10 +251,9 @@ def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> Com
         name = extends.get("service") if isinstance(extends, Mapping) and "file" not in extends else extends
         if not isinstance(name, str) or not isinstance(services.get(name), Mapping):
             break
-        inherited_fields = {
-            k: v for k, v in services[name].items() if k in ("extends", "image", "mem_limit", "deploy", "privileged")
-        }
-        service = {**inherited_fields, **{k: v for k, v in service.items() if k != "extends"}}
+        inherited_fields = {field: value for field, value in services[name].items() if field in _INHERITED_FIELDS}
+        own_fields = {field: value for field, value in service.items() if field != "extends"}
+        service = {**inherited_fields, **own_fields}
     return service
 
 
@@ -246,6 +271,7 @@ def _check_other_parts(data: Mapping[str, Any]) -> Iterator[Weakness]:
 
 
 def _check_form(location: str, service: ComposeService) -> Iterator[Weakness]:
+    """Report the fields that the other checks cannot read: external, malformed, variable or unknown ones."""
     for field, value in service.items():
         place = f"{location}.{field}"
         if value in (None, "", [], {}):
@@ -253,7 +279,8 @@ def _check_form(location: str, service: ComposeService) -> Iterator[Weakness]:
         if field in _FILE_FIELDS or field == "extends":
             yield Weakness(UNREAD, place, f"`{value}` is not in this file", "Review it too.")
         elif field in (*_LIST_FIELDS, "environment", "labels"):
-            if not isinstance(value, list if field in _LIST_FIELDS else (list, Mapping)):
+            allowed_types = list if field in _LIST_FIELDS else (list, Mapping)
+            if not isinstance(value, allowed_types):
                 yield Weakness(UNREAD, place, "not a list")
             elif field in ("cap_add", "security_opt") and UNKNOWN_VALUE in interpolate(value):
                 yield Weakness(UNREAD, place, "contains a variable without a default")
@@ -283,13 +310,16 @@ def _check_mounts(location: str, service: ComposeService) -> Iterator[Weakness]:
             source = interpolate(volume.get("source"))
             target = interpolate(volume.get("target"))
         else:
-            source, _, target = interpolate(re.sub(r"^\$(\{HOME\}|HOME\b)", "~", str(volume))).partition(":")
+            with_tilde = re.sub(r"^\$(\{HOME\}|HOME\b)", "~", str(volume))
+            source, _, target = interpolate(with_tilde).partition(":")
+
         if source == UNKNOWN_VALUE and not _SOCKET_PATH.search(target):
             yield Weakness(
                 UNREAD, f"{location}.volumes", f"the mount source for {target} is a variable without a default"
             )
         elif target:  # a single path is an anonymous volume
-            yield from _check_host_path(f"{location}.volumes", target if source == UNKNOWN_VALUE else source)
+            host_path = target if source == UNKNOWN_VALUE else source  # a socket target gives away an unknown source
+            yield from _check_host_path(f"{location}.volumes", host_path)
 
 
 def _check_host_path(location: str, source: str) -> Iterator[Weakness]:
@@ -305,21 +335,28 @@ def _check_host_path(location: str, source: str) -> Iterator[Weakness]:
 def _check_privileges(location: str, service: ComposeService) -> Iterator[Weakness]:
     parts = {location: service, f"{location}.build": read_mapping(service.get("build"))}
     for hook in ("post_start", "pre_stop"):
-        parts |= {f"{location}.{hook}.{n}": read_mapping(step) for n, step in enumerate(read_list(service.get(hook)))}
+        for index, step in enumerate(read_list(service.get(hook))):
+            parts[f"{location}.{hook}.{index}"] = read_mapping(step)
     for place, part in parts.items():
         if is_true(part.get("privileged")):
             message = "the container has root privileges on the host"
             yield Weakness(CRITICAL, f"{place}.privileged", message, "Add only the required capabilities.")
+
     added_capabilities = {interpolate(c).upper().removeprefix("CAP_") for c in read_list(service.get("cap_add"))}
     if strong := sorted(_STRONG_CAPABILITIES & added_capabilities):
         yield Weakness(WARNING, f"{location}.cap_add", f"{', '.join(strong)} grants privileges outside the container")
-    for space in _NAMESPACE_FIELDS:
-        if interpolate(service.get(space)) == "host":
-            remedy = "It binds host ports, and network faults would affect the host." if space == "network_mode" else ""
-            yield Weakness(WARNING, f"{location}.{space}", "it shares the host's namespace", remedy)
+
+    for namespace in _NAMESPACE_FIELDS:
+        if interpolate(service.get(namespace)) == "host":
+            remedy = (
+                "It binds host ports, and network faults would affect the host." if namespace == "network_mode" else ""
+            )
+            yield Weakness(WARNING, f"{location}.{namespace}", "it shares the host's namespace", remedy)
+
     for option in map(interpolate, read_list(service.get("security_opt"))):
         if re.search(r"unconfined|label[:=]disable", option):
             yield Weakness(WARNING, f"{location}.security_opt", f"{option} disables a protection")
+
     for field in ("devices", "device_cgroup_rules"):
         if service.get(field):
             yield Weakness(WARNING, f"{location}.{field}", "the container can access host devices")
@@ -327,8 +364,8 @@ def _check_privileges(location: str, service: ComposeService) -> Iterator[Weakne
 
 def _check_labels(location: str, service: ComposeService) -> Iterator[Weakness]:
     labels = {name: interpolate(value).lower() for name, value in read_pairs(service.get("labels")).items()}
-    production = any(value in ("production", "prod") for name, value in labels.items() if "env" in name.lower())
-    if labels.get(ALLOW_LABEL) == "true" and production:
+    is_production = any(value in ("production", "prod") for name, value in labels.items() if "env" in name.lower())
+    if labels.get(ALLOW_LABEL) == "true" and is_production:
         yield Weakness(
             CRITICAL,
             f"{location}.labels",
@@ -341,17 +378,28 @@ def _check_image_and_memory(location: str, service: ComposeService) -> Iterator[
     name = interpolate(service.get("image"))
     if name.endswith(UNKNOWN_VALUE):
         yield Weakness(UNREAD, f"{location}.image", "the image tag is a variable without a default")
-    elif name and "@" not in name and (":" not in name.rpartition("/")[2] or name.endswith(":latest")):
+    elif name and not _is_pinned(name):
         yield Weakness(
             NOTE, f"{location}.image", f"{name} is unpinned, so the next start may run a different version", "Pin it."
         )
-    limits = read_mapping(read_mapping(read_mapping(service.get("deploy")).get("resources")).get("limits"))
+
+    deploy = read_mapping(service.get("deploy"))
+    resources = read_mapping(deploy.get("resources"))
+    limits = read_mapping(resources.get("limits"))
     if not (service.get("mem_limit") or limits.get("memory") or service.get("extends")):
         yield Weakness(
             NOTE,
             f"{location}.mem_limit",
             "no memory limit: it may use up the host's memory, and the kernel may then kill any process",
         )
+
+
+def _is_pinned(image: str) -> bool:
+    """Return whether an image reference has a digest, or a tag other than `latest`."""
+    if "@" in image:
+        return True
+    has_tag = ":" in image.rpartition("/")[2]  # a colon before the last slash is a registry port
+    return has_tag and not image.endswith(":latest")
 
 
 _SERVICE_CHECKS: tuple[Callable[[str, ComposeService], Iterator[Weakness]], ...] = (

@@ -18,6 +18,7 @@ CHECKED_POINTS = (
     "in tests, deleted tests, untested code"
 )
 MAX_ADDED_LINES = 400  # larger changes are hard to review
+MAX_NAMED_FILES = 3  # files listed in the location of one issue
 _FILE_LINE = re.compile(r"^\+\+\+ (?:b/)?(.+?)\s*$")
 _HUNK_LINE = re.compile(r"^@@ -\d+(?:,\d+)? \+(\d+)")
 _TEST_PATH = re.compile(r"(^|/)tests?/|test_[^/]*$|[^/]*_test\.[a-z]+$")
@@ -107,29 +108,34 @@ def is_diff(text: str) -> bool:
 def parse_changes(text: str) -> Iterator[ChangedLine]:
     """Yield the added and removed lines."""
     file = ""
-    at = 0
-    key = ""
+    line_number = 0
+    parent_key = ""
     for line in text.splitlines():
-        is_item = line[1:].lstrip().startswith("- ")
-        if not is_item:
-            key = line[1:].strip() if line.endswith(":") else ""
+        is_list_item = line[1:].lstrip().startswith("- ")
+        if not is_list_item:
+            parent_key = line[1:].strip() if line.endswith(":") else ""
+        list_key = parent_key if is_list_item else ""
+
         if (match := _FILE_LINE.match(line)) is not None:
             file = match[1]
         elif (hunk := _HUNK_LINE.match(line)) is not None:
-            at = int(hunk[1])
+            line_number = int(hunk[1])
         elif line.startswith("+"):
-            yield ChangedLine(file, at, line[1:], added=True, list_key=key if is_item else "")
-            at += 1
+            yield ChangedLine(file, line_number, line[1:], added=True, list_key=list_key)
+            line_number += 1
         elif line.startswith("-") and not line.startswith("---"):
-            yield ChangedLine(file, at, line[1:], added=False, list_key=key if is_item else "")
+            yield ChangedLine(file, line_number, line[1:], added=False, list_key=list_key)
         elif line.startswith(" "):
-            at += 1
+            line_number += 1
 
 
 def find_weaknesses(text: str) -> list[Weakness]:
     """Return the issues in the added lines, followed by those in the change as a whole."""
     lines = list(parse_changes(text))
-    weaknesses = [w for c in lines if c.added for w in _check_line(c)]
+    weaknesses: list[Weakness] = []
+    for line in lines:
+        if line.added:
+            weaknesses.extend(_check_line(line))
     return [*weaknesses, *_check_change(lines)]
 
 
@@ -139,13 +145,16 @@ def list_unread(text: str) -> list[Weakness]:
     reason = "only the added lines of this Compose file were checked"
     unread = [Weakness(UNREAD, f, reason, "Review the whole file too.") for f in files if _COMPOSE_PATH.search(f)]
     unread += [Weakness(UNREAD, name, "the file is binary") for name in _BINARY_LINE.findall(text)]
-    return unread or ([] if files else [Weakness(UNREAD, "the change", "no added or removed lines")])
+    if not unread and not files:
+        return [Weakness(UNREAD, "the change", "no added or removed lines")]
+    return unread
 
 
 def _check_line(changed_line: ChangedLine) -> Iterator[Weakness]:
     location = f"{changed_line.file}:{changed_line.line}"
     if changed_line.list_key == "ports:" and _COMPOSE_PATH.search(changed_line.file):
         yield from check_port(location, changed_line.text.partition(" #")[0].strip("-\"' \t"))
+
     literal = _PLAIN_ASSIGNMENT.sub("", changed_line.text)  # `token=token` passes a variable, not a secret
     if redact_secrets(literal) != literal:
         yield Weakness(
@@ -154,9 +163,11 @@ def _check_line(changed_line: ChangedLine) -> Iterator[Weakness]:
             "the change contains a secret",
             "Remove and rotate the exposed secret.",
         )
+
     for gravity, pattern, description, remedy in _LINE_PATTERNS:
         if re.search(pattern, changed_line.text):
             yield Weakness(gravity, location, description, remedy)
+
     if _TEST_PATH.search(changed_line.file) and re.search(r"\bsleep\(\s*[\d.]+", changed_line.text):
         yield Weakness(
             WARNING, location, "a fixed sleep makes the test flaky on a busy host", "Wait for the condition."
@@ -164,28 +175,28 @@ def _check_line(changed_line: ChangedLine) -> Iterator[Weakness]:
 
 
 def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
-    added_lines = [c for c in lines if c.added]
-    files = {c.file for c in lines}
-    tests = {f for f in files if _TEST_PATH.search(f)}
-    code = sorted(f for f in files - tests if _CODE_PATH.search(f))
-    count = {
-        flag: sum(bool(re.match(r"\s*(async )?def test_", c.text)) for c in lines if c.added is flag)
-        for flag in (True, False)
-    }
-    if code and not tests:
+    files = {line.file for line in lines}
+    test_files = {file for file in files if _TEST_PATH.search(file)}
+    code_files = sorted(file for file in files - test_files if _CODE_PATH.search(file))
+    if code_files and not test_files:
         yield Weakness(
             WARNING,
-            ", ".join(code[:3]),
+            ", ".join(code_files[:MAX_NAMED_FILES]),
             "code changed without test changes",
             "Add a test that fails without this change.",
         )
-    if count[False] > count[True]:
+
+    added_lines = [line for line in lines if line.added]
+    removed_lines = [line for line in lines if not line.added]
+    lost_test_count = _count_tests(removed_lines) - _count_tests(added_lines)
+    if lost_test_count > 0:
         yield Weakness(
             WARNING,
-            ", ".join(sorted(tests)[:3]),
-            f"{count[False] - count[True]} fewer tests than before",
+            ", ".join(sorted(test_files)[:MAX_NAMED_FILES]),
+            f"{lost_test_count} fewer tests than before",
             "Explain why.",
         )
+
     if len(added_lines) > MAX_ADDED_LINES:
         yield Weakness(
             NOTE,
@@ -195,20 +206,27 @@ def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
         )
 
 
+def _count_tests(lines: list[ChangedLine]) -> int:
+    return sum(1 for line in lines if re.match(r"\s*(async )?def test_", line.text))
+
+
 def format_plan(diff: str) -> str:
     """Return the experiments to run as a Markdown checklist, or an empty string if none apply."""
     lines = list(_list_changed_texts(diff))
     steps = []
     for pattern, subject, experiment, question in PLAN_RULES:
-        if location := next((location for location, text in lines if re.search(pattern, text, re.IGNORECASE)), ""):
-            steps.append(
-                f"- [ ] `chaos-console experiment run {experiment}`: {question}? `{location}` changes {subject}."
-            )
+        for location, text in lines:
+            if re.search(pattern, text, re.IGNORECASE):
+                command = f"chaos-console experiment run {experiment}"
+                steps.append(f"- [ ] `{command}`: {question}? `{location}` changes {subject}.")
+                break
+
     head = "Run these on a lab before and after the change, and compare them with `chaos-console experiment compare`:"
     return "\n".join([head, "", *steps]) if steps else ""
 
 
 def _list_changed_texts(diff: str) -> Iterator[tuple[str, str]]:
+    """Yield the location and text of each changed line, skipping prose files and comments."""
     for changed_line in parse_changes(diff):
         if not _PROSE_PATH.search(changed_line.file) and not changed_line.text.lstrip().startswith(("#", "//")):
             name = clean_line(changed_line.file, 120).replace("`", "")

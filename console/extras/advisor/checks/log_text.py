@@ -29,7 +29,17 @@ _WORDS_BY_LEVEL = {
     "DEBUG": "DEBUG DEBG DEBU DBG D",
     "TRACE": "TRACE TRCE TRAC TRC",
 }
-_LEVEL_BY_WORD = {word: level for level, words in _WORDS_BY_LEVEL.items() for word in words.split()}
+
+
+def _map_words_to_levels() -> dict[str, str]:
+    level_by_word = {}
+    for level, words in _WORDS_BY_LEVEL.items():
+        for word in words.split():
+            level_by_word[word] = level
+    return level_by_word
+
+
+_LEVEL_BY_WORD = _map_words_to_levels()
 _LEVEL_BY_PRIORITY = dict(zip("01234567", (FATAL, FATAL, FATAL, ERROR, WARN, "INFO", "INFO", "DEBUG"), strict=True))
 _WORDS = "|".join(sorted((word for word in _LEVEL_BY_WORD if len(word) > 1), key=len, reverse=True))
 # The unified log format of TiKV and PD. It is the most common, so it is tried first.
@@ -42,6 +52,7 @@ _LEVEL_FIELD = re.compile(
     rf"|(?<=[\[<\t])({_WORDS})[\]>\t]|(?:^|(?<=[|:\dZ] ))({_WORDS})(?::|\s++(?!\|)))"
     r"|([IWEF])\d{4} [\d:.]++ ++\d++ \S++|([CEWNID]) \| |(?=\{ ?\"))"
 )
+_BARE_WORD_GROUP = 4  # the group of `_LEVEL_FIELD` that matches an undelimited word, as in `panic: `
 _CRASH_TEXT = re.compile(
     r"thread '[^']*+'(?: \(\d+\))? (?:panicked|has overflowed)|(?<![^\s])(?:panic|fatal error|fatal runtime error): "
     r"|memory allocation of \d+ bytes failed|[Oo]ut of memory: Kill|oom-kill|OOMKilled|Segmentation fault|segfault at"
@@ -78,6 +89,10 @@ MAX_EARLIER_LINES = 200  # lines searched for output that precedes the first log
 START_UP_S = 2  # a program may log for this long before its welcome message
 MAX_KEPT_LENGTH = 1200  # length of a stored example; generous because truncated secrets escape redaction
 MAX_SHOWN_LENGTH = 240
+MAX_JSON_DEPTH = 2  # nested JSON wrappers that are unwrapped
+MAX_KIND_LENGTH = 160  # messages that agree up to this length are grouped
+MAX_WRITER_LENGTH = 80
+MAX_UNLEVELED_SHARE = 0.8  # text with a higher fraction of lines without a level is not a log
 _SHOWN_KINDS = {FATAL: 10, ERROR: 14, WARN: 6}
 _GRAVITY_BY_LEVEL = {FATAL: FATAL, PANIC: FATAL, ERROR: ERROR, WARN: WARN}
 _LEVEL_ORDER = (FATAL, PANIC, ERROR, WARN, "INFO", "DEBUG", "TRACE", BACKTRACE)
@@ -107,25 +122,42 @@ def parse_log_line(line: str, depth: int = 0) -> ParsedLogLine:
         depth: The number of JSON wrappers that have already been removed.
     """
     match = _UNIFIED_LINE.search(line, 0, MAX_HEAD_LENGTH)
-    if match and match[1] in _LEVEL_BY_WORD and "{" not in (prefix := line[: match.start()]):
-        return ParsedLogLine(_LEVEL_BY_WORD[match[1]], prefix, line[match.end() :])
+    if match and match[1] in _LEVEL_BY_WORD:
+        prefix = line[: match.start()]
+        if "{" not in prefix:  # otherwise the line is wrapped in JSON
+            return ParsedLogLine(_LEVEL_BY_WORD[match[1]], prefix, line[match.end() :])
+
     head = line[: 2 * MAX_HEAD_LENGTH]
-    match = _LEVEL_FIELD.search(line, 0, MAX_HEAD_LENGTH) if _LEVEL_HINT.search(head.lower()) else None
-    if match and not match.lastindex:
-        if depth < 2 and (entry := _parse_json(line[: match.start()], line[match.start() :], depth)):
+    if _LEVEL_HINT.search(head.lower()):
+        entry = _parse_level_field(line, depth)
+        if entry is not None:
             return entry
-        if word := re.search(r'"level": ?"(\w+)"', line):  # truncated JSON
-            return ParsedLogLine(_LEVEL_BY_WORD.get(word[1].upper(), ""), line[: match.start()], line[word.end() :])
-    elif (
-        match and match.lastindex and not (match.lastindex == 4 and match[4] in ("panic", "error") and _is_crash(line))
-    ):
-        return ParsedLogLine(_LEVEL_BY_WORD[match[match.lastindex].upper()], line[: match.start()], line[match.end() :])
-    if not _CRASH_HINT.search(head):
-        return ParsedLogLine("", "", line)
-    for level, pattern in ((PANIC, _CRASH_TEXT), (ERROR, _EXCEPTION_TEXT), (BACKTRACE, _FRAME_TEXT)):
-        if match := pattern.search(head):
-            return ParsedLogLine(level, line[: match.start()], line[match.start() :])
+
+    if _CRASH_HINT.search(head):
+        for level, pattern in ((PANIC, _CRASH_TEXT), (ERROR, _EXCEPTION_TEXT), (BACKTRACE, _FRAME_TEXT)):
+            if match := pattern.search(head):
+                return ParsedLogLine(level, line[: match.start()], line[match.start() :])
     return ParsedLogLine("", "", line)
+
+
+def _parse_level_field(line: str, depth: int) -> ParsedLogLine | None:
+    """Parse a line that states its level in a text or JSON field, or return None."""
+    match = _LEVEL_FIELD.search(line, 0, MAX_HEAD_LENGTH)
+    if match is None:
+        return None
+    prefix = line[: match.start()]
+
+    if match.lastindex is None:  # no group matched, so a JSON object starts here
+        if depth < MAX_JSON_DEPTH and (entry := _parse_json(prefix, line[match.start() :], depth)):
+            return entry
+        if field := re.search(r'"level": ?"(\w+)"', line):  # truncated JSON
+            return ParsedLogLine(_LEVEL_BY_WORD.get(field[1].upper(), ""), prefix, line[field.end() :])
+        return None
+
+    word = match[match.lastindex]
+    if match.lastindex == _BARE_WORD_GROUP and word in ("panic", "error") and _is_crash(line):
+        return None  # the word belongs to a crash message, such as Go's `panic: `
+    return ParsedLogLine(_LEVEL_BY_WORD[word.upper()], prefix, line[match.end() :])
 
 
 def _is_crash(line: str) -> bool:
@@ -161,31 +193,44 @@ def is_panic(entry: ParsedLogLine) -> bool:
 def get_message_kind(entry: ParsedLogLine) -> str:
     """Return the message with its variable values removed, so that repeats can be grouped."""
     text = entry.message[:MAX_HEAD_LENGTH].lstrip()
-    if text[:1] == "[":
+    return _remove_values(_extract_message(text) or text)
+
+
+def _extract_message(text: str) -> str | None:
+    """Return the message field of a unified or logfmt line, if it has one."""
+    if text.startswith("["):
         match = _UNIFIED_MESSAGE.match(text)
-    elif "=" in text:
-        match = _MESSAGE_FIELD.search(text)
-    else:
-        match = None
-    if match and (match[1] or match[2]) and (match[1] or text[:1] != "[" or text[match.end() :][:2] in ("", " [")):
-        text = match[1] or match[2]
-    return _remove_values(text)
+        if match is None:
+            return None
+        quoted, unquoted = match.groups()
+        # A bracketed word is the message only if fields or nothing follow it. Otherwise it is a tag.
+        is_whole_message = match.end() == len(text) or text.startswith(" [", match.end())
+        return unquoted if unquoted and is_whole_message else quoted
+
+    if "=" in text and (match := _MESSAGE_FIELD.search(text)):
+        quoted, unquoted = match.groups()
+        return quoted or unquoted
+    return None
 
 
 @lru_cache(maxsize=4096)
 def _remove_values(message: str) -> str:
-    return _VALUE_RUN.sub("#", _VALUE_TEXT.sub("#", message))[:160]
+    return _VALUE_RUN.sub("#", _VALUE_TEXT.sub("#", message))[:MAX_KIND_LENGTH]
 
 
 def get_writer(entry: ParsedLogLine) -> str:
     """Return the container, pod or unit in a Compose, kubectl or journald prefix, or an empty string."""
-    return " ".join(_TIME_TEXT.sub("", entry.prefix).split()).strip("[]|: ")[:80]
+    return " ".join(_TIME_TEXT.sub("", entry.prefix).split()).strip("[]|: ")[:MAX_WRITER_LENGTH]
 
 
 def format_entry(line: str, entry: ParsedLogLine) -> str:
     """Shorten a line so that its message appears near the start."""
     if entry.details is None:
-        return line if len(entry.prefix) < 100 else f"{entry.prefix[:60]}… {line[len(entry.prefix) :]}"
+        if len(entry.prefix) < 100:
+            return line
+        after_prefix = line[len(entry.prefix) :]
+        return f"{entry.prefix[:60]}… {after_prefix}"
+
     cause = _find_field(entry.details, ("err", "error"))
     parts = (get_writer(entry), _find_field(entry.details, _TIME_KEYS), entry.level, entry.message, cause)
     return " ".join(str(part) for part in parts if part)
@@ -208,6 +253,12 @@ class _Process(Struct):
     is_running: bool = False
 
 
+class _RestartedProgram(NamedTuple):
+    writer: str
+    program: str
+    process: _Process
+
+
 class LogSummary:
     """An incremental log summary. Call `add_block` for each block of lines, and then `format`."""
 
@@ -216,7 +267,7 @@ class LogSummary:
         self._levels = Counter[str]()
         self._complaints: dict[str, dict[str, _Complaint]] = {gravity: {} for gravity in _SHOWN_KINDS}
         self._processes: dict[str, dict[str, _Process]] = {}  # by writer and program
-        self._gaps: dict[str, None] = {}
+        self._gaps: dict[str, None] = {}  # an ordered set of notes on what the summary omits
 
     @classmethod
     def from_text(cls, text: str) -> LogSummary:
@@ -228,13 +279,14 @@ class LogSummary:
     @property
     def is_log(self) -> bool:
         """Whether at least a fifth of the lines have a level."""
-        return self._levels[""] <= 0.8 * self._levels.total()
+        return self._levels[""] <= MAX_UNLEVELED_SHARE * self._levels.total()
 
     def add_block(self, block: bytes) -> None:
         """Add a block of complete lines. For speed, lines that differ only in digits are parsed once."""
         block = _spell_levels(block).removesuffix(b"\n")
         lines = block.decode(errors="replace").split("\n")
         shapes = block.translate(None, b"0123456789").split(b"\n")
+        # Built in reverse, so that the earliest index of each shape overwrites the later ones.
         first_index = dict(zip(reversed(shapes), range(len(shapes) - 1, -1, -1), strict=True))
         for shape, count in Counter(shapes).items():
             index = first_index[shape]
@@ -243,6 +295,7 @@ class LogSummary:
                 self._levels[entry.level] += count
                 if entry.level in _GRAVITY_BY_LEVEL:
                     self._add_complaint(entry, lines, index, count)
+
         if b"Welcome to" in block or b"signal" in block:
             self._follow_processes(lines)
         self._line_count += len(lines)
@@ -258,31 +311,40 @@ class LogSummary:
                 self._gaps["Too many distinct messages; counts are approximate."] = None
             example = format_entry(lines[index], entry)[:MAX_KEPT_LENGTH]
             if gravity == FATAL and example.endswith(":") and index + 1 < len(lines):  # Rust prints the reason next
-                example += f" {lines[index + 1][len(entry.prefix) :][:MAX_KEPT_LENGTH]}"
+                reason = lines[index + 1][len(entry.prefix) :]
+                example += f" {reason[:MAX_KEPT_LENGTH]}"
             complaints[kind] = _Complaint(self._line_count + index + 1, example)
         complaints[kind].count += count
 
     def _follow_processes(self, lines: list[str]) -> None:
         """Count each program's starts, and how many followed an unclean shutdown."""
         for index, line in enumerate(lines):
+            # The substring tests are fast prefilters for the patterns.
             start = _START_TEXT.search(line) if "Welcome to" in line else None
-            if not start and not ("signal" in line and _ORDERLY_END.search(line)):
+            is_shutdown = not start and "signal" in line and _ORDERLY_END.search(line)
+            if not start and not is_shutdown:
                 continue
+
             writer = get_writer(parse_log_line(line))
-            is_new = writer not in self._processes
-            if is_new and len(self._processes) >= MAX_PROCESSES:
+            is_new_writer = writer not in self._processes
+            if is_new_writer and len(self._processes) >= MAX_PROCESSES:
                 self._gaps[f"Starts were counted for the first {MAX_PROCESSES} components only."] = None
                 continue
+
             processes = self._processes.setdefault(writer, {})
-            if not start:
+            if not start:  # a shutdown line does not name its program
                 for process in processes.values():
                     process.is_running = False
                 continue
+
             process = processes.setdefault(start[1].replace("Placement Driver", "PD"), _Process())
-            if process.is_running or (is_new and _was_running(writer, lines, index)):
+            was_running = process.is_running
+            if is_new_writer:
+                was_running = _was_running(writer, lines, index)
+            if was_running:
                 process.abrupt_starts += 1
                 process.abrupt_line = process.abrupt_line or self._line_count + index + 1
-            process.starts = process.starts + 1
+            process.starts += 1
             process.is_running = True
 
     def format(self, gaps: Iterable[str] = ()) -> str:
@@ -297,38 +359,55 @@ class LogSummary:
 
     def _list_rows(self, gravity: str) -> list[str]:
         """List fatal messages in log order, always including the last one. Other severities are listed by count."""
+        complaints = list(self._complaints[gravity].values())
+        if gravity == FATAL:
+            complaints.sort(key=lambda c: c.line_number)
+        else:
+            complaints.sort(key=lambda c: (-c.count, c.line_number))
+
         limit = _SHOWN_KINDS[gravity]
-        level_complaints = list(self._complaints[gravity].values())
-        level_complaints.sort(key=lambda c: (0 if gravity == FATAL else -c.count, c.line_number))
-        shown_items = level_complaints[:limit]
-        if gravity == FATAL and len(level_complaints) > limit:
-            shown_items[-1] = level_complaints[-1]
+        shown = complaints[:limit]
+        hidden_count = len(complaints) - limit
+        if gravity == FATAL and hidden_count > 0:
+            shown[-1] = complaints[-1]
+
         rows = [
             f"- {pluralize(c.count, 'time')}, first in line {c.line_number:,}: "
             f"{clean_line(c.example, MAX_SHOWN_LENGTH)}"
-            for c in shown_items
+            for c in shown
         ]
-        if len(level_complaints) > limit:
-            lines = pluralize(sum(c.count for c in level_complaints) - sum(c.count for c in shown_items), "line")
-            rows.append(f"- and {pluralize(len(level_complaints) - limit, 'more type')} of {gravity}, in {lines}")
+        if hidden_count > 0:
+            hidden_lines = sum(c.count for c in complaints) - sum(c.count for c in shown)
+            rows.append(
+                f"- and {pluralize(hidden_count, 'more type')} of {gravity}, in {pluralize(hidden_lines, 'line')}"
+            )
         return rows
 
     def _list_restarts(self) -> list[str]:
-        all_processes = [(w, name, p) for w, by_name in self._processes.items() for name, p in by_name.items()]
-        all_processes = [(w, name, p) for w, name, p in all_processes if p.starts > 1 or p.abrupt_starts]
-        all_processes.sort(key=lambda item: -item[2].abrupt_starts)
-        rows = []
-        for writer, program, process in all_processes[:MAX_SHOWN_PROCESSES]:
-            process_text = f"{program} ({clean_line(writer, 80)})" if writer else program
-            abrupt = f"{process.abrupt_starts:,} of them after an unclean shutdown, such as a kill or crash"
-            ends = (
-                f"{abrupt}; first in line {process.abrupt_line:,}"
-                if process.abrupt_starts
-                else "each after a graceful shutdown"
-            )
-            rows.append(f"- {pluralize(process.starts, 'start')} of {process_text}, {ends}")
-        hidden_count = len(all_processes) - MAX_SHOWN_PROCESSES
-        return [*rows, f"- and {hidden_count:,} more that restarted"] if hidden_count > 0 else rows
+        restarted = []
+        for writer, processes in self._processes.items():
+            for program, process in processes.items():
+                if process.starts > 1 or process.abrupt_starts:
+                    restarted.append(_RestartedProgram(writer, program, process))
+        restarted.sort(key=lambda item: -item.process.abrupt_starts)
+
+        rows = [_format_restarts(*item) for item in restarted[:MAX_SHOWN_PROCESSES]]
+        hidden_count = len(restarted) - MAX_SHOWN_PROCESSES
+        if hidden_count > 0:
+            rows.append(f"- and {hidden_count:,} more that restarted")
+        return rows
+
+
+def _format_restarts(writer: str, program: str, process: _Process) -> str:
+    name = f"{program} ({clean_line(writer, MAX_WRITER_LENGTH)})" if writer else program
+    if process.abrupt_starts:
+        shutdowns = (
+            f"{process.abrupt_starts:,} of them after an unclean shutdown, such as a kill or crash; "
+            f"first in line {process.abrupt_line:,}"
+        )
+    else:
+        shutdowns = "each after a graceful shutdown"
+    return f"- {pluralize(process.starts, 'start')} of {name}, {shutdowns}"
 
 
 def _was_running(writer: str, lines: list[str], index: int) -> bool:
@@ -337,18 +416,17 @@ def _was_running(writer: str, lines: list[str], index: int) -> bool:
     It was if an earlier line from the same container, pod or unit is more than `START_UP_S` seconds away from that
     start.
     """
-    started = _read_day_seconds(lines[index])
-    if started is not None:
-        for line in lines[max(0, index - MAX_EARLIER_LINES) : index]:
-            entry = parse_log_line(line)
-            written_at = _read_day_seconds(line)
-            if (
-                entry.level
-                and written_at is not None
-                and get_writer(entry) == writer
-                and abs((started or 0) - written_at) > START_UP_S
-            ):
-                return True
+    started_at = _read_day_seconds(lines[index])
+    if started_at is None:
+        return False
+
+    for line in lines[max(0, index - MAX_EARLIER_LINES) : index]:
+        entry = parse_log_line(line)
+        written_at = _read_day_seconds(line)
+        if not entry.level or written_at is None:
+            continue
+        if get_writer(entry) == writer and abs(started_at - written_at) > START_UP_S:
+            return True
     return False
 
 
@@ -367,8 +445,19 @@ def _spell_levels(block: bytes) -> bytes:
     """
     if b"\x1b" in block or b"\\u001b" in block or b"#033" in block:
         block = _COLOUR_CODE.sub(b"", block)
-    block = _NUMBERED_LEVEL.sub(lambda m: b"level%b:%b%b%b" % (m[1], m[1], _WORD_BY_NUMBER[m[2][0]], m[1]), block)
-    return _PRIORITY_FIELD.sub(lambda m: m[0] + b" " * (1 + int(m[1])), block)
+    block = _NUMBERED_LEVEL.sub(_spell_numbered_level, block)
+    return _PRIORITY_FIELD.sub(_pad_priority, block)
+
+
+def _spell_numbered_level(field: re.Match[bytes]) -> bytes:
+    """Rewrite `level":50` as `level":"error"`. The quotes are escaped if the original one is."""
+    quote, digit = field.groups()
+    return b"level%b:%b%b%b" % (quote, quote, _WORD_BY_NUMBER[digit[0]], quote)
+
+
+def _pad_priority(field: re.Match[bytes]) -> bytes:
+    """Append a different number of spaces for each priority, so that the lines differ in more than digits."""
+    return field[0] + b" " * (1 + int(field[1]))
 
 
 def summarize_log(text: str) -> str:

@@ -49,14 +49,15 @@ def _check_timeline(text: str) -> Iterator[Weakness]:
     times = [int(h) * 3600 + int(m) * 60 + int(s or 0) for h, m, s in _TIME_PATTERN.findall(body)]
     if len(times) < 3:
         yield Weakness(WARNING, "timeline", "fewer than three timestamps", "Add onset, detection, action and end.")
-    first_unordered = next((n for n in range(1, len(times)) if times[n] < times[n - 1]), None)
-    if first_unordered is not None:
-        yield Weakness(
-            CRITICAL,
-            "timeline",
-            f"entry {first_unordered + 1} is earlier than the one before it",
-            "An effect cannot come before its cause: check the clocks.",
-        )
+    for index in range(1, len(times)):
+        if times[index] < times[index - 1]:
+            yield Weakness(
+                CRITICAL,
+                "timeline",
+                f"entry {index + 1} is earlier than the one before it",
+                "An effect cannot come before its cause: check the clocks.",
+            )
+            break
     if body and not re.search(r"detect|notic|alert|page|saw", body, re.I):
         yield Weakness(WARNING, "timeline", "it does not mention the detection", "When was it detected, and by what?")
 
