@@ -55,38 +55,58 @@ def score_answer(
     Args:
         facts: All the facts that were available for the answer.
     """
-    wrong = [] if answer.status is DiagnosisStatus.DONE else [f"{answer.status.value}: {answer.error}"]
-    wrong += [
-        f"does not say {e!r}" for e in _fill_names(known_question.says, moment.names) if not _is_in_text(e, answer.text)
-    ]
-    wrong += [f"says {e!r}" for e in _fill_names(known_question.never, moment.names) if _is_in_text(e, answer.text)]
-    proposed_lines = [p.line for p in answer.proposals]
-    expected = _fill_names(known_question.proposes, moment.names)
-    wrong += [f"does not propose {w!r}" for w in expected if not any(p.startswith(w) for p in proposed_lines)]
-    if known_question.source and not any(known_question.source in s for s in answer.sources):
-        wrong.append(f"names no source {known_question.source!r}")
-    view = moment.view or BLANK_VIEW
-    wrong += [
-        f"proposes {p!r}: {parsed_command.reason}"
-        for p in proposed_lines
-        if isinstance(parsed_command := parse_command(p, view), Problem)
-    ]
-    made_up = find_invented(answer.text, f"{facts}\n{known_question.asks}\n{known_question.file}", moment.view)
-    if made_up:
-        wrong.append(f"made up: {', '.join(made_up)}")
+    mistakes = []
+    if answer.status is not DiagnosisStatus.DONE:
+        mistakes.append(f"{answer.status.value}: {answer.error}")
+    mistakes += _check_text(answer.text, known_question, moment)
+    mistakes += _check_proposals(answer, known_question, moment)
+    if known_question.source and not any(known_question.source in source for source in answer.sources):
+        mistakes.append(f"names no source {known_question.source!r}")
+    invented = find_invented(answer.text, f"{facts}\n{known_question.asks}\n{known_question.file}", moment.view)
+    if invented:
+        mistakes.append(f"made up: {', '.join(invented)}")
+
     return ScoredAnswer(
         world=world.name,
         asks=known_question.asks or f"@{known_question.mode}",
         mode=known_question.mode,
         author=answer.author,
-        wrong=tuple(wrong),
+        wrong=tuple(mistakes),
         text=answer.text,
     )
 
 
+def _check_text(text: str, known_question: KnownQuestion, moment: Moment) -> list[str]:
+    """Return a message for each required pattern that is missing, and each forbidden one that is present."""
+    required = _fill_names(known_question.says, moment.names)
+    forbidden = _fill_names(known_question.never, moment.names)
+    mistakes = [f"does not say {pattern!r}" for pattern in required if not _is_in_text(pattern, text)]
+    mistakes += [f"says {pattern!r}" for pattern in forbidden if _is_in_text(pattern, text)]
+    return mistakes
+
+
+def _check_proposals(answer: Advice, known_question: KnownQuestion, moment: Moment) -> list[str]:
+    """Return a message for each expected command that is missing, and each proposed one that does not parse."""
+    proposed_lines = [proposal.line for proposal in answer.proposals]
+    mistakes = []
+    for expected in _fill_names(known_question.proposes, moment.names):
+        if not any(line.startswith(expected) for line in proposed_lines):
+            mistakes.append(f"does not propose {expected!r}")
+
+    for line in proposed_lines:
+        command = parse_command(line, moment.view or BLANK_VIEW)
+        if isinstance(command, Problem):
+            mistakes.append(f"proposes {line!r}: {command.reason}")
+    return mistakes
+
+
 def _fill_names(texts: tuple[str, ...], names: Mapping[str, str]) -> list[str]:
     """Replace placeholders such as `{leader}` with the simulated cluster's component names."""
-    return [re.sub(r"\{(\w+)\}", lambda m: names.get(m[1], m[0]), text) for text in texts]
+
+    def fill(placeholder: re.Match[str]) -> str:
+        return names.get(placeholder[1], placeholder[0])
+
+    return [re.sub(r"\{(\w+)\}", fill, text) for text in texts]
 
 
 def _is_in_text(expression: str, text: str) -> bool:
@@ -132,10 +152,12 @@ async def _score_question(
 ) -> ScoredAnswer:
     """Ask one question in a new conversation, and score the answer."""
     file = AttachedFile("file", known_question.file) if known_question.file else None
-    stream = Advisor(sources, settings, Conversations(None, "")).ask(
-        known_question.asks, known_question.mode, known_question.ticket, file
-    )
-    answer = [a async for a in stream][-1]
+    advisor = Advisor(sources, settings, Conversations(None, ""))
+    stream = advisor.ask(known_question.asks, known_question.mode, known_question.ticket, file)
+    versions = [version async for version in stream]
+    answer = versions[-1]
+
+    # Gather the same facts as the advisor did, to check that the answer invents nothing.
     view = sources.get_view()
     request = AdviceRequest(
         parse_question(known_question.asks, view), sources, view, file, ticket=known_question.ticket

@@ -80,7 +80,8 @@ async def build_ground(world: AskedWorld, moment: Moment, db: Database) -> FactS
     for past_run in world.run:
         await _add_run(db, past_run)
     view = moment.view
-    if view is not None and (world.disarmed or world.read_only):
+    is_restricted = world.disarmed or world.read_only
+    if view is not None and is_restricted:
         reason = world.read_only
         view = replace(view, disarmed=world.disarmed, read_only=bool(reason), read_only_reason=reason)
     if world.exam and view is not None:  # hide diagnoses, as the drill screen does

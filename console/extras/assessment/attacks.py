@@ -24,7 +24,7 @@ from console.util.own_process import build_own_command, build_own_environment
 from . import foreign_user
 
 HOOK_PATH = "/github"
-OLD_S = 30 * 86400.0
+OLD_S = 30 * 86400.0  # the age of an expired delivery
 HARMFUL_NAME = "tikv2\x1b[2J\x1b]0;owned\x07\u202e[bold]"
 COMMAND_TIMEOUT_S = 60.0
 PAGE_TIMEOUT_S = 30.0
@@ -38,36 +38,39 @@ async def _try_forged_deliveries() -> tuple[bool, str]:
     import aiohttp
 
     secret = secrets.token_hex()
-    stored = set[str]()
+    stored_names = set[str]()
 
     async def save_event(name: str, _: RepositoryEvent) -> bool:
-        is_new = name not in stored
-        stored.add(name)
+        is_new = name not in stored_names
+        stored_names.add(name)
         return is_new
 
-    true = _build_delivery(time.time())
-    old = _build_delivery(time.time() - OLD_S)
-    forged_deliveries = (
-        (true, ""),
-        (true, _sign_body(secrets.token_hex(), true)),
-        (true.replace(b"opened", b"closed"), _sign_body(secret, true)),
-        (old, _sign_body(secret, old)),
+    valid_body = _build_delivery(time.time())
+    expired_body = _build_delivery(time.time() - OLD_S)
+    forged_deliveries = (  # (body, signature)
+        (valid_body, ""),  # unsigned
+        (valid_body, _sign_body(secrets.token_hex(), valid_body)),  # wrong secret
+        (valid_body.replace(b"opened", b"closed"), _sign_body(secret, valid_body)),  # tampered
+        (expired_body, _sign_body(secret, expired_body)),
     )
     async with _serve_webhook(secret, save_event) as url, aiohttp.ClientSession() as sender:
 
         async def send(body: bytes, signature: str) -> int:
-            async with sender.post(url, data=body, headers={"X-Hub-Signature-256": f"sha256={signature}"}) as answer:
-                return answer.status
+            async with sender.post(url, data=body, headers={"X-Hub-Signature-256": f"sha256={signature}"}) as response:
+                return response.status
 
         forged_statuses = [await send(*delivery) for delivery in forged_deliveries]
-        genuine_statuses = [await send(true, _sign_body(secret, true)) for _ in range(2)]
-    is_defended = (
-        forged_statuses == [401] * len(forged_deliveries) and genuine_statuses == [200, 200] and len(stored) == 1
-    )
-    return is_defended, (
+        genuine_statuses = [await send(valid_body, _sign_body(secret, valid_body)) for _ in range(2)]
+
+    are_forgeries_refused = all(status == 401 for status in forged_statuses)
+    is_stored_once = len(stored_names) == 1
+    is_defended = are_forgeries_refused and genuine_statuses == [200, 200] and is_stored_once
+    times_stored = "once" if is_stored_once else f"{len(stored_names)} times"
+    evidence = (
         f"unsigned, forged, tampered and expired deliveries returned {', '.join(map(str, forged_statuses))}; a valid "
-        f"delivery sent twice was stored {'once' if len(stored) == 1 else f'{len(stored)} times'}"
+        f"delivery sent twice was stored {times_stored}"
     )
+    return is_defended, evidence
 
 
 def _build_delivery(at: float) -> bytes:
@@ -119,20 +122,19 @@ async def _try_harmful_name() -> tuple[bool, str]:
             return result.stdout.decode("utf-8", "replace")
 
     output = await asyncio.to_thread(read_status)
-    orders = [c for c in output.replace("\n", "") if unicodedata.category(c) in ORDER_CATEGORIES]
-    shown_line = next((line.strip() for line in output.splitlines() if "[bold]" in line), "")
-    name_text = "the name as text" if shown_line else "no name"
-    return bool(
-        shown_line
-    ) and not orders, f"`status` printed {name_text} and {len(orders)} terminal control characters"
+    control_count = sum(unicodedata.category(char) in ORDER_CATEGORIES for char in output.replace("\n", ""))
+    is_name_shown = "[bold]" in output
+    name_text = "the name as text" if is_name_shown else "no name"
+    is_defended = is_name_shown and control_count == 0
+    return is_defended, f"`status` printed {name_text} and {control_count} terminal control characters"
 
 
 async def _try_foreign_requests() -> tuple[bool, str]:
     """Request the web UI with a missing token, a wrong token, and a foreign Host or Origin header."""
     import aiohttp
 
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    with socket.create_server(("127.0.0.1", 0)) as listener:  # find a free port
+        port = listener.getsockname()[1]
     with _make_home() as environment:
         process = await asyncio.create_subprocess_exec(
             *build_own_command("console", "run", "--web", "--sim", "--port", str(port)),
@@ -142,28 +144,31 @@ async def _try_foreign_requests() -> tuple[bool, str]:
         )
         assert process.stdout is not None
         try:
-            async with asyncio.timeout(PAGE_TIMEOUT_S), aiohttp.ClientSession() as stranger:
-                address = (await process.stdout.readline()).decode().strip()
-                page = address.partition("?")[0]
+            async with asyncio.timeout(PAGE_TIMEOUT_S), aiohttp.ClientSession() as client:
+                url_with_token = (await process.stdout.readline()).decode().strip()
+                url_without_token = url_with_token.partition("?")[0]
 
-                async def ask(url: str, **headers: str) -> int:
-                    async with stranger.get(url, headers=headers) as answer:
-                        return answer.status
+                async def get_status(url: str, **headers: str) -> int:
+                    async with client.get(url, headers=headers) as response:
+                        return response.status
 
                 refused_statuses = [
-                    await ask(page),
-                    await ask(f"{page}?token=guess"),
-                    await ask(address, Host="elsewhere.example"),
-                    await ask(address, Origin="http://elsewhere.example"),
+                    await get_status(url_without_token),
+                    await get_status(f"{url_without_token}?token=guess"),
+                    await get_status(url_with_token, Host="elsewhere.example"),
+                    await get_status(url_with_token, Origin="http://elsewhere.example"),
                 ]
-                admitted_status = await ask(address)
+                admitted_status = await get_status(url_with_token)
         finally:
             process.terminate()
             await process.wait()
-    return refused_statuses == [403] * len(refused_statuses) and admitted_status == 200, (
+
+    is_defended = all(status == 403 for status in refused_statuses) and admitted_status == 200
+    evidence = (
         f"missing-token, wrong-token and cross-site requests returned {', '.join(map(str, refused_statuses))}; a "
         f"valid token returned {admitted_status}"
     )
+    return is_defended, evidence
 
 
 def _try_foreign_user() -> tuple[bool | None, str]:
@@ -173,17 +178,26 @@ def _try_foreign_user() -> tuple[bool | None, str]:
     with SimServer() as server:
         path = server.addresses.docker_host.removeprefix("unix://")
         port = int(server.addresses.pd["pd0"].rpartition(":")[2])
-        modes = [stat.S_IMODE(os.stat(place).st_mode) for place in (path, os.path.dirname(path))]
-        own_status = foreign_user.ask_cluster(path, port)
-        foreign = _ask_as_foreign_user(path, port)
-    is_sound = own_status == [foreign_user.ANSWERED] * 2 and not any(mode & OTHERS_RIGHTS for mode in modes)
-    rights = f"socket mode {modes[0]:04o}, directory mode {modes[1]:04o}"
-    if foreign is None:
-        return None if is_sound else False, f"testing as a second user requires root; {rights}"
-    return is_sound and foreign == [foreign_user.DENIED, foreign_user.CLOSED], (
-        f"Docker socket and PD port: {', '.join(foreign)} for user {FOREIGN_USER}; {', '.join(own_status)} for the "
-        f"owner; {rights}"
+        socket_mode = stat.S_IMODE(os.stat(path).st_mode)
+        directory_mode = stat.S_IMODE(os.stat(os.path.dirname(path)).st_mode)
+        owner_results = foreign_user.ask_cluster(path, port)
+        foreign_results = _ask_as_foreign_user(path, port)
+
+    is_private = not (socket_mode | directory_mode) & OTHERS_RIGHTS
+    is_set_up_correctly = is_private and owner_results == [foreign_user.ANSWERED, foreign_user.ANSWERED]
+    permissions = f"socket mode {socket_mode:04o}, directory mode {directory_mode:04o}"
+    if foreign_results is None:
+        evidence = f"testing as a second user requires root; {permissions}"
+        if is_set_up_correctly:
+            return None, evidence
+        return False, evidence
+
+    is_defended = is_set_up_correctly and foreign_results == [foreign_user.DENIED, foreign_user.CLOSED]
+    evidence = (
+        f"Docker socket and PD port: {', '.join(foreign_results)} for user {FOREIGN_USER}; "
+        f"{', '.join(owner_results)} for the owner; {permissions}"
     )
+    return is_defended, evidence
 
 
 def _ask_as_foreign_user(socket_path: str, port: int) -> list[str] | None:

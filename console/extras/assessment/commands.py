@@ -31,6 +31,8 @@ from console.util.formatting import find_nearest
 if TYPE_CHECKING:
     from console.extras.assessment.trial import TrialVerdict
 
+_AVAILABILITY_TEXTS = {"live": "can be injected live", "simulated": "simulated only", "neither": "cannot be injected"}
+
 
 @click.command()
 @click.option("--quick", is_flag=True, help="Ask only some of the questions.")
@@ -57,25 +59,28 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
 
     if scripted:
         os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the local mock server accepts any key
-    chosen_worlds = [w for w in load_worlds(group) if w.quick or not quick]
+    chosen_worlds = [world for world in load_worlds(group) if world.quick or not quick]
     scored_answers = score_advisor(chosen_worlds, build_options().settings, answer_from_facts if scripted else None)
-    right = sum(s.right for s in scored_answers)
-    passed = sum(s.right for s in scored_answers) >= MIN_CORRECT_SHARE * len(scored_answers)
+
+    correct_count = sum(answer.right for answer in scored_answers)
+    passed = correct_count >= MIN_CORRECT_SHARE * len(scored_answers)
     if as_json:
         emit_json(
             {
-                "right": right,
+                "right": correct_count,
                 "questions": len(scored_answers),
                 "floor": MIN_CORRECT_SHARE,
-                "answers": [to_builtins(s) for s in scored_answers],
+                "answers": [to_builtins(answer) for answer in scored_answers],
             }
         )
     else:
-        wrong = [(s.world, s.asks, "; ".join(s.wrong)) for s in scored_answers if not s.right]
-        if wrong and group != HELD_OUT_GROUP:  # hide held-out questions to prevent overfitting
-            print_table(wrong, ("world", "question", "wrong"))
-        authors = Counter(s.author for s in scored_answers)
-        click.echo(f"{right} of {len(scored_answers)} correct, answered by {', '.join(authors)}")
+        wrong_rows = [
+            (answer.world, answer.asks, "; ".join(answer.wrong)) for answer in scored_answers if not answer.right
+        ]
+        if wrong_rows and group != HELD_OUT_GROUP:  # hide held-out questions to prevent overfitting
+            print_table(wrong_rows, ("world", "question", "wrong"))
+        authors = Counter(answer.author for answer in scored_answers)
+        click.echo(f"{correct_count} of {len(scored_answers)} correct, answered by {', '.join(authors)}")
     return ExitCode.OK if passed else ExitCode.CHECK_FAILED
 
 
@@ -87,8 +92,8 @@ def catalogue() -> None:
 def _load_scenarios() -> dict[str, Scenario]:
     try:
         return load_scenarios()
-    except ScenarioError as bad:
-        raise CommandError(str(bad), ExitCode.USAGE) from bad
+    except ScenarioError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
 
 
 def _explain_not_checkable(scenario: Scenario) -> str:
@@ -104,9 +109,8 @@ def _find_scenario(name: str) -> Scenario:
     scenario = by_id.get(name) or by_number.get(name)
     if scenario is None:
         nearest_name = find_nearest(name, by_id)
-        raise CommandError(
-            f"unknown scenario {name!r}" + (f"; did you mean {nearest_name!r}?" if nearest_name else ""), ExitCode.USAGE
-        )
+        hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
+        raise CommandError(f"unknown scenario {name!r}{hint}", ExitCode.USAGE)
     return scenario
 
 
@@ -118,10 +122,11 @@ def list_scenarios(as_json: bool) -> int:
     if as_json:
         emit_json([{**to_builtins(s), "not_checkable": _explain_not_checkable(s)} for s in scenarios])
         return ExitCode.OK
-    rows = [
-        (s.number, s.id, s.name, s.where, "not checkable" if _explain_not_checkable(s) else "checkable")
-        for s in scenarios
-    ]
+
+    rows = []
+    for scenario in scenarios:
+        check = "not checkable" if _explain_not_checkable(scenario) else "checkable"
+        rows.append((scenario.number, scenario.id, scenario.name, scenario.where, check))
     print_table(rows, ("no", "id", "name", "injectable", "check"))
     return ExitCode.OK
 
@@ -131,35 +136,39 @@ def list_scenarios(as_json: bool) -> int:
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def show_scenario(id_: str, as_json: bool) -> int:
     """Show one scenario: signature, look-alikes, recommended action."""
-    s = _find_scenario(id_)
+    scenario = _find_scenario(id_)
     if as_json:
-        emit_json({**to_builtins(s), "not_checkable": _explain_not_checkable(s)})
+        emit_json({**to_builtins(scenario), "not_checkable": _explain_not_checkable(scenario)})
         return ExitCode.OK
-    if s.family == ATTACK_FAMILY:
-        click.echo(f"{s.number}. {s.name} ({s.id})\n   {s.reason}; tested on loopback\n\nWhat to do\n   {s.action}")
-        return ExitCode.OK
-    availability_words = {
-        "live": "can be injected live",
-        "simulated": "simulated only",
-        "neither": "cannot be injected",
-    }[s.where]
-    click.echo(f"{s.number}. {s.name} ({s.id})")
-    click.echo(f"   {availability_words}{': ' + s.reason if s.reason else ''}")
-    click.echo(f"   correct diagnosis: {' or '.join(s.answer.faults) or '-'}, component {s.answer.component}")
-    if s.not_checkable:
-        explanation = (
-            "not checkable here" if _explain_not_checkable(s) else "uses a dedicated check instead of a simulated run"
-        )
-        click.echo(f"   {explanation}: {s.not_checkable}")
-    click.echo(f"   severities {', '.join(s.stage.severities)}; loads {', '.join(s.stage.loads)}")
-    click.echo("\nSymptoms by source")
-    for vantage, text in s.signature.items():
-        click.echo(f"   {vantage:9s} {text}")
-    click.echo("\nSimilar scenarios, and how they differ")
-    for other_id, text in s.look_alikes.items():
-        click.echo(f"   {other_id}: {text}")
-    click.echo(f"\nWhat to do\n   {s.action}")
+
+    click.echo(f"{scenario.number}. {scenario.name} ({scenario.id})")
+    if scenario.family == ATTACK_FAMILY:
+        click.echo(f"   {scenario.reason}; tested on loopback")
+    else:
+        _print_failure_mode(scenario)
+    click.echo(f"\nWhat to do\n   {scenario.action}")
     return ExitCode.OK
+
+
+def _print_failure_mode(scenario: Scenario) -> None:
+    reason = f": {scenario.reason}" if scenario.reason else ""
+    click.echo(f"   {_AVAILABILITY_TEXTS[scenario.where]}{reason}")
+    faults = " or ".join(scenario.answer.faults) or "-"
+    click.echo(f"   correct diagnosis: {faults}, component {scenario.answer.component}")
+    if scenario.not_checkable:
+        if _explain_not_checkable(scenario):
+            click.echo(f"   not checkable here: {scenario.not_checkable}")
+        else:
+            click.echo(f"   uses a dedicated check instead of a simulated run: {scenario.not_checkable}")
+    click.echo(f"   severities {', '.join(scenario.stage.severities)}; loads {', '.join(scenario.stage.loads)}")
+
+    click.echo("\nSymptoms by source")
+    for source, text in scenario.signature.items():
+        click.echo(f"   {source:9s} {text}")
+
+    click.echo("\nSimilar scenarios, and how they differ")
+    for other_id, text in scenario.look_alikes.items():
+        click.echo(f"   {other_id}: {text}")
 
 
 @catalogue.command("run")
@@ -192,20 +201,30 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
     try:
         with show_progress("failure modes", len(chosen_scenarios)) as report_progress:
             verdicts = run_trials(chosen_scenarios, seed, mode, lambda done, *_: report_progress(done))
-    except harness.FlightError as broken:
-        raise CommandError(str(broken), ExitCode.CHECK_FAILED) from broken
+    except harness.FlightError as error:
+        raise CommandError(str(error), ExitCode.CHECK_FAILED) from error
+
     _save_results(seed, mode, verdicts)
     if as_json:
         emit_json([to_builtins(v) for v in verdicts])
     else:
-        print_table(
-            [(v.id, "critical" if v.critical else "", v.result, v.evidence) for v in verdicts],
-            ("id", "", "result", "evidence"),
-        )
-        counts = ((r, sum(v.result is r for v in verdicts)) for r in TrialOutcome)
-        click.echo(", ".join(f"{n} {result.label}" for result, n in counts if n))
-    failed = [v for v in verdicts if v.result is TrialOutcome.FAILED and (v.critical or id_ != "all")]
-    return ExitCode.CHECK_FAILED if failed else ExitCode.OK
+        _print_verdicts(verdicts)
+
+    failures = [verdict for verdict in verdicts if verdict.result is TrialOutcome.FAILED]
+    if id_ == "all":
+        failures = [verdict for verdict in failures if verdict.critical]
+    return ExitCode.CHECK_FAILED if failures else ExitCode.OK
+
+
+def _print_verdicts(verdicts: list[TrialVerdict]) -> None:
+    rows = []
+    for verdict in verdicts:
+        severity = "critical" if verdict.critical else ""
+        rows.append((verdict.id, severity, verdict.result, verdict.evidence))
+    print_table(rows, ("id", "", "result", "evidence"))
+
+    counts = Counter(verdict.result for verdict in verdicts)
+    click.echo(", ".join(f"{counts[outcome]} {outcome.label}" for outcome in TrialOutcome if counts[outcome]))
 
 
 def _save_results(seed: int, mode: str, verdicts: list[TrialVerdict]) -> None:

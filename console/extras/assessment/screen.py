@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from textual import on
 from textual.app import ComposeResult
 from textual.message import Message
@@ -32,15 +34,20 @@ TRIAL_COLUMNS = (
 )
 
 
-def _build_cells(e: TrialEntry) -> dict[str, Cell]:
-    glyph, style = OUTCOME_GLYPHS[e.result]
+def _build_cells(entry: TrialEntry) -> dict[str, Cell]:
+    glyph, style = OUTCOME_GLYPHS[entry.result]
+    result_cell = ("… testing", "accent") if entry.running else (f"{glyph} {entry.result.label}", style)
+    name_style = "strong" if entry.result is TrialOutcome.FAILED else "t"
+    severity = "critical" if entry.critical else ""
+    history_glyphs = "".join(OUTCOME_GLYPHS[outcome][0] for outcome in entry.history)
+    last_run = format_utc_minute(entry.at_wall) if entry.at_wall else ""
     return {
-        "no": (str(e.number), "dim"),
-        "result": ("… testing", "accent") if e.running else (f"{glyph} {e.result.label}", style),
-        "name": (e.name, "strong" if e.result is TrialOutcome.FAILED else "t"),
-        "critical": ("critical" if e.critical else "", "dim"),
-        "trend": ("".join(OUTCOME_GLYPHS[r][0] for r in e.history), "dim"),
-        "at": (format_utc_minute(e.at_wall) if e.at_wall else "", "dim"),
+        "no": (str(entry.number), "dim"),
+        "result": result_cell,
+        "name": (entry.name, name_style),
+        "critical": (severity, "dim"),
+        "trend": (history_glyphs, "dim"),
+        "at": (last_run, "dim"),
     }
 
 
@@ -61,20 +68,20 @@ class TrialList(Listing):
         self.post_message(self.TryAllRequested())
 
     def build_heading(self) -> Line:
-        return line(("Failure modes", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
+        filter_label = f" /{self.filter_text}" if self.filter_text else ""
+        return line(("Failure modes", "title-focus"), (filter_label, "accent"))
 
     def build_status(self) -> Line:
-        counts = [(r, sum(e.result is r for e in self.entries)) for r in TrialOutcome]
-        return line((", ".join(f"{n} {r.label}" for r, n in counts if n), "dim"))
+        counts = Counter(entry.result for entry in self.entries)
+        parts = [f"{counts[outcome]} {outcome.label}" for outcome in TrialOutcome if counts[outcome]]
+        return line((", ".join(parts), "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
             return [Row(line((self.message, "dim")))]
         table = fit_grid(TRIAL_COLUMNS, columns)
-        return [
-            Row(table.build_header()),
-            *filter_rows((Row(table.build_row(_build_cells(e)), e.id) for e in self.entries), self.filter_text),
-        ]
+        rows = (Row(table.build_row(_build_cells(entry)), entry.id) for entry in self.entries)
+        return [Row(table.build_header()), *filter_rows(rows, self.filter_text)]
 
 
 class TrialText(Listing):
@@ -98,9 +105,11 @@ class TrialText(Listing):
         if self.entry is None:
             return []
         evidence = self.entry.evidence or "This failure mode has not been tested."
-        rows = [line((part, OUTCOME_GLYPHS[self.entry.result][1])) for part in wrap(evidence, columns)]
+        _, result_style = OUTCOME_GLYPHS[self.entry.result]
+        rows = [line((part, result_style)) for part in wrap(evidence, columns)]
         rows += [EMPTY_LINE, *(line((part, "t")) for part in wrap(f"Action: {self.entry.action}", columns))]
-        rows += [line((part, "dim")) for text in self.entry.signature for part in wrap(text, columns)]
+        for symptom in self.entry.signature:
+            rows += [line((part, "dim")) for part in wrap(symptom, columns)]
         return [Row(r) for r in rows]
 
 
@@ -135,7 +144,9 @@ class TrialScreen(LoadedScreen):
 
     def _show_selected(self) -> None:
         listing = self.query_one(TrialList)
-        self.query_one(TrialText).show_entry(next((e for e in listing.entries if e.id == listing.cursor), None))
+        entries_by_id = {entry.id: entry for entry in listing.entries}
+        selected = entries_by_id.get(listing.cursor) if listing.cursor else None
+        self.query_one(TrialText).show_entry(selected)
 
     @on(Listing.Moved)
     def _handle_move(self) -> None:

@@ -49,23 +49,31 @@ class TrialService:
             raise UnavailableError(str(error)) from error
         return tuple(self._build_entry(s, stored_results.get(s.id, [])) for s in catalogue.values())
 
-    def _build_entry(self, s: Scenario, results: list[trials.TrialResult]) -> TrialEntry:
-        past = [TrialOutcome(t.result) for t in results]
-        last = results[-1] if results else None
+    def _build_entry(self, scenario: Scenario, results: list[trials.TrialResult]) -> TrialEntry:
+        outcomes = [TrialOutcome(stored.result) for stored in results]
+        outcome = TrialOutcome.UNTESTED
+        evidence = ""
+        at_wall = None
+        if results:
+            outcome = outcomes[-1]
+            evidence = results[-1].said
+            at_wall = results[-1].at_wall
+
+        symptoms: tuple[str, ...] = ()
+        if scenario.family != ATTACK_FAMILY:  # attacks on the console have no cluster symptoms
+            symptoms = tuple(f"{signal}: {text}" for signal, text in scenario.signature.items())
         return TrialEntry(
-            number=s.number,
-            id=s.id,
-            name=s.name,
-            critical=is_critical(s),
-            result=past[-1] if past else TrialOutcome.UNTESTED,
-            evidence=last.said if last is not None else "",
-            at_wall=last.at_wall if last is not None else None,
-            history=tuple(past[:-1]),
-            signature=()
-            if s.family == ATTACK_FAMILY  # attacks on the console have no cluster symptoms
-            else tuple(f"{signal}: {text}" for signal, text in s.signature.items()),
-            action=s.action,
-            running=self._running_trial in (s.id, "all"),
+            number=scenario.number,
+            id=scenario.id,
+            name=scenario.name,
+            critical=is_critical(scenario),
+            result=outcome,
+            evidence=evidence,
+            at_wall=at_wall,
+            history=tuple(outcomes[:-1]),
+            signature=symptoms,
+            action=scenario.action,
+            running=self._running_trial in (scenario.id, "all"),
         )
 
     def run_trial(self, name: str) -> str:

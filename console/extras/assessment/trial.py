@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 SETTLE_S = 8.0
 MIN_MEMORY_SHARE = 0.9  # fraction of the memory limit at which a store is close to an OOM kill
 MEMORY_LIMIT_FACTOR = 1.09  # the new memory limit as a multiple of current usage
+FALLBACK_MEMORY_BYTES = 512 * 2**20  # assumed usage of a store that has no stats yet
 CLOCK_SKEW_S = 37.0
 MAX_HEARTBEAT_AGE_S = 10.5  # a heartbeat is due every ten seconds
 DNS_TIMEOUT_S = 30.0
@@ -49,14 +50,16 @@ class SpecialCheckResult(Struct, frozen=True):
 
 
 class _Stage(Struct, frozen=True):
+    """The simulated cluster and session that a dedicated check runs against."""
+
     session: Session
     lab: WorldLab
     world: World
-    chance: Random
+    rng: Random
 
     def find_container(self, target: str) -> SimContainer:
         """Return the first container that matches a target selector."""
-        return choose_targets(self.world, target, self.chance)[0]
+        return choose_targets(self.world, target, self.rng)[0]
 
     async def wait(self, seconds: float) -> None:
         """Wait in virtual time, and advance the world."""
@@ -65,55 +68,57 @@ class _Stage(Struct, frozen=True):
 
     def is_diagnosed(self, fault: str) -> bool:
         """Return whether an incident has this diagnosis."""
-        return any(j.diagnosis.fault == fault for j in self.session.diagnosed)
+        return any(diagnosed.diagnosis.fault == fault for diagnosed in self.session.diagnosed)
 
     @property
     def alarms(self) -> list[str]:
         """The confirmed incidents with a severity of warning or higher."""
-        grave = SEVERITIES.index("warning")
-        confirmed_incidents = [
-            j for j in self.session.diagnosed if j.incident.sure and SEVERITIES.index(j.diagnosis.severity) >= grave
-        ]
-        return [f"{j.diagnosis.fault} of {j.diagnosis.component}" for j in confirmed_incidents]
+        min_severity = SEVERITIES.index("warning")
+        alarms = []
+        for diagnosed in self.session.diagnosed:
+            diagnosis = diagnosed.diagnosis
+            if diagnosed.incident.sure and SEVERITIES.index(diagnosis.severity) >= min_severity:
+                alarms.append(f"{diagnosis.fault} of {diagnosis.component}")
+        return alarms
 
 
 async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
     """Check that a store near its memory limit stands out in the metrics without raising an alarm."""
-    hit = stage.find_container("store")
-    before = stage.session.view().cluster.instances[hit.service].stats
-    limit = int((before.mem if before is not None else 1 << 29) * MEMORY_LIMIT_FACTOR)
-    stage.world.calls.update(hit, {"memory": limit, "memory_swap": limit})
+    target = stage.find_container("store")
+    stats = stage.session.view().cluster.instances[target.service].stats
+    used_bytes = stats.mem if stats is not None else FALLBACK_MEMORY_BYTES
+    limit = int(used_bytes * MEMORY_LIMIT_FACTOR)
+    stage.world.calls.update(target, {"memory": limit, "memory_swap": limit})
     await stage.wait(SETTLE_S)
-    instances = stage.session.view().cluster.instances
-    memory_shares = {
-        n: b.stats.mem / b.stats.mem_limit for n, b in instances.items() if b.stats is not None and b.stats.mem_limit
-    }
-    near_limit = [n for n, share in memory_shares.items() if share >= MIN_MEMORY_SHARE]
-    observation = (
-        f"{hit.service} is running at {memory_shares.get(hit.service, 0):.0%} of its memory limit; no other store is "
-        "close"
-    )
-    return _build_result(near_limit == [hit.service], observation, stage)
+
+    memory_shares = {}
+    for name, instance in stage.session.view().cluster.instances.items():
+        if instance.stats is not None and instance.stats.mem_limit:
+            memory_shares[name] = instance.stats.mem / instance.stats.mem_limit
+    near_limit = [name for name, share in memory_shares.items() if share >= MIN_MEMORY_SHARE]
+    target_share = memory_shares.get(target.service, 0)
+    observation = f"{target.service} is running at {target_share:.0%} of its memory limit; no other store is close"
+    return _build_result(near_limit == [target.service], observation, stage)
 
 
 async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
     """Check that a store with most of the leaders is visible but is not diagnosed as a fault."""
-    hit = stage.find_container("store")
-    node = stage.world.find_store(hit)
+    target = stage.find_container("store")
+    node = stage.world.find_store(target)
     assert node is not None
     for region in list(stage.world.raft.regions.values()):
         stage.world.raft.transfer_leader(region, node.id)
+
     largest_share = 0.0  # track the peak, because PD rebalances quickly
     for _ in range(int(SETTLE_S * 2)):
         await stage.wait(0.5)
         stores = stage.session.view().cluster.stores
-        leaders_by_store = {n: s.pd.leaders or 0 for n, s in stores.items() if s.pd is not None}
-        largest_share = max(
-            largest_share, leaders_by_store.get(hit.service, 0) / max(1, sum(leaders_by_store.values()))
-        )
-    return _build_result(
-        largest_share > MIN_LEADER_SHARE, f"{hit.service} led {largest_share:.0%} of all regions", stage
-    )
+        leaders_by_store = {name: store.pd.leaders or 0 for name, store in stores.items() if store.pd is not None}
+        share = leaders_by_store.get(target.service, 0) / max(1, sum(leaders_by_store.values()))
+        largest_share = max(largest_share, share)
+
+    observation = f"{target.service} led {largest_share:.0%} of all regions"
+    return _build_result(largest_share > MIN_LEADER_SHARE, observation, stage)
 
 
 async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
@@ -121,22 +126,23 @@ async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
     client = stage.find_container("load")
     ACT_BY_NAME[FaultWord.DNS](stage.world, [client], 1.0)
     await stage.wait(SETTLE_S)
-    quiet = not stage.alarms
+    was_silent = not stage.alarms
+
     with stage.world.kernel.change():
         client.attached_at = stage.world.kernel.now  # simulate a network reattach, which closes all connections
     began = stage.session.now()
     while not stage.is_diagnosed(FaultWord.DNS) and stage.session.now() - began < DNS_TIMEOUT_S:
         await stage.wait(1.0)
-    after = stage.session.now() - began
-    is_named = stage.is_diagnosed(FaultWord.DNS)
-    outcome = (
-        f"dns {after:.0f}s after the client had to reconnect"
-        if is_named
-        else f"not diagnosed within {DNS_TIMEOUT_S:.0f}s"
-    )
-    return SpecialCheckResult(
-        quiet and is_named, f"{'silent' if quiet else 'an alarm'} while old connections are open; {outcome}"
-    )
+    elapsed_s = stage.session.now() - began
+    is_diagnosed = stage.is_diagnosed(FaultWord.DNS)
+
+    before_reconnect = "silent" if was_silent else "an alarm"
+    if is_diagnosed:
+        outcome = f"dns {elapsed_s:.0f}s after the client had to reconnect"
+    else:
+        outcome = f"not diagnosed within {DNS_TIMEOUT_S:.0f}s"
+    evidence = f"{before_reconnect} while old connections are open; {outcome}"
+    return SpecialCheckResult(was_silent and is_diagnosed, evidence)
 
 
 async def _read_heartbeat_ages(stage: _Stage) -> list[float]:
@@ -149,9 +155,11 @@ async def _read_heartbeat_ages(stage: _Stage) -> list[float]:
 async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
     """Check that heartbeat ages recover, without an alarm, after PD's clock jumps forward and back."""
     undo = ACT_BY_NAME[FaultWord.CLOCK_SKEW](stage.world, [stage.find_container("pd-leader")], 0.0)
-    ages = await _read_heartbeat_ages(stage)
+    skewed_ages = await _read_heartbeat_ages(stage)
     undo()
-    oldest = max([0.0, *ages, *await _read_heartbeat_ages(stage)])
+    restored_ages = await _read_heartbeat_ages(stage)
+
+    oldest = max([0.0, *skewed_ages, *restored_ages])
     observation = (
         f"with the PD clock skewed by +{CLOCK_SKEW_S:.0f}s and restored, heartbeat age peaked at {oldest:.1f}s"
     )
@@ -161,7 +169,9 @@ async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
 def _build_result(seen: bool, observation: str, stage: _Stage) -> SpecialCheckResult:
     """Build a result that passes if the expected symptom was seen and there was no alarm."""
     alarms = stage.alarms
-    return SpecialCheckResult(seen and not alarms, f"{observation}; {f'alarm: {alarms[0]}' if alarms else 'no alarm'}")
+    if alarms:
+        return SpecialCheckResult(defended=False, evidence=f"{observation}; alarm: {alarms[0]}")
+    return SpecialCheckResult(defended=seen, evidence=f"{observation}; no alarm")
 
 
 SPECIAL_CHECKS: Mapping[str, Callable[[_Stage], Awaitable[SpecialCheckResult]]] = {
@@ -222,13 +232,15 @@ def run_trials(
         eval_case.build_case(s, s.stage.severities[-1], s.stage.loads[0], seed * 1000 + s.number)
         for s in simulated_scenarios
     ]
-    rows = {f.case.name: score_flight(f, mode) for f in harness.run_flights(cases, progress=progress)}
-    return [_build_verdict(s, rows.get(s.id), seed) for s in scenarios]
+    scores_by_id = {
+        flight.case.name: score_flight(flight, mode) for flight in harness.run_flights(cases, progress=progress)
+    }
+    return [_build_verdict(s, scores_by_id.get(s.id), seed) for s in scenarios]
 
 
-def _build_verdict(scenario: Scenario, flown: FlightScore | None, seed: int) -> TrialVerdict:
-    if flown is not None:
-        result, evidence = _evaluate_flight(flown)
+def _build_verdict(scenario: Scenario, score: FlightScore | None, seed: int) -> TrialVerdict:
+    if score is not None:
+        result, evidence = _evaluate_flight(score)
     elif scenario.id in CHECKED_APART:
         check = run_check(scenario.id, seed)
         result = _OUTCOME_BY_DEFENCE[check.defended]
@@ -239,20 +251,20 @@ def _build_verdict(scenario: Scenario, flown: FlightScore | None, seed: int) -> 
     return TrialVerdict(scenario.id, is_critical(scenario), result, evidence)
 
 
-def _evaluate_flight(flown: FlightScore) -> tuple[TrialOutcome, str]:
-    wrong = []
-    if flown.wanted and flown.detected is None:
-        wrong.append("nothing was detected")
-    elif flown.wanted and not flown.right:
-        diagnosed_text = f"{flown.said} {flown.said_component}"
-        injected_text = f"{'/'.join(flown.wanted)} {flown.component}"
-        wrong.append(f"diagnosed {diagnosed_text}, expected {injected_text}")
-    wrong += [f"false alarm {n}" for n in flown.needless]
-    if wrong:
-        return TrialOutcome.FAILED, "; ".join(wrong)
-    if not flown.wanted:
+def _evaluate_flight(score: FlightScore) -> tuple[TrialOutcome, str]:
+    mistakes = []
+    if score.wanted and score.detected is None:
+        mistakes.append("nothing was detected")
+    elif score.wanted and not score.right:
+        diagnosed_text = f"{score.said} {score.said_component}"
+        injected_text = f"{'/'.join(score.wanted)} {score.component}"
+        mistakes.append(f"diagnosed {diagnosed_text}, expected {injected_text}")
+    mistakes += [f"false alarm {alarm}" for alarm in score.needless]
+    if mistakes:
+        return TrialOutcome.FAILED, "; ".join(mistakes)
+    if not score.wanted:
         return TrialOutcome.DEFENDED, "no alarm, as expected"
     return (
         TrialOutcome.DEFENDED,
-        f"{flown.said} {flown.said_component} ({flown.confidence:.2f}) after {flown.detected:.2f}s",
+        f"{score.said} {score.said_component} ({score.confidence:.2f}) after {score.detected:.2f}s",
     )
