@@ -42,12 +42,16 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
     conditions = _list_conditions(spec.open_fields("selector"))
     containers = [str(name) for name in read_list(spec.data.get("containerNames"))]
     if containers in (["tikv"], ["pd"], ["tidb"]):
-        spec.get_value("containerNames")
+        spec.get_value("containerNames")  # mark it as converted
         conditions.append(PodCondition(spec, "containerNames", "container", containers))
     choice = choose_targets(conditions)
+
     mode = spec.get_word("mode", _SELECTOR_MODES, "one")
-    if mode in ("one", "all"):
-        return replace(choice, count=int(mode == "one"))
+    if mode == "one":
+        return replace(choice, count=1)
+    if mode == "all":
+        return replace(choice, count=0)
+
     value = spec.get_number("value", "" if mode == "fixed" else "%", 1)
     if value < 1:
         spec.report("value", f"{value:g} selects no pods; targeting one instead")
@@ -63,9 +67,13 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
 def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
     """Return a selector's conditions. If `pods` is set, Chaos Mesh ignores all other selector fields."""
     pods = selector.open_fields("pods")
-    if named_pods := [str(name) for namespace in pods for name in read_list(pods.data[namespace])]:
+    named_pods = []
+    for namespace in pods:
+        named_pods += [str(name) for name in read_list(pods.data[namespace])]
+    if named_pods:
         selector.report("pods", f"{', '.join(map(str, pods))}: {CHOOSE_NAMESPACE}")
         return [PodCondition(selector, "pods", POD_NAME_KEY, named_pods)]
+
     conditions = []
     for labels in (selector.open_fields("labelSelectors"), selector.open_fields("fieldSelectors")):
         conditions += [PodCondition(labels, key, str(key), [str(labels.get_value(key))]) for key in labels]
@@ -74,7 +82,7 @@ def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
         operator = expression.get_text("operator")
         if operator in ("In", "NotIn"):
             values = [str(value) for value in read_list(expression.get_value("values"))]
-            conditions.append(PodCondition(expression, "", key, values, operator == "NotIn"))
+            conditions.append(PodCondition(expression, "", key, values, excludes=operator == "NotIn"))
         else:
             conditions.append(PodCondition(expression, "", f"{key} {operator}", ()))
     return conditions
@@ -93,10 +101,11 @@ def add_chaos(
     if convert is None:
         spec.leave_out(f"no equivalent fault for {kind}; {LIST_OF_FAULTS}")
         return 0.0
+
     duration_s = None if every_s else spec.get_seconds("duration")
     if deadline_s is not None and duration_s is not None and deadline_s < duration_s:
         spec.report("duration", f"a deadline ends the fault after {deadline_s:g}s, not {duration_s:g}s")
-    duration_s = min(filter(None, (deadline_s, duration_s)), default=None)
+    duration_s = _find_shortest(deadline_s, duration_s)
     times = int((duration_s or 0) // every_s) if every_s else 1
     convert(
         ForeignFault(
@@ -109,6 +118,11 @@ def add_chaos(
         )
     )
     return duration_s
+
+
+def _find_shortest(*limits_s: float | None) -> float | None:
+    """Return the shortest of the time limits that are set and nonzero, or None."""
+    return min((limit_s for limit_s in limits_s if limit_s), default=None)
 
 
 def _convert_pod_chaos(fault: ForeignFault) -> None:
@@ -131,9 +145,13 @@ def _convert_network_chaos(fault: ForeignFault) -> None:
     if action == "partition":
         _convert_partition(fault)
         return
-    parts = [name for name in _NETWORK_CONVERTERS if name != "bandwidth" and spec.has_value(name)]
-    parts = parts if action == "netem" else [action]
-    if not parts or not all(name in _NETWORK_CONVERTERS and spec.has_value(name) for name in parts):
+
+    available_parts = [name for name in _NETWORK_CONVERTERS if spec.has_value(name)]
+    if action == "netem":  # combines several actions
+        parts = [name for name in available_parts if name != "bandwidth"]
+    else:
+        parts = [action] if action in available_parts else []
+    if not parts:
         spec.leave_out(f"action {action} has no values or no equivalent fault; {LIST_OF_FAULTS}")
         return
     if len(parts) > 1:
@@ -183,27 +201,37 @@ def _convert_partition(fault: ForeignFault) -> None:
     target = spec.open_fields("target")
     # Read the target without marking its fields as converted, because it may end up unused.
     other_choice = read_choice(ForeignFields(FieldLedger(), target.place, target.data))
-    is_reversed = (
-        (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and own_choice.count == 0 and not own_choice.pods
-    )
-    if own_choice.role is Role.TIDB and other_choice.count == 0 and not other_choice.pods:
-        is_reversed = False  # TiDB loses access to the entire other role, so TiDB is the target.
-    kind = _CUT_BY_ROLES.get(
-        (other_choice.role, own_choice.role) if is_reversed else (own_choice.role, other_choice.role)
-    )
+    is_reversed = _is_partition_reversed(own_choice, other_choice)
+    if is_reversed:
+        kind = _CUT_BY_ROLES.get((other_choice.role, own_choice.role))
+    else:
+        kind = _CUT_BY_ROLES.get((own_choice.role, other_choice.role))
+
     if kind is None:
         for name in filter(spec.has_value, ("target", "externalTargets")):
             spec.report_value(name, "the target is fully partitioned")
     elif is_reversed:
         fault = replace(fault, choice=read_choice(target))
-    elif (other_choice := read_choice(target)).count or other_choice.pods:
+    elif not _selects_whole_role(read_choice(target)):
         spec.report_value("target", "the target is partitioned from that entire role, regardless of `mode` and names")
+
     if kind is FaultWord.ISOLATE_PEERS and direction != "both":
         fault.convert_to(FaultWord.ONE_WAY, direction=_DIRECTIONS.index(direction))
         return
     if direction != "both":
         spec.report("direction", f"{direction!r} is one-way; converted to a two-way partition")
     fault.convert_to(kind or FaultWord.PARTITION)
+
+
+def _is_partition_reversed(own_choice: TargetChoice, other_choice: TargetChoice) -> bool:
+    """Return whether the fault belongs on the partition's `target` side instead of its `selector` side."""
+    if own_choice.role is Role.TIDB and _selects_whole_role(other_choice):
+        return False  # TiDB loses access to the entire other role, so TiDB is the target.
+    return (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and _selects_whole_role(own_choice)
+
+
+def _selects_whole_role(choice: TargetChoice) -> bool:
+    return choice.count == 0 and not choice.pods
 
 
 def _convert_stress_chaos(fault: ForeignFault) -> None:
@@ -227,8 +255,9 @@ def _convert_io_chaos(fault: ForeignFault) -> None:
         fault.convert_to(FaultWord.DISK_SLOW, kilobytes=round(DISK_RATE_TIMES_DELAY / max(1.0, delay_ms)))
         spec.report("delay", f"throttles writes instead of delaying each call by {delay_ms:g}ms")
     elif action == "fault":
-        if (number := spec.get_number("errno", "", DISK_FULL_ERROR)) != DISK_FULL_ERROR:
-            spec.report("errno", f"fills the disk instead of failing calls with errno {number:g}")
+        errno = spec.get_number("errno", "", DISK_FULL_ERROR)
+        if errno != DISK_FULL_ERROR:
+            spec.report("errno", f"fills the disk instead of failing calls with errno {errno:g}")
         fault.convert_to(FaultWord.DISK_FULL)
     else:
         spec.leave_out(f"no equivalent fault for action {action}; see `disk-slow` and `disk-full`")
@@ -256,9 +285,9 @@ _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
 
 def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
     """Convert each Chaos Mesh object and add its faults to `conversion`."""
-    for thing in objects:
-        kind = thing.get_text("kind")
-        spec = thing.open_fields("spec")
+    for resource in objects:
+        kind = resource.get_text("kind")
+        spec = resource.open_fields("spec")
         faults_before = len(conversion.faults)
         if kind == "Schedule":
             _add_schedule(conversion, spec)
@@ -266,37 +295,51 @@ def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields])
             _Workflow(conversion, spec).add_faults()
         else:
             add_chaos(conversion, kind, spec)
-        if 0 < faults_before < len(conversion.faults):
-            thing.report("kind", f"the original objects run concurrently: {IN_TURN}")
+
+        has_added_faults = len(conversion.faults) > faults_before
+        if faults_before and has_added_faults:
+            resource.report("kind", f"the original objects run concurrently: {IN_TURN}")
         if spec.open_fields("selector").has_value("namespaces"):
-            thing.open_fields("metadata").ignore("namespace")
+            resource.open_fields("metadata").ignore("namespace")
 
 
 def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float | None = None) -> None:
     """Convert a schedule. Its fault runs once, except for frequent kills, which are repeated."""
     kind = spec.get_text("type")
     text = spec.get_text("schedule")
-    try:
-        every_s = parse_quantity(text.removeprefix(_INTERVAL_PREFIX), "s") if text.startswith(_INTERVAL_PREFIX) else 0.0
-    except ValueError:
-        every_s = 0.0
+    every_s = _parse_interval_s(text)
     embedded_spec = _open_embedded(spec, kind)
-    kills = kind == "PodChaos" and embedded_spec.data.get("action") != "pod-failure" and can_repeat_kill(every_s)
-    if not kills:
+    is_kill = kind == "PodChaos" and embedded_spec.data.get("action") != "pod-failure"
+    is_repeated = is_kill and can_repeat_kill(every_s)
+    if not is_repeated:
         spec.report("schedule", f"{text!r}: {RUNS_ONCE}")
     elif deadline_s is None:
         deadline_s = DEFAULT_DURATION_S
         spec.report("schedule", f"{text!r} repeats indefinitely; limited to {deadline_s:g}s")
+
     if kind == "Workflow":
         _Workflow(conversion, embedded_spec).add_faults(deadline_s)
     else:
-        add_chaos(conversion, kind, embedded_spec, deadline_s, every_s if kills else 0.0)
+        add_chaos(conversion, kind, embedded_spec, deadline_s, every_s if is_repeated else 0.0)
     spec.ignore("historyLimit", "startingDeadlineSeconds")
+
+
+def _parse_interval_s(schedule: str) -> float:
+    """Return the interval of an `@every` schedule, or 0 for any other schedule."""
+    if not schedule.startswith(_INTERVAL_PREFIX):
+        return 0.0
+    try:
+        return parse_quantity(schedule.removeprefix(_INTERVAL_PREFIX), "s")
+    except ValueError:
+        return 0.0
 
 
 def _open_embedded(fields: ForeignFields, kind: str) -> ForeignFields:
     """Return the embedded spec for a kind, such as the `podChaos` field for `PodChaos`."""
-    return fields.open_fields(next((name for name in fields if str(name).lower() == kind.lower()), kind))
+    for name in fields:
+        if str(name).lower() == kind.lower():
+            return fields.open_fields(name)
+    return fields.open_fields(kind)
 
 
 class _Workflow:
@@ -306,6 +349,7 @@ class _Workflow:
         self._conversion = conversion
         self._spec = spec
         self._templates = spec.open_list("templates")
+        # Reversed, so that the first of several templates with the same name wins.
         self._template_by_name = {template.get_text("name"): template for template in reversed(self._templates)}
         self._used_templates: list[ForeignFields] = []
 
@@ -329,11 +373,13 @@ class _Workflow:
             parent.report(field, f"{name!r} is skipped: {reason}")
             return 0.0
         self._used_templates.append(template)
+
         kind = template.get_text("templateType")
-        own_s = template.get_seconds("deadline")
-        deadline_s = min(filter(None, (own_s, limit_s)), default=None)
-        if own_s is not None and deadline_s != own_s:
-            template.report("deadline", f"an outer deadline ends it after {deadline_s:g}s, not {own_s:g}s")
+        own_deadline_s = template.get_seconds("deadline")
+        deadline_s = _find_shortest(own_deadline_s, limit_s)
+        if own_deadline_s is not None and deadline_s != own_deadline_s:
+            template.report("deadline", f"an outer deadline ends it after {deadline_s:g}s, not {own_deadline_s:g}s")
+
         if kind in ("Serial", "Parallel"):
             return self._add_children(template, deadline_s, is_serial=kind == "Serial")
         if kind in _LEFT_OUT:
@@ -345,12 +391,12 @@ class _Workflow:
             _add_schedule(self._conversion, template.open_fields("schedule"), deadline_s)
         else:
             embedded_spec = _open_embedded(template, kind)
-            if own_s is None and str(embedded_spec.data.get("action")).endswith("-kill"):
+            if own_deadline_s is None and str(embedded_spec.data.get("action")).endswith("-kill"):
                 deadline_s = None  # a kill without its own deadline ends immediately
-            lasts_s = add_chaos(self._conversion, kind, embedded_spec, deadline_s) or 0.0
-            if own_s is None:
-                return lasts_s
-            self._conversion.pause_s += (deadline_s or 0.0) - lasts_s
+            duration_s = add_chaos(self._conversion, kind, embedded_spec, deadline_s) or 0.0
+            if own_deadline_s is None:
+                return duration_s
+            self._conversion.pause_s += (deadline_s or 0.0) - duration_s
         return deadline_s or 0.0
 
     def _add_children(self, template: ForeignFields, deadline_s: float | None, *, is_serial: bool) -> float:
@@ -358,14 +404,17 @@ class _Workflow:
         children = read_list(template.data.get("children"))
         elapsed_s = 0.0
         if children:
-            template.get_value("children")
+            template.get_value("children")  # mark it as converted
         if not is_serial and len(children) > 1:
             template.report("templateType", f"Parallel: {IN_TURN}")
+
         for child in children:
-            left_s = deadline_s - elapsed_s if is_serial and deadline_s is not None else deadline_s
-            if left_s is not None and left_s <= 0:
+            remaining_s = deadline_s
+            if is_serial and deadline_s is not None:
+                remaining_s = deadline_s - elapsed_s
+            if remaining_s is not None and remaining_s <= 0:
                 template.report("children", f"{child!r} is skipped: the deadline expires before it starts")
                 continue
-            took_s = self._add_template(str(child), template, "children", left_s)
-            elapsed_s = elapsed_s + took_s if is_serial else max(elapsed_s, took_s)
+            child_s = self._add_template(str(child), template, "children", remaining_s)
+            elapsed_s = elapsed_s + child_s if is_serial else max(elapsed_s, child_s)
         return elapsed_s

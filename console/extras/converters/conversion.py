@@ -64,77 +64,99 @@ class Conversion(Struct):
         if len(self.faults) >= MAX_FAULTS:
             fields.report("", f"more than {MAX_FAULTS} faults; the rest are skipped")
             return
-        fault = FAULTS[kind]
-        if duration_s is None:
-            duration_s = DEFAULT_DURATION_S
-            if not fault.momentary:
-                fields.report("", f"the original fault has no time limit; reverting after {duration_s:g}s")
-        elif duration_s > MAX_DURATION_S:
-            message = f"a duration of {duration_s:g}s is too long; the fault is reverted after {MAX_DURATION_S:g}s"
-            fields.report(fields.find_name(duration_s), message)
-        elif duration_s < 1:
-            fields.report("", f"a duration of {duration_s:g}s is too short; using 1s")
-        allowed_params = {}
-        for parameter in fault.params:
-            if (value := params.get(parameter.name)) is not None:
-                allowed_params[parameter.name] = nearest = min(parameter.high, max(parameter.low, value))
-                if explanation := parameter.check(value):
-                    fields.report(fields.find_name(value), f"{explanation}; using {nearest:g}")
-        name = f"{kind}-{len(self.faults) + 1}"
-        duration_s = max(1.0, min(MAX_DURATION_S, duration_s))
-        self.faults.append(
-            ConvertedFault(
-                name=name,
-                kind=str(kind),
-                target=target,
-                duration_s=duration_s,
-                params=allowed_params,
-                pause_s=self.pause_s,
-            )
+
+        fault = ConvertedFault(
+            name=f"{kind}-{len(self.faults) + 1}",
+            kind=str(kind),
+            target=target,
+            duration_s=_clamp_duration(fields, kind, duration_s),
+            params=_clamp_params(fields, kind, params),
+            pause_s=self.pause_s,
         )
+        self.faults.append(fault)
         self.pause_s = 0.0
 
     def build_experiment(self, tool: str) -> dict[str, Any]:
         """Return the experiment document. Each fault is reverted before the next one starts."""
+        description = f"Converted from {tool}: {pluralize(len(self.faults), 'fault')}"
+        if len(self.faults) > 1:
+            description += ", in sequence"
+        return {
+            "title": clean_line(self.title, 200) or f"Converted from {tool}",
+            "description": f"{description}.",
+            "configuration": {},
+            "method": self._build_method(),
+            "rollbacks": [build_action("revert-all", "revert_all")],
+            "runtime": {"rollbacks": {"strategy": "always"}, "hypothesis": {"strategy": "default"}},
+            "extensions": [self._build_extension()],
+        }
+
+    def _build_method(self) -> list[dict[str, Any]]:
         method: list[dict[str, Any]] = []
         for fault in self.faults:
             if method:
                 method.append(build_action(f"before-{fault.name}", "revert_all"))
-            arguments = {"kind": fault.kind, "target": fault.target, "duration": _simplify(fault.duration_s)}
-            if fault.params:
-                arguments["params"] = {name: _simplify(value) for name, value in fault.params.items()}
-            pauses = {"before": _simplify(fault.pause_s)} if fault.pause_s else {}
-            if len(self.faults) > 1 or self.pause_s:
-                pauses["after"] = _simplify(fault.params.get("every", fault.duration_s))  # `crash-loop` is blocking
-            method.append(build_action(fault.name, "inject", arguments) | ({"pauses": pauses} if pauses else {}))
+            method.append(self._build_injection(fault))
         if self.pause_s:
-            method.append(
-                build_action("wait-at-the-end", "revert_all") | {"pauses": {"after": _simplify(self.pause_s)}}
-            )
-        total_s = min(MAX_DURATION_S, self.total_s)
-        words = ", then ".join(dict.fromkeys(f"{f.kind} on {f.target}" for f in self.faults))
-        own_block = {
+            final_wait = build_action("wait-at-the-end", "revert_all")
+            method.append(final_wait | {"pauses": {"after": _simplify(self.pause_s)}})
+        return method
+
+    def _build_injection(self, fault: ConvertedFault) -> dict[str, Any]:
+        arguments = {"kind": fault.kind, "target": fault.target, "duration": _simplify(fault.duration_s)}
+        if fault.params:
+            arguments["params"] = {name: _simplify(value) for name, value in fault.params.items()}
+        action = build_action(fault.name, "inject", arguments)
+
+        pauses = {}
+        if fault.pause_s:
+            pauses["before"] = _simplify(fault.pause_s)
+        if len(self.faults) > 1 or self.pause_s:
+            pauses["after"] = _simplify(fault.params.get("every", fault.duration_s))  # `crash-loop` is blocking
+        return action | {"pauses": pauses} if pauses else action
+
+    def _build_extension(self) -> dict[str, Any]:
+        summary = ", then ".join(dict.fromkeys(f"{fault.kind} on {fault.target}" for fault in self.faults))
+        return {
             "name": EXTENSION_NAME,
             "version": 1,
             "experiment_type": "Infrastructure",
             "target_component": self.faults[0].target,
-            "hypothesis": f"When {words} ends, the system should return to steady state within {MAX_RECOVERY_S}s.",
+            "hypothesis": f"When {summary} ends, the system should return to steady state within {MAX_RECOVERY_S}s.",
             "environment": "test",
             "blast_radius": {"max_targets": 1},
-            "duration": _simplify(total_s),
+            "duration": _simplify(min(MAX_DURATION_S, self.total_s)),
             "rollback_plan": ["revert the injection and verify it", "wait for steady state"],
             "success_criteria": [f"recovery < {MAX_RECOVERY_S}s"],
         }
-        return {
-            "title": clean_line(self.title, 200) or f"Converted from {tool}",
-            "description": f"Converted from {tool}: {pluralize(len(self.faults), 'fault')}"
-            f"{', in sequence' if len(self.faults) > 1 else ''}.",
-            "configuration": {},
-            "method": method,
-            "rollbacks": [build_action("revert-all", "revert_all")],
-            "runtime": {"rollbacks": {"strategy": "always"}, "hypothesis": {"strategy": "default"}},
-            "extensions": [own_block],
-        }
+
+
+def _clamp_duration(fields: ForeignFields, kind: FaultWord, duration_s: float | None) -> float:
+    """Return the nearest allowed duration, and report any change on `fields`."""
+    if duration_s is None:
+        duration_s = DEFAULT_DURATION_S
+        if not FAULTS[kind].momentary:
+            fields.report("", f"the original fault has no time limit; reverting after {duration_s:g}s")
+    elif duration_s > MAX_DURATION_S:
+        message = f"a duration of {duration_s:g}s is too long; the fault is reverted after {MAX_DURATION_S:g}s"
+        fields.report(fields.find_name(duration_s), message)
+    elif duration_s < 1:
+        fields.report("", f"a duration of {duration_s:g}s is too short; using 1s")
+    return max(1.0, min(MAX_DURATION_S, duration_s))
+
+
+def _clamp_params(fields: ForeignFields, kind: FaultWord, params: Mapping[str, float]) -> dict[str, float]:
+    """Return the nearest allowed value of each parameter that the fault takes, and report any change on `fields`."""
+    clamped_params = {}
+    for parameter in FAULTS[kind].params:
+        value = params.get(parameter.name)
+        if value is None:
+            continue
+        nearest = min(parameter.high, max(parameter.low, value))
+        clamped_params[parameter.name] = nearest
+        if explanation := parameter.check(value):
+            fields.report(fields.find_name(value), f"{explanation}; using {nearest:g}")
+    return clamped_params
 
 
 class ForeignFault(Struct, frozen=True):
@@ -175,8 +197,8 @@ class ForeignFault(Struct, frozen=True):
                 self.fields.report("", f"an interval of {self.every_s:g}s leaves time for one kill only")
             self.convert_to(FaultWord.RESTART, grace=grace_s)
         elif not grace_s and can_repeat_kill(self.every_s):
-            longer = replace(self, duration_s=max(self.duration_s or 0, times * self.every_s) + CRASH_LOOP_MARGIN_S)
-            longer.convert_to(FaultWord.CRASH_LOOP, times=times, every=self.every_s)
+            duration_s = max(self.duration_s or 0, times * self.every_s) + CRASH_LOOP_MARGIN_S
+            replace(self, duration_s=duration_s).convert_to(FaultWord.CRASH_LOOP, times=times, every=self.every_s)
         else:  # `crash-loop` has no grace period
             for _ in range(times):
                 replace(self, duration_s=self.every_s).convert_to(FaultWord.RESTART, grace=grace_s)
@@ -184,7 +206,8 @@ class ForeignFault(Struct, frozen=True):
 
 def can_repeat_kill(every_s: float) -> bool:
     """Return whether `crash-loop` supports this interval between kills."""
-    return next(p for p in FAULTS[FaultWord.CRASH_LOOP].params if p.name == "every").check(every_s) is None
+    parameters = {parameter.name: parameter for parameter in FAULTS[FaultWord.CRASH_LOOP].params}
+    return parameters["every"].check(every_s) is None
 
 
 def _simplify(number: float) -> float:

@@ -40,7 +40,17 @@ _FIELDS_BY_REASON = {
     "every connection is affected": "toxicity",
     "the fault affects outbound traffic, not inbound": "stream",
 }
-REASON_BY_FIELD = {name: reason for reason, names in _FIELDS_BY_REASON.items() for name in names.split()}
+
+
+def _map_fields_to_reasons() -> dict[str, str]:
+    reason_by_field = {}
+    for reason, names in _FIELDS_BY_REASON.items():
+        for name in names.split():
+            reason_by_field[name] = reason
+    return reason_by_field
+
+
+REASON_BY_FIELD = _map_fields_to_reasons()
 NEUTRAL_VALUES: dict[str, tuple[str, ...]] = {  # lowercase values that have no effect on the conversion
     **dict.fromkeys(("correlation", "CORRELATION", "gap", "gracePeriod", "oomScoreAdj"), ("0",)),
     **dict.fromkeys(("load", "CPU_LOAD", "percent"), ("100",)),
@@ -67,7 +77,8 @@ MAX_DIFFERENCES = 100  # maximum differences to list
 DEFAULT_KBIT = 1000.0
 _EMPTY_VALUES: tuple[Any, ...] = (None, "", [], {})
 _NANOSECONDS_PATTERN = re.compile(r"(?<![\d.])(\d{1,20}(?:\.\d{1,20})?)ns")  # Go durations can be in nanoseconds
-_RATE_PATTERN = re.compile(r"(\d{1,20}(?:\.\d+)?)\s*(?:([kmgt])(i?))?(bit|bps)?")
+_RATE_PATTERN = re.compile(r"(?P<number>\d{1,20}(?:\.\d+)?)\s*(?:(?P<prefix>[kmgt])(?P<binary>i?))?(?P<unit>bit|bps)?")
+_POWER_BY_PREFIX = {None: 0, "k": 1, "m": 2, "g": 3, "t": 4}
 
 
 class FieldPlace(NamedTuple):
@@ -78,7 +89,12 @@ class FieldPlace(NamedTuple):
 
 
 def _format_value(name: str, value: Any) -> str:
-    return clean_line(repr(clean_structure({"name": name, "value": value})["value"]), 200)
+    entry = clean_structure({"name": name, "value": value})  # the name lets it redact the value of a secret
+    return clean_line(repr(entry["value"]), 200)
+
+
+def _convert_nanoseconds(duration: re.Match[str]) -> str:
+    return f"{float(duration[1]) / 1000:f}us"
 
 
 class FieldLedger:
@@ -86,7 +102,8 @@ class FieldLedger:
 
     def __init__(self) -> None:
         self.ignored_names: dict[str, None] = {}  # ordered set of fields that do not affect the faults
-        self._lines: set[tuple[int, str]] = set()
+        self._lines: set[tuple[int, str]] = set()  # (line number, message)
+        # Fields are keyed by (identity of the document, path).
         self._settled_fields: set[tuple[int, str]] = set()
         self._opened_fields: set[tuple[int, str]] = set()
 
@@ -102,7 +119,8 @@ class FieldLedger:
         """Record a difference at a field's line, prefixed with `label`."""
         location = place.document.locate_field(place.path)
         line = clean_line(f"{location}: {label}: {message}" if label else f"{location}: {message}", 500)
-        self._lines.add((int(location.rpartition(":")[2]), line))
+        line_number = int(location.rpartition(":")[2])
+        self._lines.add((line_number, line))
 
     def report_unsettled(self, place: FieldPlace, value: Any, name: str = "", label: str = "") -> None:
         """Record a difference for each field in `value` that no converter has handled."""
@@ -112,9 +130,8 @@ class FieldLedger:
         if key in self._opened_fields and isinstance(value, (Mapping, list)):
             entries = value.items() if isinstance(value, Mapping) else enumerate(value)
             for inner_key, item in entries:
-                self.report_unsettled(
-                    FieldPlace(place.document, f"{place.path}/{inner_key}".lstrip("/")), item, str(inner_key)
-                )
+                inner_place = FieldPlace(place.document, f"{place.path}/{inner_key}".lstrip("/"))
+                self.report_unsettled(inner_place, item, str(inner_key))
         elif str(value).lower() in NEUTRAL_VALUES.get(name, ()):
             self.ignored_names[name] = None
         else:
@@ -126,7 +143,9 @@ class FieldLedger:
         """Return the difference messages in file order."""
         lines = [line for _, line in sorted(self._lines)]
         hidden_count = len(lines) - MAX_DIFFERENCES
-        return [*lines[:MAX_DIFFERENCES], f"and {hidden_count:,} more differences"] if hidden_count > 0 else lines
+        if hidden_count > 0:
+            return [*lines[:MAX_DIFFERENCES], f"and {hidden_count:,} more differences"]
+        return lines
 
 
 class ForeignFields:
@@ -181,9 +200,10 @@ class ForeignFields:
         if not text:
             return default
         try:
-            number = parse_quantity(_NANOSECONDS_PATTERN.sub(lambda part: f"{float(part[1]) / 1000:f}us", text), unit)
+            number = parse_quantity(_NANOSECONDS_PATTERN.sub(_convert_nanoseconds, text), unit)
         except ValueError:
-            self.report(name, f"{text!r} is not a number{f' of {unit}' if unit else ''}; using {default:g}")
+            expected = f"a number of {unit}" if unit else "a number"
+            self.report(name, f"{text!r} is not {expected}; using {default:g}")
             return default
         self._name_by_number[number] = name
         return number
@@ -206,10 +226,11 @@ class ForeignFields:
         if match is None:
             self.report(name, f"{text!r} is not a rate such as 10mbit; using {DEFAULT_KBIT:g} kbit/s")
             return DEFAULT_KBIT
-        base = 1024 if match[3] else 1000
-        power = " kmgt".index(match[2] or " ")
-        factor: int = base**power
-        return float(match[1]) * factor * (8 if match[4] == "bps" else 1) / 1000
+
+        base = 1024 if match["binary"] else 1000
+        factor: int = base ** _POWER_BY_PREFIX[match["prefix"]]
+        bits_per_unit = 8 if match["unit"] == "bps" else 1
+        return float(match["number"]) * factor * bits_per_unit / 1000
 
     def open_fields(self, name: str) -> ForeignFields:
         """Return a nested mapping, which is empty if the field is absent."""
@@ -217,11 +238,14 @@ class ForeignFields:
 
     def open_list(self, name: str) -> list[ForeignFields]:
         """Return the fields of each mapping in a nested list."""
-        document, path = place = self.locate(name)
+        place = self.locate(name)
         items = read_list(self.data.get(name))
         if items:
             self.ledger.mark_opened(place)
-        return [ForeignFields(self.ledger, FieldPlace(document, f"{path}/{n}"), item) for n, item in enumerate(items)]
+        return [
+            ForeignFields(self.ledger, FieldPlace(place.document, f"{place.path}/{index}"), item)
+            for index, item in enumerate(items)
+        ]
 
     def locate(self, name: str) -> FieldPlace:
         """Return a field's location in the file."""
@@ -240,7 +264,8 @@ class ForeignFields:
             name: The field name, or an empty string to report on the mapping itself.
         """
         place = self.locate(name) if name else self.place
-        self.ledger.add_difference(place, name if name in self._places else place.path, message)
+        label = name if name in self._places else place.path  # the path of a name-value entry lacks its name
+        self.ledger.add_difference(place, label, message)
         if name:
             self.get_value(name)
 

@@ -35,6 +35,7 @@ from .litmus import convert_litmus
 from .toxiproxy import convert_proxies
 
 MAX_OBJECTS = 100  # per document; any further objects are reported as differences
+MAX_TITLE_NAMES = 3  # resource names in the experiment title
 _PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
 
 
@@ -45,21 +46,8 @@ def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[
     """
     conversion = Conversion()
     ledger = FieldLedger()
-    objects: dict[str, list[ForeignFields]] = {CHAOS_MESH: [], LITMUS_CHAOS: []}
-    for document in documents:
-        if proxies := list_proxies(document.data):
-            convert_proxies(conversion, _open_items(ledger, document, proxies))
-            continue
-        for thing in _open_items(ledger, document, list_objects(document.data)):
-            if tool := find_tool_of_object(thing.data):
-                _ignore_bookkeeping(thing)
-                objects[tool].append(thing)
-            elif thing.data:
-                thing.leave_out(
-                    f"{thing.get_text('kind', 'this document')} is skipped: not from a supported chaos tool"
-                )
-    convert_chaos_mesh(conversion, objects[CHAOS_MESH])
-    convert_litmus(conversion, objects[LITMUS_CHAOS])
+    resources = _convert_faults(documents, conversion, ledger)
+
     for document in documents:
         ledger.report_unsettled(FieldPlace(document, ""), document.data)
     if len(conversion.faults) > 1 and conversion.total_s > MAX_DURATION_S:
@@ -67,41 +55,71 @@ def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[
             f"faults and pauses take {conversion.total_s:g}s; the maximum experiment duration is {MAX_DURATION_S:g}s"
         )
         ledger.add_difference(FieldPlace(documents[0], ""), "", message)
+
     source = documents[0].source
-    names = ", ".join(dict.fromkeys(description for d in documents if (description := describe_content(d.data))))
-    lines = ledger.list_lines()
+    descriptions = [describe_content(document.data) for document in documents]
+    formats = ", ".join(dict.fromkeys(filter(None, descriptions)))
+    differences = ledger.list_lines()
     if not conversion.faults:
-        return "", lines
-    things = (*objects[CHAOS_MESH], *objects[LITMUS_CHAOS])
-    titles = [title for t in things if (title := t.open_fields("metadata").get_text("name"))]
-    conversion.title = ", ".join(dict.fromkeys(titles[:3]))
-    head = [
-        f"Converted from {source} ({names}).",
+        return "", differences
+
+    conversion.title = _build_title(resources)
+    comments = [
+        f"Converted from {source} ({formats}).",
         "The hypothesis is only that the cluster recovers; write your own.",
-        *(f"Different: {line}" for line in lines),
+        *(f"Different: {line}" for line in differences),
     ]
     if ledger.ignored_names:
-        head.append(f"No effect on the faults: {', '.join(ledger.ignored_names)}.")
-    text = yaml.safe_dump(conversion.build_experiment(names), sort_keys=False, allow_unicode=True, width=100)
-    return "".join(f"# {clean_line(line)}\n" for line in head) + text, lines
+        comments.append(f"No effect on the faults: {', '.join(ledger.ignored_names)}.")
+    text = yaml.safe_dump(conversion.build_experiment(formats), sort_keys=False, allow_unicode=True, width=100)
+    return "".join(f"# {clean_line(line)}\n" for line in comments) + text, differences
+
+
+def _convert_faults(
+    documents: Sequence[FileDocument], conversion: Conversion, ledger: FieldLedger
+) -> list[ForeignFields]:
+    """Add the documents' faults to `conversion`, and return the Chaos Mesh and LitmusChaos resources."""
+    resources_by_tool: dict[str, list[ForeignFields]] = {CHAOS_MESH: [], LITMUS_CHAOS: []}
+    for document in documents:
+        if proxies := list_proxies(document.data):
+            convert_proxies(conversion, _open_items(ledger, document, proxies))
+            continue
+        for resource in _open_items(ledger, document, list_objects(document.data)):
+            if tool := find_tool_of_object(resource.data):
+                _ignore_bookkeeping(resource)
+                resources_by_tool[tool].append(resource)
+            elif resource.data:
+                kind = resource.get_text("kind", "this document")
+                resource.leave_out(f"{kind} is skipped: not from a supported chaos tool")
+
+    convert_chaos_mesh(conversion, resources_by_tool[CHAOS_MESH])
+    convert_litmus(conversion, resources_by_tool[LITMUS_CHAOS])
+    return [*resources_by_tool[CHAOS_MESH], *resources_by_tool[LITMUS_CHAOS]]
+
+
+def _build_title(resources: Sequence[ForeignFields]) -> str:
+    names = [resource.open_fields("metadata").get_text("name") for resource in resources]
+    first_names = [name for name in names if name][:MAX_TITLE_NAMES]
+    return ", ".join(dict.fromkeys(first_names))
 
 
 def _open_items(ledger: FieldLedger, document: FileDocument, items: Sequence[tuple[str, Any]]) -> list[ForeignFields]:
     """Return a document's objects or proxies, and mark the enclosing list as opened."""
-    if items and items[0][0]:
+    first_path = items[0][0] if items else ""
+    if first_path:  # the items are in a list, not the document itself
         root = ForeignFields(ledger, FieldPlace(document, ""), document.data)
         ledger.mark_opened(root.place)
-        ledger.mark_opened(root.locate(items[0][0].rpartition("/")[0]))
+        ledger.mark_opened(root.locate(first_path.rpartition("/")[0]))
         if "items" in root.data:
             root.ignore("apiVersion", "kind", "metadata")
     return [ForeignFields(ledger, FieldPlace(document, path), data) for path, data in items[:MAX_OBJECTS]]
 
 
-def _ignore_bookkeeping(thing: ForeignFields) -> None:
+def _ignore_bookkeeping(resource: ForeignFields) -> None:
     """Ignore standard Kubernetes metadata, except for the namespace and the pause annotation."""
-    thing.get_value("apiVersion")
-    thing.ignore("status", "description")
-    metadata = thing.open_fields("metadata")
+    resource.get_value("apiVersion")
+    resource.ignore("status", "description")
+    metadata = resource.open_fields("metadata")
     metadata.get_value("name")
     metadata.ignore(*(str(name) for name in metadata if name not in ("name", "namespace", "annotations")))
     annotations = metadata.open_fields("annotations")
@@ -124,14 +142,21 @@ def import_file(path: Path) -> tuple[str, Sequence[str]]:
 
 def _refuse_unknown_content(documents: Sequence[FileDocument]) -> None:
     """Raise `ReadingError` with a description of the file, unless it is a Chaos Toolkit experiment."""
-    contents = [read_mapping(thing) for d in documents for _, thing in list_objects(d.data)]
+    contents = []
+    for document in documents:
+        contents += [read_mapping(data) for _, data in list_objects(document.data)]
     if any(data.keys() & {"method", "steady-state-hypothesis", "rollbacks"} for data in contents):
         return
+
     kinds = dict.fromkeys(f"{data['kind']} ({data.get('apiVersion')})" for data in contents if "kind" in data)
-    fields = ", ".join(str(name) for data in contents for name in data) or "none"
-    description = (
-        f"the kind {', '.join(kinds)}" if kinds else f"a file without `method` (its fields: {clean_line(fields, 100)})"
-    )
+    if kinds:
+        description = f"the kind {', '.join(kinds)}"
+    else:
+        field_names = []
+        for data in contents:
+            field_names += [str(name) for name in data]
+        fields_text = ", ".join(field_names) or "none"
+        description = f"a file without `method` (its fields: {clean_line(fields_text, 100)})"
     raise ReadingError(
         f"{documents[0].source}: {clean_line(description, 300)} cannot be converted; supported formats are Chaos "
         "Toolkit, Chaos Mesh, LitmusChaos and Toxiproxy. Save embedded objects as separate files"
@@ -152,17 +177,17 @@ def convert_experiment(document: ExperimentDocument) -> str:
     Fields that cannot be inferred get a placeholder, which `validate` reports. Raises `ReadingError` if `extensions` is
     not a list or `runtime` is not a mapping.
     """
-    import yaml
-
     data: dict[str, Any] = dict(document.data)
-    for name, kind, description in (("extensions", list, "a list"), ("runtime", dict, "a mapping")):
-        if data.get(name) is not None and not isinstance(data[name], kind):
+    for name, expected_type, description in (("extensions", list, "a list"), ("runtime", dict, "a mapping")):
+        if data.get(name) is not None and not isinstance(data[name], expected_type):
             raise ReadingError(f"{document.locate_field(name)}: {name}: expected {description}, not {data[name]!r}")
+
     blocks = list(data.get("extensions") or [])
-    if not any(isinstance(b, dict) and b.get("name") == EXTENSION_NAME for b in blocks):
+    if not any(isinstance(block, dict) and block.get("name") == EXTENSION_NAME for block in blocks):
         blocks.append({"name": EXTENSION_NAME, "version": 1, **_guess_fields(data)})
     data["extensions"] = blocks
     data["runtime"] = {"rollbacks": {"strategy": "always"}, **(data.get("runtime") or {})}
+
     notes = "".join(f"#   {name}: {description}\n" for name, description in REQUIRED_FIELDS.items())
     head = f"# Complete the block {EXTENSION_NAME} under extensions:\n{notes}"
     return head + str(yaml.safe_dump(data, sort_keys=False, allow_unicode=True, width=100))

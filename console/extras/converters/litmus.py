@@ -72,11 +72,15 @@ def _read_variables(*owners: ForeignFields) -> ForeignFields:
     ledger = owners[-1].ledger
     values = dict[str, object]()
     places = dict[str, FieldPlace]()
-    for entry in (entry for owner in owners for entry in owner.open_list("env") if entry.has_value("name")):
-        name = entry.get_text("name")
-        field = "valueFrom" if entry.has_value("valueFrom") else "value"
-        if entry.has_value(field):
-            if name in places:
+    for owner in owners:
+        for entry in owner.open_list("env"):
+            if not entry.has_value("name"):
+                continue
+            name = entry.get_text("name")
+            field = "valueFrom" if entry.has_value("valueFrom") else "value"
+            if not entry.has_value(field):
+                continue
+            if name in places:  # an overridden value is not a difference
                 ledger.mark_settled(places[name])
             values[name] = entry.data[field]
             places[name] = entry.locate(field)

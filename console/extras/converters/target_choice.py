@@ -10,6 +10,7 @@ from msgspec import Struct
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.tikv import names
+from console.util.structs import replace
 
 from .foreign_fields import BY_ROLE, ForeignFields
 
@@ -26,8 +27,11 @@ POD_NAME_KEY = "metadata.name"
 _NAME_KEYS = (POD_NAME_KEY, "statefulset.kubernetes.io/pod-name")
 _CLUSTER_KEYS = ("app.kubernetes.io/instance", "pingcap.com/cluster", "release", "app.kubernetes.io/part-of")
 _POD_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
-_LABEL_TERM = re.compile(r"([\w./-]++)\s*(?:(!=|==?)\s*([\w.-]*)|(in|notin)\s*\(([^()]*)\))")
-_TERM_SEPARATOR = re.compile(r",(?![^()]{0,1000}\))")
+_LABEL_TERM = re.compile(
+    r"(?P<key>[\w./-]++)\s*"
+    r"(?:(?P<operator>!=|==?)\s*(?P<value>[\w.-]*)|(?P<set_operator>in|notin)\s*\((?P<values>[^()]*)\))"
+)
+_TERM_SEPARATOR = re.compile(r",(?![^()]{0,1000}\))")  # a comma outside parentheses
 _ANY_MEMBER = "targeting any store or PD member instead"
 
 
@@ -62,12 +66,15 @@ class TargetChoice(Struct, frozen=True):
 
 def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]:
     """Parse a Kubernetes label selector field, such as `a=b,c!=d,e in (f,g)`."""
+    selector = str(fields.get_value(name) or "")
     conditions = []
-    for term in filter(None, map(str.strip, _TERM_SEPARATOR.split(str(fields.get_value(name) or "")))):
+    for term in map(str.strip, _TERM_SEPARATOR.split(selector)):
         if match := _LABEL_TERM.fullmatch(term):
-            values = [value.strip() for value in (match[3] or match[5] or "").split(",")]
-            conditions.append(PodCondition(fields, name, match[1], values, (match[2] or match[4]) in ("!=", "notin")))
-        else:
+            operator = match["operator"] or match["set_operator"]
+            values_text = match["value"] or match["values"] or ""
+            values = [value.strip() for value in values_text.split(",")]
+            conditions.append(PodCondition(fields, name, match["key"], values, excludes=operator in ("!=", "notin")))
+        elif term:
             conditions.append(PodCondition(fields, name, term, ()))
     return conditions
 
@@ -79,10 +86,14 @@ def guess_role(text: str) -> Role | None:
     """
     words = re.split(r"[^a-z0-9]+", text.lower())
     for word in (text, names.extract_service_name(text), words[-1]):
-        if (role := names.guess_role(word)) in _ONE_BY_ROLE:
+        role = names.guess_role(word)
+        if role in _ONE_BY_ROLE:
             return role
-    roles = (names.guess_role(word) for word in reversed(words))
-    return next((role for role in roles if role in _ONE_BY_ROLE and role is not Role.TIDB), None)
+    for word in reversed(words):
+        role = names.guess_role(word)
+        if role in _ONE_BY_ROLE and role is not Role.TIDB:
+            return role
+    return None
 
 
 def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
@@ -90,43 +101,71 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
 
     Pod names take precedence, then the component label, and then any other label whose value names a role.
     """
-    roles = {Role.STORE, Role.PD, Role.TIDB}
+    roles = {Role.STORE, Role.PD, Role.TIDB}  # the roles that the conditions so far allow
     pods = list[str]()
-    deciding: PodCondition | None = None
+    deciding: PodCondition | None = None  # the first condition that selected a role
     for condition in sorted(conditions, key=_rank_condition):
-        rank = _rank_condition(condition)
-        found = {role for value in condition.values if (role := guess_role(value))}
+        named_roles = _guess_roles(condition)
         if condition.key in _CLUSTER_KEYS:
             condition.report("is ignored; select the cluster with `--kube --cluster NAME`")
-        elif not condition.values or (condition.excludes and (rank == 0 or not _are_role_names(condition))):
+        elif not _can_apply(condition, roles, is_decided=deciding is not None):
             condition.report(f"is ignored: {BY_ROLE}")
         elif condition.excludes:
-            roles -= found
+            roles -= named_roles
             condition.report("matches only stores and PD members, or else TiDB servers, but no other pods")
-        elif deciding and (rank == 0 or not found & roles or not _are_role_names(condition)):
-            condition.report(f"is ignored: {BY_ROLE}")
-        elif not found:
-            is_last = not any(guess_role(v) for c in conditions if c.key not in _CLUSTER_KEYS for v in c.values)
-            condition.report(f"is not part of a TiKV cluster; {_ANY_MEMBER}" if is_last else "is ignored")
+        elif not named_roles:
+            _report_unknown_pods(condition, conditions)
         else:
-            roles = found & roles if deciding or found != {Role.LOAD} else found
+            selects_client = deciding is None and named_roles == {Role.LOAD}  # the client is a target only on its own
+            roles = named_roles if selects_client else named_roles & roles
             deciding = deciding or condition
             pods = pods or _read_values(condition)
+
     pods = [pod for pod in pods if guess_role(pod) in roles]
     if Role.TIDB in roles and len(roles) > 1 and not pods:  # No selector combines TiDB with other roles.
         roles.remove(Role.TIDB)
         if deciding:
             deciding.report("also selects TiDB; test that in a copy of the experiment with `target: random:tidb`")
-    return TargetChoice(next(iter(roles)) if len(roles) == 1 else None, tuple(pods), is_empty=not roles)
+    only_role = next(iter(roles)) if len(roles) == 1 else None
+    return TargetChoice(only_role, tuple(pods), is_empty=not roles)
+
+
+def _guess_roles(condition: PodCondition) -> set[Role]:
+    roles = map(guess_role, condition.values)
+    return {role for role in roles if role}
+
+
+def _can_apply(condition: PodCondition, roles: set[Role], *, is_decided: bool) -> bool:
+    """Return whether a console selector can express the condition.
+
+    An exclusion, or a condition after the deciding one, can only narrow the choice by whole roles.
+    """
+    if not condition.values:
+        return False
+    if not condition.excludes and not is_decided:
+        return True
+    if condition.key in _NAME_KEYS or not _are_role_names(condition):
+        return False
+    return condition.excludes or bool(_guess_roles(condition) & roles)
+
+
+def _report_unknown_pods(condition: PodCondition, conditions: Sequence[PodCondition]) -> None:
+    """Report a condition that names no role, and say so if no other condition does either."""
+    if any(_guess_roles(other) for other in conditions if other.key not in _CLUSTER_KEYS):
+        condition.report("is ignored")
+    else:
+        condition.report(f"is not part of a TiKV cluster; {_ANY_MEMBER}")
 
 
 def _rank_condition(condition: PodCondition) -> int:
+    """Return the sort key that puts pod names first and the component label second."""
     if condition.key in _NAME_KEYS:
         return 0
     return 1 if condition.key.endswith("component") else 2
 
 
 def _are_role_names(condition: PodCondition) -> bool:
+    """Return whether each value that suggests a role names it directly, as `tikv` does and `basic-tikv` does not."""
     return all(names.guess_role(value) is not Role.OTHER or not guess_role(value) for value in condition.values)
 
 
@@ -147,35 +186,56 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
 
     Converted experiments start with one target, because a wider blast radius requires a confirmed smaller run.
     """
-    roles = FAULTS[kind].targets
-    role = choice.role
-    pods = choice.pods
-    field = next((name for name in ("mode", "PODS_AFFECTED_PERC") if fields.has_value(name)), "")
-    if role is not None and role not in roles:
-        role = roles[0]
-        pods = ()
+    supported_roles = FAULTS[kind].targets
+    if choice.role is not None and choice.role not in supported_roles:
+        role = supported_roles[0]
         fields.report("", f"{kind} does not work on a {choice.role}; the target is `{_ONE_BY_ROLE[role]}` instead")
-    one = pods[0] if pods else _ONE_BY_ROLE[role]
-    if role is Role.LOAD or len(pods) == 1:
+        choice = replace(choice, role=role, pods=())
+
+    pods = choice.pods
+    count_field = _find_count_field(fields)
+    single = pods[0] if pods else _ONE_BY_ROLE[choice.role]
+    if choice.role is Role.LOAD or len(pods) == 1:
         if choice.count > 1:
-            fields.report(field, f"{choice.count} pods requested, but `{one}` selects only one")
-        return one
+            fields.report(count_field, f"{choice.count} pods requested, but `{single}` selects only one")
+        return single
     if choice.count == 1 and not choice.percent:
         if pods:
-            fields.report(field, f"the target is the first of {', '.join(pods)}, and not a random one")
-        return one
-    if pods:
-        several = ",".join(pods[: choice.count if choice.count > 1 else None])
-    elif choice.percent and role is Role.STORE:  # percentage selectors apply only to stores
-        several = f"{min(100, max(1, choice.percent)):g}%"
-        if choice.percent <= MAX_SHARE:
-            return several
-    else:
-        several = f"{one}:{choice.count}" if choice.count and not choice.percent else _ALL_BY_ROLE[role]
-    wanted_count = f"{choice.percent:g}%" if choice.percent else choice.count or "all"
+            fields.report(count_field, f"the target is the first of {', '.join(pods)}, and not a random one")
+        return single
+
+    full_selector = _build_full_selector(choice)
+    if _is_store_percentage(choice) and choice.percent <= MAX_SHARE:
+        return full_selector
+    requested = f"{choice.percent:g}%" if choice.percent else str(choice.count or "all")
     fields.report(
-        field,
-        f"the experiment starts with one target instead of {wanted_count}; once confirmed, set `target: {several}`, "
+        count_field,
+        f"the experiment starts with one target instead of {requested}; once confirmed, set `target: {full_selector}`, "
         "raise `max_targets` and run it with `--limit`",
     )
-    return one
+    return single
+
+
+def _find_count_field(fields: ForeignFields) -> str:
+    """Return the field that sets the number of targets, or an empty string."""
+    for name in ("mode", "PODS_AFFECTED_PERC"):
+        if fields.has_value(name):
+            return name
+    return ""
+
+
+def _is_store_percentage(choice: TargetChoice) -> bool:
+    """Return whether a percentage selector can express the choice. Those selectors apply only to stores."""
+    return bool(choice.percent) and choice.role is Role.STORE and not choice.pods
+
+
+def _build_full_selector(choice: TargetChoice) -> str:
+    """Return the selector for all the targets that the file asks for."""
+    if choice.pods:
+        pods = choice.pods[: choice.count] if choice.count > 1 else choice.pods
+        return ",".join(pods)
+    if _is_store_percentage(choice):
+        return f"{min(100, max(1, choice.percent)):g}%"
+    if choice.count and not choice.percent:
+        return f"{_ONE_BY_ROLE[choice.role]}:{choice.count}"
+    return _ALL_BY_ROLE[choice.role]

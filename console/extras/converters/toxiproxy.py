@@ -22,15 +22,16 @@ def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) ->
 def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
     upstream = proxy.get_text("upstream")
     host, port = split_address(upstream)
-    by_port = next((role for role in (Role.PD, Role.STORE, Role.TIDB) if role.traits.client_port == port), None)
-    role = by_port or guess_role(host) or guess_role(proxy.get_text("name"))
+    role = _find_role_by_port(port) or guess_role(host) or guess_role(proxy.get_text("name"))
     proxy.ignore("name", "listen")
-    anybody = f"any {role or 'store or PD member'} may be the target instead of {upstream}"
-    proxy.report("upstream", f"{anybody}; set `target: {host}` if that is its component name")
+    warning = f"any {role or 'store or PD member'} may be the target instead of {upstream}"
+    proxy.report("upstream", f"{warning}; set `target: {host}` if that is its component name")
+
     choice = TargetChoice(role)
     if proxy.data.get("enabled") is False:
         proxy.report("enabled", "clients time out instead of getting connection refused")
         ForeignFault(conversion, proxy, choice, None).convert_to(FaultWord.ISOLATE_CLIENTS)
+
     for toxic in proxy.open_list("toxics"):
         kind = toxic.get_text("type")
         if kind not in _CONVERTER_BY_NAME:
@@ -40,6 +41,13 @@ def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
             toxic.report("", f"the original toxics run concurrently: {IN_TURN}")
         toxic.ignore("name")
         _CONVERTER_BY_NAME[kind](ForeignFault(conversion, toxic, choice, None), toxic.open_fields("attributes"))
+
+
+def _find_role_by_port(port: int | None) -> Role | None:
+    for role in (Role.PD, Role.STORE, Role.TIDB):
+        if role.traits.client_port == port:
+            return role
+    return None
 
 
 def _convert_latency(fault: ForeignFault, attributes: ForeignFields) -> None:
