@@ -62,8 +62,8 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
         ClusterArgs(docker_host=address.docker_host, project=address.project, seed=seed, blind=drill.blind)
     )
     options.settings.safety.limit = drill.limit
-    results: list[str] = []
-    records: list[str] = []
+    result_lines: list[str] = []
+    recording_paths: list[str] = []
 
     async def connect() -> SessionApi:
         from console.extras.drills.hidden_events import HiddenEvents
@@ -71,14 +71,14 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
 
         session = await start_session(options)
         if session.recording is not None:
-            records.append(str(session.recording.path))
+            recording_paths.append(str(session.recording.path))
         for line in address.format_client_lines():
             session.emit(Noted(0.0, "simulated", line))  # for use in the learner's second terminal
         if session.live is not None and session.view().disarmed:  # an earlier drill used the kill switch
             await session.live.arm("another drill")
 
         def record_result(score: Score, answer: DrillAnswer) -> None:
-            results.append(f"{drill.name}, seed {seed}: {score.points} points. {'; '.join(score.lines)}")
+            result_lines.append(f"{drill.name}, seed {seed}: {score.points} points. {'; '.join(score.lines)}")
             assert session.db is not None
             session.start_task("drill kept", _save_attempt(session.db, drill, seed, score, answer))
 
@@ -93,10 +93,11 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
         code: Any = show_console(connect, options.settings, theme=None, no_mouse=False, read_only=False)
     finally:
         server.close()
-    if records:
+
+    if recording_paths:
         with suppress(CommandError):  # failing to close the tickets must not fail the drill
-            run_async(query_database(lambda db: end_drill_tickets(db, records[0], drill.name)))
-    for line in results:
+            run_async(query_database(lambda db: end_drill_tickets(db, recording_paths[0], drill.name)))
+    for line in result_lines:
         click.echo(line)
     return int(code)
 
@@ -157,9 +158,11 @@ def list_drills(as_json: bool) -> int:
         ]
         emit_json(entries)
         return ExitCode.OK
-    table_rows = [
-        (r.drill.name, LEVEL_NAMES[r.drill.level], "-" if r.best is None else r.best, r.drill.title) for r in rows
-    ]
+
+    table_rows = []
+    for row in rows:
+        best = "-" if row.best is None else row.best
+        table_rows.append((row.drill.name, LEVEL_NAMES[row.drill.level], best, row.drill.title))
     print_table(table_rows, ("drill", "level", "best", ""))
     next_drill = choose_next_drill(attempts, load_drills(), now)
     click.echo(f"\nnext: chaos-console drill run {next_drill}" if next_drill else "\nall passed; review in a few days")
@@ -178,14 +181,16 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
 
     `drill run all` scripts a correct and an incorrect attempt at every drill, and fails if an incorrect one passes.
     """
-    if name is not None and name.isdecimal() and 0 < int(name) <= len(load_drills()):
-        name = list(load_drills())[int(name) - 1]
+    all_names = list(load_drills())
+    if name is not None and name.isdecimal() and 0 < int(name) <= len(all_names):
+        name = all_names[int(name) - 1]
+
     if name == "all" or scripted:
-        chosen_names = list(load_drills()) if name in (None, "all") else [name]
-        return _run_scripted([n for n in chosen_names if n is not None], 1 if seed is None else seed, as_json)
-    name = (
-        name or choose_next_drill(_list_attempts(_read_user()), load_drills(), time.time()) or next(iter(load_drills()))
-    )
+        chosen_names = all_names if name is None or name == "all" else [name]
+        return _run_scripted(chosen_names, 1 if seed is None else seed, as_json)
+
+    if not name:
+        name = choose_next_drill(_list_attempts(_read_user()), load_drills(), time.time()) or all_names[0]
     if name not in load_drills():
         raise build_not_found_failure("drill", name, load_drills())
     require_terminal()
@@ -211,7 +216,6 @@ def list_drill_entries() -> tuple[DrillEntry, ...]:
 
 
 def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
-
     from .scripted_operator import try_drill
 
     results = []
@@ -219,23 +223,25 @@ def _run_scripted(names: list[str], seed: int, as_json: bool) -> int:
         if name not in load_drills():
             raise build_not_found_failure("drill", name, load_drills())
         results.append(try_drill(load_drills()[name], seed))
-    rows = [
-        (
-            r.drill,
-            LEVEL_NAMES[load_drills()[r.drill].level],
-            "PASS" if r.fair else "FAIL",
-            r.right.points,
-            r.wrong.points,
+
+    entries = []
+    for result in results:
+        entries.append(
+            {
+                "drill": result.drill,
+                "level": LEVEL_NAMES[load_drills()[result.drill].level],
+                "result": "PASS" if result.fair else "FAIL",
+                "right": result.right.points,
+                "wrong": result.wrong.points,
+            }
         )
-        for r in results
-    ]
     if as_json:
-        emit_json(
-            [{"drill": n, "level": lv, "result": p, "right": a, "wrong": b, "seed": seed} for n, lv, p, a, b in rows]
-        )
+        emit_json([{**entry, "seed": seed} for entry in entries])
     else:
+        rows = [tuple(entry.values()) for entry in entries]
         print_table(rows, ("drill", "level", "result", "correct", "incorrect"))
-    return ExitCode.OK if all(r.fair for r in results) else ExitCode.CHECK_FAILED
+    are_all_fair = all(result.fair for result in results)
+    return ExitCode.OK if are_all_fair else ExitCode.CHECK_FAILED
 
 
 # -- commands from another terminal, while a drill runs --------------------------------------------------------------
@@ -267,9 +273,8 @@ def answer_drill(words: tuple[str, ...], since: str | None, evidence: str | None
     parts = [" ".join(words), *(f"{name} {text.replace(';', ',')}" for name, text in details.items() if text)]
     reply = _send_to_drill("answer", "; ".join(parts))
     click.echo(reply.said)
-    return (
-        ExitCode.CHECK_FAILED if reply.sheet.points is not None and reply.sheet.points < PASSING_POINTS else ExitCode.OK
-    )
+    has_failed = reply.sheet.points is not None and reply.sheet.points < PASSING_POINTS
+    return ExitCode.CHECK_FAILED if has_failed else ExitCode.OK
 
 
 @drill.command("score")
@@ -279,24 +284,28 @@ def show_score(as_json: bool) -> int:
     try:
         sheet = read_sheet(build_options().home)
     except NoDrillError:
-        attempts = _list_attempts(_read_user())
-        if not attempts:
-            raise CommandError("no drill attempts yet", ExitCode.USAGE) from None
-        if as_json:
-            emit_json(to_builtins(attempts[-1]))
-        else:
-            last = attempts[-1]
-            click.echo(
-                f"{last.drill}, seed {last.seed}: {last.points} points on "
-                f"{format_utc_minute(last.at_wall)} ({last.answer})"
-            )
+        _print_last_attempt(as_json)
         return ExitCode.OK
+
     if as_json:
         emit_json(to_builtins(sheet))
     else:
         state = "running" if sheet.points is None else f"{sheet.points} points"
         click.echo("\n".join([f"{sheet.title} ({sheet.level}): {state}", sheet.goal, *sheet.hints, *sheet.parts]))
     return ExitCode.OK
+
+
+def _print_last_attempt(as_json: bool) -> None:
+    attempts = _list_attempts(_read_user())
+    if not attempts:
+        raise CommandError("no drill attempts yet", ExitCode.USAGE) from None
+
+    last = attempts[-1]
+    if as_json:
+        emit_json(to_builtins(last))
+    else:
+        date = format_utc_minute(last.at_wall)
+        click.echo(f"{last.drill}, seed {last.seed}: {last.points} points on {date} ({last.answer})")
 
 
 # -- stored attempts -------------------------------------------------------------------------------------------------
@@ -309,31 +318,18 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
     """Show progress by level, drills due for review, and the next drill."""
     now = time.time()
     if whole_team:
-        learners = list_learners(_list_attempts(""), load_drills())
-        if as_json:
-            emit_json([to_builtins(row) for row in learners])
-        else:
-            table_rows = [
-                (
-                    r.who,
-                    r.passed,
-                    ", ".join(LEVEL_NAMES[n] for n in r.levels) or "-",
-                    f"{r.mean:.0f}",
-                    r.tries,
-                    "-" if r.kept is None else f"{r.kept:.0%}",
-                )
-                for r in learners
-            ]
-            print_table(table_rows, ("who", "passed", "levels", "points", "tries", "retention"))
+        _print_team_progress(as_json)
         return ExitCode.OK
+
     attempts = _list_attempts(_read_user())
     rows = list_progress(attempts, load_drills(), now)
     due = [r.drill.name for r in rows if r.due]
     next_drill = choose_next_drill(attempts, load_drills(), now)
-    by_level = {
-        name: (sum(r.passed for r in rows if r.drill.level == n), sum(r.drill.level == n for r in rows))
-        for n, name in LEVEL_NAMES.items()
-    }
+    by_level = {}  # level name -> (drills passed, drills in the level)
+    for level, name in LEVEL_NAMES.items():
+        level_rows = [row for row in rows if row.drill.level == level]
+        by_level[name] = (sum(row.passed for row in level_rows), len(level_rows))
+
     if as_json:
         emit_json({"levels": by_level, "due": due, "next": next_drill or None})
         return ExitCode.OK
@@ -343,6 +339,20 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
         click.echo(f"due for review: {', '.join(due)}")
     click.echo(f"next: chaos-console drill run {next_drill}" if next_drill else "all passed; review in a few days")
     return ExitCode.OK
+
+
+def _print_team_progress(as_json: bool) -> None:
+    learners = list_learners(_list_attempts(""), load_drills())  # an empty user name matches everyone
+    if as_json:
+        emit_json([to_builtins(learner) for learner in learners])
+        return
+
+    rows = []
+    for learner in learners:
+        levels = ", ".join(LEVEL_NAMES[level] for level in learner.levels) or "-"
+        retention = "-" if learner.kept is None else f"{learner.kept:.0%}"
+        rows.append((learner.who, learner.passed, levels, f"{learner.mean:.0f}", learner.tries, retention))
+    print_table(rows, ("who", "passed", "levels", "points", "tries", "retention"))
 
 
 @drill.command("reset")
@@ -372,22 +382,26 @@ def reset_attempts(name: str, yes: bool) -> int:
 def write_certificate(level: str | None, path: Path | None) -> int:
     """Write and seal a certificate for LEVEL, or your highest completed level."""
     if path is not None:
-        wrong = run_async(query_database(lambda db: learning_path.find_changes(db, path)))
-        click.echo("\n".join(wrong) or "unchanged since it was sealed")
-        return ExitCode.CHECK_FAILED if wrong else ExitCode.OK
-    numbers = {name: n for n, name in LEVEL_NAMES.items()}
-    if level is not None and level not in numbers:
-        raise build_not_found_failure("level", level, numbers)
+        changes = run_async(query_database(lambda db: learning_path.find_changes(db, path)))
+        click.echo("\n".join(changes) or "unchanged since it was sealed")
+        return ExitCode.CHECK_FAILED if changes else ExitCode.OK
+
+    level_numbers = {name: number for number, name in LEVEL_NAMES.items()}
+    if level is not None and level not in level_numbers:
+        raise build_not_found_failure("level", level, level_numbers)
+
     user = _read_user()
     attempts = _list_attempts(user)
     levels = list_finished_levels(attempts, load_drills())
-    if not levels or (level is not None and numbers[level] not in levels):
-        finished_levels = ", ".join(LEVEL_NAMES[n] for n in levels) or "none yet"
+    is_completed = bool(levels) if level is None else level_numbers[level] in levels
+    if not is_completed:
+        finished_levels = ", ".join(LEVEL_NAMES[number] for number in levels) or "none yet"
         raise CommandError(
             f"pass every drill in a level to complete it (completed: {finished_levels})",
             ExitCode.CHECK_FAILED,
         )
-    chosen_level = numbers[level] if level is not None else levels[-1]
+    chosen_level = level_numbers[level] if level is not None else levels[-1]
+
     text = learning_path.build_page(user, chosen_level, attempts, load_drills(), time.time())
     try:
         certificate = run_async(

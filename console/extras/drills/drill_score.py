@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -30,11 +31,14 @@ ANSWER_POINTS = {"kind": 45, "place": 25, "since": 8, "evidence": 7, "action": 5
 ANSWER_AND_TASK_POINTS = {"kind": 27, "place": 15, "since": 4, "evidence": 4, "deed": 40, "time": 10}
 TASK_POINTS = {"deed": 85, "time": 15}
 _LABEL_BY_PART = {"kind": "fault", "place": "component", "since": "start", "deed": "task"}
+_DECISIVE_PARTS = ("kind", "place", "deed")
 MIN_HEALTHY_S = 3.0  # the cluster must stay healthy this long to count as repaired
 # The hypothesis to refute: throughput recovers to half of the baseline within 5s.
 HYPOTHESIS_RECOVERY_S = 5.0
 HYPOTHESIS_SHARE = 0.5
 EARLY_ABORT_SHARE = 0.3  # partial credit for aborting too early
+RESTART_SHARE = 0.25  # partial credit for repairing with an unnecessary restart
+MISTAKE_SHARE = 0.5  # credit lost for each mistake in an injection
 MIN_REFUTING_CHECKS = 4  # consecutive low-throughput checks needed to refute the hypothesis
 
 
@@ -65,9 +69,14 @@ def parse_answer(text: str, now: float) -> DrillAnswer:
     if not fault:
         raise DrillAnswerError(MISSING_ANSWER)
     if fault not in {*FaultWord, NO_FAULT}:
-        near = find_nearest(fault, FaultWord)
-        raise DrillAnswerError(f"unknown fault {fault}{f'; did you mean {near}?' if near else ''}")
-    details = {name: value.strip() for name, _, value in (part.partition(" ") for part in rest if part)}
+        nearest = find_nearest(fault, FaultWord)
+        hint = f"; did you mean {nearest}?" if nearest else ""
+        raise DrillAnswerError(f"unknown fault {fault}{hint}")
+
+    details = {}
+    for part in filter(None, rest):
+        name, _, value = part.partition(" ")
+        details[name] = value.strip()
     if unknown := details.keys() - {"since", "evidence", "action"}:
         raise DrillAnswerError(f"unknown field {min(unknown)}: expected since, evidence or action after the component")
     since = _parse_onset(details["since"], now) if details.get("since") else None
@@ -99,6 +108,11 @@ class TaskResult(Struct, frozen=True):
     message: str
 
 
+class _PartResult(NamedTuple):
+    share: float  # the credit earned, from 0 to 1
+    feedback: str
+
+
 class Score(Struct, frozen=True):
     """A drill's points out of 100, with a line of feedback for each part."""
 
@@ -123,62 +137,79 @@ def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskRe
         points_by_part = ANSWER_POINTS
     else:
         points_by_part = ANSWER_AND_TASK_POINTS
-    shares_by_part = {} if not drill.faults else _evaluate_answer(drill, answer, truth)
+
+    results = _evaluate_answer(drill, answer, truth) if drill.faults else {}
     if task is not None:
-        shares_by_part["deed"] = (task.share, task.message)
-    decisive_parts = {part for part in ("kind", "place", "deed") if part in shares_by_part}
+        results["deed"] = _PartResult(task.share, task.message)
     time_limit_s = drill.minutes * 60
-    shares_by_part["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f}s of {time_limit_s:.0f}s")
+    time_share = max(0.0, 1 - answer.after / time_limit_s)
+    results["time"] = _PartResult(time_share, f"{answer.after:.0f}s of {time_limit_s:.0f}s")
+
     # The other parts earn points only if the fault, component and task are correct.
-    all_correct = all(shares_by_part[part][0] for part in decisive_parts)
-    counted_shares = {
-        part: share
-        for part, (share, _) in shares_by_part.items()
-        if part in points_by_part and (all_correct or part in decisive_parts)
-    }
-    points = sum(round(points_by_part[part] * share) for part, share in counted_shares.items())
-    lines = [
-        f"{_LABEL_BY_PART.get(part, part)}: {message}"
-        for part, (_, message) in shares_by_part.items()
-        if part in points_by_part
-    ]
-    hints = [f"hints: {answer.hints}, {HINT_PRICE} points each"] if answer.hints else []
-    return Score(max(0, points - HINT_PRICE * answer.hints), (*lines, *hints))
+    all_correct = all(results[part].share for part in _DECISIVE_PARTS if part in results)
+    points = 0
+    lines = []
+    for part, result in results.items():
+        if part not in points_by_part:
+            continue
+        lines.append(f"{_LABEL_BY_PART.get(part, part)}: {result.feedback}")
+        if all_correct or part in _DECISIVE_PARTS:
+            points += round(points_by_part[part] * result.share)
+
+    if answer.hints:
+        lines.append(f"hints: {answer.hints}, {HINT_PRICE} points each")
+    return Score(max(0, points - HINT_PRICE * answer.hints), tuple(lines))
 
 
-def _evaluate_answer(drill: Drill, answer: DrillAnswer, truth: Truth) -> dict[str, tuple[float, str]]:
-    kind = any(answer.fault == f or (f != NO_FAULT and is_correct_diagnosis(answer.fault, f)) for f in drill.faults)
-    place = answer.component in truth.components if truth.components else not answer.component
-    shares_by_part = {
-        "kind": (float(kind), "correct" if kind else f"expected {' or '.join(drill.faults)}"),
-        "place": (float(place), "correct" if place else f"expected {_join_components(truth.components)}"),
+def _evaluate_answer(drill: Drill, answer: DrillAnswer, truth: Truth) -> dict[str, _PartResult]:
+    results = {
+        "kind": _evaluate_fault(drill, answer),
+        "place": _evaluate_component(answer, truth),
         "since": _evaluate_onset(answer, truth),
     }
-    for part, text, words in (("evidence", answer.evidence, drill.evidence), ("action", answer.action, drill.action)):
-        if words:
-            shares_by_part[part] = _evaluate_words(text, words)
-    return shares_by_part
+    if drill.evidence:
+        results["evidence"] = _evaluate_words(answer.evidence, drill.evidence)
+    if drill.action:
+        results["action"] = _evaluate_words(answer.action, drill.action)
+    return results
 
 
-def _evaluate_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
+def _evaluate_fault(drill: Drill, answer: DrillAnswer) -> _PartResult:
+    for fault in drill.faults:
+        if answer.fault == fault:
+            return _PartResult(1.0, "correct")
+        if fault != NO_FAULT and is_correct_diagnosis(answer.fault, fault):
+            return _PartResult(1.0, "correct")
+    return _PartResult(0.0, f"expected {' or '.join(drill.faults)}")
+
+
+def _evaluate_component(answer: DrillAnswer, truth: Truth) -> _PartResult:
+    is_correct = answer.component in truth.components if truth.components else not answer.component
+    if is_correct:
+        return _PartResult(1.0, "correct")
+    return _PartResult(0.0, f"expected {_join_components(truth.components)}")
+
+
+def _evaluate_onset(answer: DrillAnswer, truth: Truth) -> _PartResult:
     if answer.since is None or truth.began is None:
-        return 0.0, "not answered"
+        return _PartResult(0.0, "not answered")
     difference_s = abs(answer.since - truth.began)
-    return float(
-        difference_s <= ONSET_TOLERANCE_S
-    ), "right" if difference_s <= ONSET_TOLERANCE_S else f"{difference_s:.0f}s off"
+    if difference_s <= ONSET_TOLERANCE_S:
+        return _PartResult(1.0, "right")
+    return _PartResult(0.0, f"{difference_s:.0f}s off")
 
 
-def _evaluate_words(text: str, words: Sequence[str]) -> tuple[float, str]:
+def _evaluate_words(text: str, words: Sequence[str]) -> _PartResult:
     """Give full credit if the text contains one of the keywords."""
     if not text:
-        return 0.0, "not answered"
-    has_word = any(w in text.lower() for w in words)
-    return float(has_word), "right" if has_word else f"expected: {', '.join(words[:3])}"
+        return _PartResult(0.0, "not answered")
+    if any(word in text.lower() for word in words):
+        return _PartResult(1.0, "right")
+    return _PartResult(0.0, f"expected: {', '.join(words[:3])}")
 
 
-def _join_components(places: Iterable[str]) -> str:
-    return " or ".join(sorted(places)) or "no component"
+def _join_components(components: Iterable[str]) -> str:
+    return " or ".join(sorted(components)) or "no component"
 
 
 class TaskWatch:
@@ -191,9 +222,9 @@ class TaskWatch:
     def __init__(self, task: DrillTask, view_before: View) -> None:
         self._task = task
         self._earlier_ids = {i.id for i in view_before.injections}
-        self._start_times = {name: box.started for name, box in view_before.cluster.instances.items()}
+        self._start_times = {name: instance.started for name, instance in view_before.cluster.instances.items()}
         self._baseline = measure_baseline_ops(view_before.cluster) or 0.0
-        self._well_since: float | None = None
+        self._healthy_since: float | None = None
         self._refuting_checks = 0
         self._is_refuted = False
         self._was_fault_running = False  # whether a fault was active when the task started
@@ -205,24 +236,25 @@ class TaskWatch:
         """Start the time limit of the task."""
         self.due = self._checked_at = view.now
         self._was_fault_running = bool(view.active)
-        self._start_times = {name: box.started for name, box in view.cluster.instances.items()}
+        self._start_times = {name: instance.started for name, instance in view.cluster.instances.items()}
 
     def check_view(self, view: View) -> None:
         """Evaluate the task against the current view, and set `result` once it is decided or times out."""
         if self.result is not None or self.due is None:
             return
-        step = view.now - self._checked_at
+        step_s = view.now - self._checked_at
         self._checked_at = view.now
         if is_console_delayed(view.cluster):
-            self.due += step  # do not count time lost to an overloaded host
+            self.due += step_s  # do not count time lost to an overloaded host
         is_late = view.now - self.due > self._task.within
-        evaluates = {
+
+        evaluators = {
             "repair": self._evaluate_repair,
             "abort": self._evaluate_abort,
             "inject": self._evaluate_injection,
             "refute": self._evaluate_refutation,
         }
-        self.result = evaluates[self._task.does](view)
+        self.result = evaluators[self._task.does](view)
         if self.result is None and is_late:
             self.result = TaskResult(0.0, f"not done within {self._task.within:.0f}s")
 
@@ -230,17 +262,25 @@ class TaskWatch:
         return f"after {view.now - (self.due or view.now):.0f}s"
 
     def _evaluate_repair(self, view: View) -> TaskResult | None:
-        if list_failing(view.cluster) or is_load_stalled(view.cluster) or view.now - (self.due or 0.0) < MIN_HEALTHY_S:
-            self._well_since = None
+        is_unhealthy = list_failing(view.cluster) or is_load_stalled(view.cluster)
+        has_just_started = view.now - (self.due or 0.0) < MIN_HEALTHY_S  # the fault may not be visible yet
+        if is_unhealthy or has_just_started:
+            self._healthy_since = None
             return None
-        self._well_since = view.now if self._well_since is None else self._well_since
-        if view.now - self._well_since < MIN_HEALTHY_S:
+        if self._healthy_since is None:
+            self._healthy_since = view.now
+        if view.now - self._healthy_since < MIN_HEALTHY_S:
             return None
+
         restarted_components = [
-            n for n, box in view.cluster.instances.items() if box.started > self._start_times.get(n, 0)
+            name
+            for name, instance in view.cluster.instances.items()
+            if instance.started > self._start_times.get(name, 0)
         ]
         if restarted_components:
-            return TaskResult(0.25, f"recovered, but {', '.join(restarted_components)} was restarted unnecessarily")
+            return TaskResult(
+                RESTART_SHARE, f"recovered, but {', '.join(restarted_components)} was restarted unnecessarily"
+            )
         return TaskResult(1.0, f"recovered {self._format_duration(view)} without a restart")
 
     def _evaluate_abort(self, view: View) -> TaskResult | None:
@@ -256,29 +296,36 @@ class TaskWatch:
     def _evaluate_injection(self, view: View) -> TaskResult | None:
         """Score the learner's injections once all of them have been reverted."""
         injections = self._list_new_injections(view)
-        if not injections or any(i.state.live for i in injections):
+        if not injections or any(injection.state.live for injection in injections):
             return None
+
         mistakes = []
-        for i in injections:
-            if i.kind not in self._task.faults:
-                mistakes.append(f"{i.kind} does not answer the question")
-            if len(i.targets) > 1:
-                mistakes.append(f"{len(i.targets)} targets, one suffices")
-            duration_s = i.expires_wall - i.began_wall
+        for injection in injections:
+            if injection.kind not in self._task.faults:
+                mistakes.append(f"{injection.kind} does not answer the question")
+            if len(injection.targets) > 1:
+                mistakes.append(f"{len(injection.targets)} targets, one suffices")
+            duration_s = injection.expires_wall - injection.began_wall
             if duration_s > self._task.seconds + 1:
                 mistakes.append(f"a duration of {duration_s:.0f}s is too long")
         if len(injections) > 1:
             mistakes.append(f"{len(injections)} injections, one suffices")
-        share = max(0.0, 1.0 - 0.5 * len(mistakes))
+        share = max(0.0, 1.0 - MISTAKE_SHARE * len(mistakes))
         return TaskResult(share, "; ".join(mistakes) or "one target, short duration, reverted")
 
     def _evaluate_refutation(self, view: View) -> TaskResult | None:
-        live = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
+        """Succeed once an injection has kept throughput low for long enough, and has then been reverted."""
         if self._is_refuted and not view.active:
             return TaskResult(1.0, f"refuted and reverted {self._format_duration(view)}")
-        since = min((view.now - (i.called or view.now) for i in live), default=0.0)
-        now = MEASURES_BY_NAME["throughput"].read_cluster(view.cluster)
-        is_low = since > HYPOTHESIS_RECOVERY_S and now is not None and now < HYPOTHESIS_SHARE * self._baseline
-        self._refuting_checks = self._refuting_checks + 1 if is_low else 0
-        self._is_refuted = self._is_refuted or self._refuting_checks >= MIN_REFUTING_CHECKS
+
+        active = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
+        active_s = min((view.now - (i.called or view.now) for i in active), default=0.0)
+        throughput = MEASURES_BY_NAME["throughput"].read_cluster(view.cluster)
+        is_low = throughput is not None and throughput < HYPOTHESIS_SHARE * self._baseline
+        if is_low and active_s > HYPOTHESIS_RECOVERY_S:
+            self._refuting_checks += 1
+        else:
+            self._refuting_checks = 0
+        if self._refuting_checks >= MIN_REFUTING_CHECKS:
+            self._is_refuted = True
         return None

@@ -27,10 +27,10 @@ def _remove_engine_details(view: View) -> View:
 
     The learner can still find them with `docker ps` and `docker inspect` in another terminal.
     """
-    instances = {
-        name: replace(c, state="running" if c.state == "paused" else c.state, networks=None)
-        for name, c in view.cluster.instances.items()
-    }
+    instances = {}
+    for name, instance in view.cluster.instances.items():
+        state = "running" if instance.state == "paused" else instance.state
+        instances[name] = replace(instance, state=state, networks=None)
     events = tuple(e for e in view.timeline if not (e.source == DOCKER and e.action in _REVEALING_ACTIONS))
     return replace(view, cluster=replace(view.cluster, instances=instances), timeline=events)
 

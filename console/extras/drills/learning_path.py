@@ -25,11 +25,14 @@ PAGE_FILE = "certificate.md"
 def build_page(user: str, level: int, attempts: Sequence[Attempt], drills: dict[str, Drill], now: float) -> str:
     """Return the certificate as Markdown, listing the best attempt at each drill in the level."""
     rows = []
-    for drill in (d for d in drills.values() if d.level == level):
-        best = max((a for a in attempts if a.drill == drill.name), key=lambda a: a.points)
+    for drill in drills.values():
+        if drill.level != level:
+            continue
+        drill_attempts = [attempt for attempt in attempts if attempt.drill == drill.name]
+        best = max(drill_attempts, key=lambda attempt: attempt.points)
         day = format_utc_date(best.at_wall)
-        took = f"{best.seconds:.0f}s"
-        rows.append(f"| {drill.title} | {best.points} | {took} | {best.hints} | {best.seed} | {day} |")
+        duration = f"{best.seconds:.0f}s"
+        rows.append(f"| {drill.title} | {best.points} | {duration} | {best.hints} | {best.seed} | {day} |")
     return "\n".join(
         [
             f"# {escape_markdown(user, 80)} has finished the level *{LEVEL_NAMES[level]}*",
@@ -52,10 +55,11 @@ async def write_certificate(db: Database, home: Path, user: str, page: str, leve
 
     Raises `StorageError`, `OSError` or `ValueError`.
     """
-    name = f"{re.sub(r'[^a-z0-9]+', '-', user.lower()).strip('-') or 'somebody'}-{LEVEL_NAMES[level]}"
-    folder = make_private_folder(
-        make_private_folder(home / CERTIFICATE_FOLDER) / f"{name}-{time.strftime('%Y%m%d', time.gmtime())}"
-    )
+    user_slug = re.sub(r"[^a-z0-9]+", "-", user.lower()).strip("-") or "somebody"
+    date = time.strftime("%Y%m%d", time.gmtime())
+    parent = make_private_folder(home / CERTIFICATE_FOLDER)
+    folder = make_private_folder(parent / f"{user_slug}-{LEVEL_NAMES[level]}-{date}")
+
     path = folder / PAGE_FILE
     sums = folder / checksums.SUMS_FILE
     refuse_link(path).write_text(page, encoding="utf-8")
@@ -101,9 +105,10 @@ def list_progress(attempts: Sequence[Attempt], drills: dict[str, Drill], now: fl
     rows = []
     for drill in drills.values():
         own_attempts = [a for a in attempts if a.drill == drill.name]
-        passed = [a.at_wall for a in own_attempts if a.passed]
-        due = bool(passed) and now - max(passed) >= REPEAT_AFTER_S
-        rows.append(DrillProgress(drill, len(own_attempts), max((a.points for a in own_attempts), default=None), due))
+        pass_times = [a.at_wall for a in own_attempts if a.passed]
+        is_due = bool(pass_times) and now - max(pass_times) >= REPEAT_AFTER_S
+        best = max((a.points for a in own_attempts), default=None)
+        rows.append(DrillProgress(drill, len(own_attempts), best, is_due))
     return rows
 
 
@@ -115,18 +120,20 @@ def choose_next_drill(attempts: Iterable[Attempt], drills: dict[str, Drill], now
     Args:
         now: The current time in Unix seconds.
     """
-    passed = {a.drill: a.at_wall for a in attempts if a.passed}
-    never_passed = next((name for name in drills if name not in passed), "")
-    if never_passed:
-        return never_passed
-    name, at = min(((n, passed[n]) for n in drills), key=lambda pair: pair[1], default=("", now))
-    return name if now - at >= REPEAT_AFTER_S else ""
+    last_passed_at = {attempt.drill: attempt.at_wall for attempt in attempts if attempt.passed}
+    for name in drills:
+        if name not in last_passed_at:
+            return name
+
+    due_names = [name for name in drills if now - last_passed_at[name] >= REPEAT_AFTER_S]
+    return min(due_names, key=lambda name: last_passed_at[name], default="")
 
 
 def list_finished_levels(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> tuple[int, ...]:
     """Return the levels in which every drill has been passed."""
     passed = {a.drill for a in attempts if a.passed}
-    return tuple(n for n in LEVEL_NAMES if {d.name for d in drills.values() if d.level == n} <= passed)
+    unfinished_levels = {drill.level for drill in drills.values() if drill.name not in passed}
+    return tuple(level for level in LEVEL_NAMES if level not in unfinished_levels)
 
 
 def list_learners(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> list[Learner]:

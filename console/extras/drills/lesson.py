@@ -73,25 +73,28 @@ class FlawedText(Struct, frozen=True):
 def build_text(seed: int) -> FlawedText:
     """Build a post-mortem with flawed sections chosen by the seed."""
     wrong = frozenset(Random(f"post-mortem/{seed}").sample(sorted(SECTION_TEXTS), MISTAKE_COUNT))
-    parts = [
-        f"## {name.capitalize()}\n\n{mistaken if name in wrong else correct}"
-        for name, (correct, mistaken) in SECTION_TEXTS.items()
-    ]
+    parts = []
+    for name, (correct_text, flawed_text) in SECTION_TEXTS.items():
+        text = flawed_text if name in wrong else correct_text
+        parts.append(f"## {name.capitalize()}\n\n{text}")
     return FlawedText("\n\n".join(["# Post-mortem: no writes on Monday morning", *parts]), wrong)
 
 
 def evaluate_sections(flawed_text: FlawedText, answer: str) -> drill_score.TaskResult:
     """Score the sections that the learner named as flawed. Raises `DrillAnswerError` for an unknown section."""
     named_sections = set(answer.lower().replace(",", " ").split())
-    if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
-        complaint = f"{min(unknown)} is not a section; " if named_sections else ""
-        raise DrillAnswerError(f"{complaint}name the incorrect sections: {', '.join(SECTION_TEXTS)}")
-    share = max(
-        0.0,
-        (len(named_sections & flawed_text.wrong) - len(named_sections - flawed_text.wrong)) / len(flawed_text.wrong),
-    )
-    truth = ", ".join(sorted(flawed_text.wrong))
-    return drill_score.TaskResult(share, "all mistakes found" if share == 1 else f"the mistakes were in {truth}")
+    instruction = f"name the incorrect sections: {', '.join(SECTION_TEXTS)}"
+    if not named_sections:
+        raise DrillAnswerError(instruction)
+    if unknown := named_sections - SECTION_TEXTS.keys():
+        raise DrillAnswerError(f"{min(unknown)} is not a section; {instruction}")
+
+    correct_count = len(named_sections & flawed_text.wrong)
+    incorrect_count = len(named_sections - flawed_text.wrong)
+    share = max(0.0, (correct_count - incorrect_count) / len(flawed_text.wrong))
+    if share == 1:
+        return drill_score.TaskResult(share, "all mistakes found")
+    return drill_score.TaskResult(share, f"the mistakes were in {', '.join(sorted(flawed_text.wrong))}")
 
 
 class Lesson:
@@ -122,7 +125,8 @@ class Lesson:
         self._tools = tools
         self._reading = build_text(events.seed) if self._drill.reads else None
         self._hints: list[str] = []
-        self._zero = self._blind_s = 0.0  # drill start time, and seconds lost to an overloaded host
+        self._started_at = 0.0  # session seconds
+        self._overloaded_s = 0.0  # time lost to an overloaded host
         self._checked_at: float | None = None
         self._answer: DrillAnswer | None = None
         self._last_reply = ""
@@ -145,28 +149,32 @@ class Lesson:
         await session.wait_until(
             lambda: session.view().level is Level.GREEN and bool(session.view().cluster.leader), START_TIMEOUT_S
         )
-        self._zero = session.now()
+
+        self._started_at = session.now()
         self._task_watch = None if drill.task is None else TaskWatch(drill.task, session.view())
         self._show_goal()
         while self.score is None:
             await self._update()
             await asyncio.sleep(CHECK_PERIOD_S)
+
         await self._run_blocking(self._events.revert_all)
         self._show_text("Lesson", f"{self.score.points} points. {'; '.join(self.score.lines)}. {drill.learned}")
 
     async def _update(self) -> None:
         session = self._session
         now = self._session.now()
-        step = now - (self._checked_at if self._checked_at is not None else now)
+        step_s = 0.0 if self._checked_at is None else now - self._checked_at
         self._checked_at = now
         if is_console_delayed(session.view().cluster):
-            self._blind_s += step  # do not count time lost to an overloaded host
-        await self._run_blocking(self._events.play_due, now - self._zero)
-        await self._inject_due(now - self._zero)
+            self._overloaded_s += step_s  # do not count time lost to an overloaded host
+
+        await self._run_blocking(self._events.play_due, now - self._started_at)
+        await self._inject_due(now - self._started_at)
         if self._task_watch is not None:
-            if self._task_watch.due is None and (self.began is not None or not self._drill.event):
+            if self._task_watch.due is None and self._is_timer_running:
                 self._task_watch.start(session.view())
             self._task_watch.check_view(session.view())
+
         if self._given_up or self._complete or self._measure_elapsed() > self._drill.minutes * 60:
             self._finish_drill()
 
@@ -182,24 +190,31 @@ class Lesson:
     def began(self) -> float | None:
         """The session time of the event to diagnose, or None if it has not occurred yet."""
         began = self._events.began
-        return None if began is None else self._zero + began
+        return None if began is None else self._started_at + began
+
+    @property
+    def _is_timer_running(self) -> bool:
+        """Whether the event to diagnose has occurred, or the drill has none."""
+        return self.began is not None or not self._drill.event
 
     @property
     def _complete(self) -> bool:
         """Whether the learner has done everything that the drill asks for."""
         is_answered = self._answer is not None or not self._drill.faults
         is_task_done = self._task_watch is None or self._task_watch.result is not None
-        return is_answered and is_task_done and (self._reading is None or self._reading_result is not None)
+        is_review_done = self._reading is None or self._reading_result is not None
+        return is_answered and is_task_done and is_review_done
 
     def _measure_elapsed(self) -> float:
         """Return the learner's elapsed seconds since the event, or since the start if the drill has no events."""
-        began = self._zero if not self._drill.event else self.began
-        return 0.0 if began is None else max(0.0, self._session.now() - began - self._blind_s)
+        began = self._started_at if not self._drill.event else self.began
+        return 0.0 if began is None else max(0.0, self._session.now() - began - self._overloaded_s)
 
     def _finish_drill(self) -> None:
         answer = replace(self._answer or DrillAnswer(after=self._measure_elapsed()), hints=len(self._hints))
         task = self._reading_result if self._task_watch is None else self._task_watch.result
-        if task is None and (self._drill.task is not None or self._drill.reads):
+        has_task = self._drill.task is not None or self._drill.reads
+        if has_task and task is None:
             task = drill_score.TaskResult(0.0, "not done")
         self.score = evaluate_drill(self._drill, answer, Truth(self._events.correct_components, self.began), task)
         self._report_score(self.score, answer)
@@ -208,34 +223,34 @@ class Lesson:
         """Return the state of the drill for its screen."""
         drill = self._drill
         score = self.score
-        is_asked = bool(self.began is not None or not drill.event)
-        asks: tuple[str, ...]
-        if self._wants_repair:
-            asks = ("repair",)
-        elif drill.faults:
-            asks = ANSWER_FIELDS
-        else:
-            asks = ()
-        return DrillSheet(
+        deadline = None
+        if score is None and self._is_timer_running:
+            deadline = self._session.now() + drill.minutes * 60 - self._measure_elapsed()
+
+        sheet = DrillSheet(
             name=drill.name,
             title=drill.title,
             level=LEVEL_NAMES[drill.level],
             goal=drill.goal,
-            ends=self._session.now() + drill.minutes * 60 - self._measure_elapsed()
-            if is_asked and score is None
-            else None,
+            ends=deadline,
             hints=tuple(self._hints),
             left=len(drill.hints) - len(self._hints),
             price=HINT_PRICE,
-            asks=("sections",) if drill.reads else asks,
+            asks=self._list_form_fields(),
             reading=self._reading.text if self._reading is not None else "",
             said=self._last_reply,
-            points=None if score is None else score.points,
-            parts=() if score is None else score.lines,
-            learned="" if score is None else drill.learned,
-            mode="" if score is None else drill.mode,
-            tools=self._tools if score is None else (),
+            tools=self._tools,
         )
+        if score is None:
+            return sheet
+        return replace(sheet, points=score.points, parts=score.lines, learned=drill.learned, mode=drill.mode, tools=())
+
+    def _list_form_fields(self) -> tuple[str, ...]:
+        if self._drill.reads:
+            return ("sections",)
+        if self._wants_repair:
+            return ("repair",)
+        return ANSWER_FIELDS if self._drill.faults else ()
 
     def _show_text(self, title: str, text: str) -> None:
         self._session.set_chapter(Chapter(1, 1, title, text))
@@ -262,8 +277,9 @@ class Lesson:
     @property
     def _wants_repair(self) -> bool:
         """Whether the question is answered, and the cluster still has to be repaired."""
-        is_due = self._answer is not None or not self._drill.faults
-        return is_due and self.score is None and self._drill.task is not None and self._drill.task.does == "repair"
+        is_answered = self._answer is not None or not self._drill.faults
+        is_repair_drill = self._drill.task is not None and self._drill.task.does == "repair"
+        return is_repair_drill and is_answered and self.score is None
 
     def _order_repair(self, text: str) -> str:
         try:
@@ -289,28 +305,36 @@ class Lesson:
         if self.score is not None or self._answer is not None:
             return "the drill is already answered"
         if self._reading is not None:
-            try:
-                result = evaluate_sections(self._reading, text)
-            except DrillAnswerError as problem:
-                return str(problem)
-            self._reading_result = result
-            return result.message
+            return self._take_sections(self._reading, text)
         if not self._drill.faults:
             return "this drill requires an action, not an answer"
+        return self._take_diagnosis(text)
+
+    def _take_sections(self, post_mortem: FlawedText, text: str) -> str:
+        try:
+            self._reading_result = evaluate_sections(post_mortem, text)
+        except DrillAnswerError as problem:
+            return str(problem)
+        return self._reading_result.message
+
+    def _take_diagnosis(self, text: str) -> str:
         try:
             answer = parse_answer(text, self._session.now())
         except DrillAnswerError as problem:
             return str(problem)
         if self.began is None and answer.fault != "none":
             return "nothing has happened yet"
+
         self._answer = replace(answer, after=self._measure_elapsed())
         if self._drill.task is None:
             self._finish_drill()
             return "" if self.score is None else f"{self.score.points} points: {'; '.join(self.score.lines)}"
+
         self._show_goal()
         preliminary = evaluate_drill(self._drill, self._answer, Truth(self._events.correct_components, self.began))
         repair = "Now repair it, here or from another terminal: `w` shows the form and addresses; the timer is running"
-        return f"{'; '.join(preliminary.lines[:2])}. {repair}"
+        fault_and_component = "; ".join(preliminary.lines[:2])
+        return f"{fault_and_component}. {repair}"
 
     def next_chapter(self) -> None:
         """Show the next hint, which costs points."""

@@ -56,8 +56,10 @@ class FieldPrompt(Prompt):
         return line(("enter", "key"), (" save", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
-        fitting_rows = [Row(line((c, "strong")), c) for c in self.choices if self.input.value.lower() in c]
-        return fitting_rows or [Row(line((self.hint, "dim")))]
+        matching_rows = [
+            Row(line((choice, "strong")), choice) for choice in self.choices if self.input.value.lower() in choice
+        ]
+        return matching_rows or [Row(line((self.hint, "dim")))]
 
     def on_input_changed(self) -> None:
         self.refresh_content()
@@ -72,7 +74,8 @@ class FieldPrompt(Prompt):
 
     async def accept(self) -> None:
         typed_text = self.input.value.strip()
-        text = typed_text if typed_text in self.choices or not self.sheet.cursor else self.sheet.cursor
+        highlighted_choice = self.sheet.cursor
+        text = highlighted_choice if highlighted_choice and typed_text not in self.choices else typed_text
         self.close()
         self.host.post_message(FieldFilled(self.field_name, text))
 
@@ -133,6 +136,7 @@ class DrillQuestion(Listing):
         sheet = self.view.drill
         if sheet is None:
             return [Row(line((part, "dim"))) for part in wrap(NO_DRILL, columns)]
+
         rows = [line((part, "strong")) for part in wrap(sheet.goal, columns)]
         if sheet.reading:
             rows += [EMPTY_LINE, *render_markdown(sheet.reading, columns)]
@@ -146,9 +150,9 @@ class DrillQuestion(Listing):
         if sheet.points is not None:
             rows += [EMPTY_LINE, *(line((part, "t")) for part in sheet.parts)]
             rows += [EMPTY_LINE, *(line((part, "ok")) for part in wrap(sheet.learned, columns))]
-            mode = f"failure mode {sheet.mode}: M lists it, with symptoms and similar modes"
             if sheet.mode:
-                rows += [line((part, "dim")) for part in wrap(mode, columns)]
+                reference = f"failure mode {sheet.mode}: M lists it, with symptoms and similar modes"
+                rows += [line((part, "dim")) for part in wrap(reference, columns)]
         if sheet.tools:
             rows += [EMPTY_LINE, line(("for another terminal:", "dim")), *(line((t, "t")) for t in sheet.tools)]
         return [Row(r) for r in rows]
@@ -180,44 +184,39 @@ class DrillForm(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         sheet = self.view.drill
-        asks = self.open_fields
+        fields = self.open_fields
         if sheet is None:
             return self._build_drill_rows(columns)
-        if not asks:
+        if not fields:
             has_ended = sheet.points is not None
             message = "The drill has ended." if has_ended else "This drill requires an action, not an answer."
             return [Row(line((message, "dim")))]
-        rows = [
-            Row(
-                line(
-                    (f"{name:<10} ", "dim"),
-                    (self.filled.get(name, ""), "strong") if self.filled.get(name) else (FIELD_HINTS[name], "faint"),
-                ),
-                name,
-            )
-            for name in asks
-        ]
+
+        rows = []
+        for name in fields:
+            value = self.filled.get(name)
+            content = (value, "strong") if value else (FIELD_HINTS[name], "faint")
+            rows.append(Row(line((f"{name:<10} ", "dim"), content), name))
         return [*rows, Row(line(("submit this answer", "accent")), SUBMIT_KEY)]
 
     def _build_drill_rows(self, columns: int) -> list[Row]:
+        if self.drills is None:
+            return [Row(line(("loading…", "dim")))]
         if not self.drills:
-            message = (
-                "loading…" if self.drills is None else "No drill is running. Start one with `chaos-console drill run`."
-            )
-            return [Row(line((message, "dim")))]
+            return [Row(line(("No drill is running. Start one with `chaos-console drill run`.", "dim")))]
+
         table = fit_grid(DRILL_COLUMNS, columns)
-        rows = [
-            table.build_row(
-                {
-                    "title": (d.title, "strong"),
-                    "level": (d.level, "dim"),
-                    "best": ("—" if d.best is None else str(d.best), "faint" if d.best is None else "t"),
-                    "name": (d.name, "dim"),
-                }
-            )
-            for d in self.drills
-        ]
-        return [Row(table.build_header()), *(Row(r, d.name) for r, d in zip(rows, self.drills, strict=True))]
+        rows = [Row(table.build_header())]
+        for drill in self.drills:
+            best = ("—", "faint") if drill.best is None else (str(drill.best), "t")
+            cells = {
+                "title": (drill.title, "strong"),
+                "level": (drill.level, "dim"),
+                "best": best,
+                "name": (drill.name, "dim"),
+            }
+            rows.append(Row(table.build_row(cells), drill.name))
+        return rows
 
     @property
     def answer_text(self) -> str:
@@ -226,11 +225,12 @@ class DrillForm(Listing):
         for field_name in ("sections", "repair"):
             if field_name in given_fields and field_name in self.open_fields:
                 return given_fields[field_name]
-        first = f"{given_fields.get('kind', '')} {given_fields.get('component', '')}".strip()
-        optional_parts = [
-            f"{name} {given_fields[name]}" for name in ("since", "evidence", "action") if given_fields.get(name)
-        ]
-        return "; ".join([first, *(r.replace(";", ",") for r in optional_parts)])
+
+        parts = [f"{given_fields.get('kind', '')} {given_fields.get('component', '')}".strip()]
+        for name in ("since", "evidence", "action"):
+            if value := given_fields.get(name):
+                parts.append(f"{name} {value.replace(';', ',')}")  # a semicolon would start another field
+        return "; ".join(parts)
 
     def action_next(self) -> None:
         """Show the next hint, which costs points."""

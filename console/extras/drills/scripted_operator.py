@@ -140,7 +140,10 @@ class _Operator:
             await self._session.live.revert_all("kill switch")
 
     async def _inject(self, right: bool) -> None:
-        await self._inject_and_revert("kill" if right else "disk-slow", "random", 60.0 if right else 300.0)
+        if right:
+            await self._inject_and_revert("kill", "random", 60.0)
+        else:
+            await self._inject_and_revert("disk-slow", "random", 300.0)
 
     async def _refute(self, right: bool) -> None:
         await self._inject_and_revert("pause" if right else "stop", "store-with-most-leaders", 120.0)
