@@ -16,6 +16,8 @@ from console.util.safe_output import clean_line
 
 SUMS_FILE = "SHA256SUMS"
 AUDIT_ACTION = "notarised"
+DIGEST_LENGTH = 64
+NAME_OFFSET = DIGEST_LENGTH + 2  # a checksum line is the digest, two spaces and the file name
 
 
 def hash_file(path: Path) -> str:
@@ -32,15 +34,14 @@ def build_sums(files: Iterable[Path], folder: Path) -> str:
     rows = []
     for path in files:
         resolved_path = path.resolve()
-        name = str(
-            resolved_path.relative_to(folder.resolve())
-            if resolved_path.is_relative_to(folder.resolve())
-            else resolved_path
-        )
+        name = str(resolved_path)
+        if resolved_path.is_relative_to(folder.resolve()):
+            name = str(resolved_path.relative_to(folder.resolve()))
         if clean_line(name, 4096) != name or "\\" in name:
             raise ValueError(f"{clean_line(name, 200)}: invalid file name for a checksum list")
         rows.append(f"{hash_file(path)}  {name}")
-    return "".join(f"{row}\n" for row in sorted(rows, key=lambda r: r[66:]))
+    rows.sort(key=lambda row: row[NAME_OFFSET:])
+    return "".join(f"{row}\n" for row in rows)
 
 
 async def seal_session(

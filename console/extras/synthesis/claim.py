@@ -55,7 +55,8 @@ class Statement(Struct, frozen=True):
     @property
     def assertion(self) -> str:
         """The text without an introduction such as `Ann said that`."""
-        return self.text[reported_match.end() :] if (reported_match := _REPORTED_SPEECH.match(self.text)) else self.text
+        introduction = _REPORTED_SPEECH.match(self.text)
+        return self.text[introduction.end() :] if introduction else self.text
 
     @property
     def claim(self) -> Claim:
@@ -69,7 +70,8 @@ def split_statements(texts: Mapping[str, str]) -> list[Statement]:
     for name, text in texts.items():
         speaker = name
         for number, row in enumerate(text.splitlines(), 1):
-            line = _LINE_MARK.sub("", clean_line(row, MAX_LINE_LENGTH).replace("**", "").strip(" \t-*#>|"))
+            line = _strip_markup(row)
+            # A speaker applies to the following lines too, until a blank line or an open question.
             is_open = _OPEN_PATTERN.match(line) is not None
             if is_open:
                 speaker = name
@@ -79,16 +81,22 @@ def split_statements(texts: Mapping[str, str]) -> list[Statement]:
                 line = line[speaker_match.end() :]
             elif not line:
                 speaker = name
-            statements += [
-                Statement(
-                    reported_match[1] if (reported_match := _REPORTED_SPEECH.match(s)) else speaker,
-                    s[:MAX_SENTENCE_LENGTH],
-                    f"{name}:{number}",
-                    is_open or s.endswith("?"),
-                )
-                for s in _SENTENCE_END.split(line)
-                if s.strip()
-            ]
+
+            for sentence in _SENTENCE_END.split(line):
+                if sentence.strip():
+                    statements.append(_build_statement(sentence, speaker, f"{name}:{number}", is_open=is_open))
             if len(statements) >= MAX_STATEMENTS:
                 return statements[:MAX_STATEMENTS]
     return statements
+
+
+def _strip_markup(line: str) -> str:
+    """Remove Markdown marks, and a leading timestamp or list number."""
+    text = clean_line(line, MAX_LINE_LENGTH).replace("**", "").strip(" \t-*#>|")
+    return _LINE_MARK.sub("", text)
+
+
+def _build_statement(sentence: str, speaker: str, location: str, *, is_open: bool) -> Statement:
+    introduction = _REPORTED_SPEECH.match(sentence)
+    source = introduction[1] if introduction else speaker  # `Ann said that ...` is Ann's statement
+    return Statement(source, sentence[:MAX_SENTENCE_LENGTH], location, is_open or sentence.endswith("?"))

@@ -16,7 +16,7 @@ from console.cli.option_groups import Callback, group_options
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import checksums, local_reader, model_reader, steps
-from console.extras.synthesis.claim import Contradiction
+from console.extras.synthesis.claim import Claim, Contradiction
 from console.extras.synthesis.decision_record import NotDrawnError
 from console.extras.synthesis.local_models import LocalModelError, LocalModels
 from console.extras.synthesis.steps import SynthesisInput, choose_session_name
@@ -57,34 +57,32 @@ class _StepArgs(Struct, frozen=True, kw_only=True):
 
 def _add_step_options(command: Callback) -> Callback:
     """Add the shared step options to a command."""
+    options = (
+        click.option("--topic", metavar="TEXT", help="Discussion topic."),
+        click.option("--session", metavar="NAME", help="Session name for the files. [default: date and topic]"),
+        click.option("--participants", metavar="A,B", default="", help="Participant names."),
+        click.option("--input", "inputs", metavar="FILE", multiple=True, help="Discussion file to analyze."),
+        click.option("--run", "run_id", metavar="RUN", help="Experiment run to summarize."),
+        click.option(
+            "--local-model",
+            is_flag=True,
+            help=(
+                "Use a local model; no text leaves this host. Requires the nli extra; downloads 840 MB on first use."
+            ),
+        ),
+        click.option("--model-folder", metavar="DIR", help="Like --local-model, with models from DIR."),
+        click.option(
+            "--out",
+            metavar="DIR",
+            default="synthesis_output",
+            show_default=True,
+            help="Output directory.",
+        ),
+        click.option("--force", is_flag=True, help="Overwrite an existing session."),
+        click.option("--json", "as_json", is_flag=True, help="Print the result as JSON."),
+    )
     command = group_options("options", _StepArgs)(command)
-    for option in reversed(
-        (
-            click.option("--topic", metavar="TEXT", help="Discussion topic."),
-            click.option("--session", metavar="NAME", help="Session name for the files. [default: date and topic]"),
-            click.option("--participants", metavar="A,B", default="", help="Participant names."),
-            click.option("--input", "inputs", metavar="FILE", multiple=True, help="Discussion file to analyze."),
-            click.option("--run", "run_id", metavar="RUN", help="Experiment run to summarize."),
-            click.option(
-                "--local-model",
-                is_flag=True,
-                help=(
-                    "Use a local model; no text leaves this host. Requires the nli extra; downloads 840 MB on "
-                    "first use."
-                ),
-            ),
-            click.option("--model-folder", metavar="DIR", help="Like --local-model, with models from DIR."),
-            click.option(
-                "--out",
-                metavar="DIR",
-                default="synthesis_output",
-                show_default=True,
-                help="Output directory.",
-            ),
-            click.option("--force", is_flag=True, help="Overwrite an existing session."),
-            click.option("--json", "as_json", is_flag=True, help="Print the result as JSON."),
-        )
-    ):
+    for option in reversed(options):  # decorators apply from the bottom up
         command = option(command)
     return command
 
@@ -151,14 +149,14 @@ def write_summary(options: _StepArgs) -> int:
 def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if any file has changed."""
     files = _create_session_files(session, out)
-    wrong = run_async(
+    changes = run_async(
         query_database(lambda db: checksums.find_changes(db, session, files.sums, files.summary, files.folder))
     )
     if as_json:
-        emit_json({"session": session, "whole": not wrong, "wrong": wrong})
+        emit_json({"session": session, "whole": not changes, "wrong": changes})
     else:
-        click.echo("\n".join(wrong) or f"{session}: unchanged since it was sealed")
-    return ExitCode.CHECK_FAILED if wrong else ExitCode.OK
+        click.echo("\n".join(changes) or f"{session}: unchanged since it was sealed")
+    return ExitCode.CHECK_FAILED if changes else ExitCode.OK
 
 
 def _create_session_files(session: str, output_folder: str) -> SessionFiles:
@@ -171,19 +169,22 @@ def _create_session_files(session: str, output_folder: str) -> SessionFiles:
 def _run_step(step: str, options: _StepArgs) -> int:
     """Run one step along with its prerequisites, or run all steps."""
     topic = (options.topic or "").strip()
-    if not topic and (step in ("all", "contradictions", "decision") or not options.session):
+    needs_topic = step in ("all", "contradictions", "decision") or not options.session
+    if needs_topic and not topic:
         raise CommandError("--topic is required", ExitCode.USAGE)
     files = _create_session_files(options.session or choose_session_name(topic), options.out)
     if step == "all" and files.present and not options.force:
         raise CommandError(
             f"session {files.session} already exists: {files.present[0]}; --force overwrites it", ExitCode.REFUSED
         )
+
     try:
         result = _execute_step(step, files, topic, options)
     except OSError as error:
         raise CommandError(f"failed to write the files: {error}", ExitCode.NOT_RUN) from error
     except ValueError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
+
     if options.as_json:
         emit_json(result)
     else:
@@ -213,9 +214,12 @@ def _execute_step(step: str, files: SessionFiles, topic: str, options: _StepArgs
         if always_reads or not files.contradictions.exists():
             findings = _read_texts(material, options)
     result = run_async(query_database(lambda db: _write_files(db, step, files, material, findings)))
-    if always_reads and not (material.inputs or material.run):
+
+    has_input = material.inputs or material.run
+    if always_reads and not has_input:
         result["notes"].append(EMPTY_NOTE)
-    if _is_local(options) and not (findings and material.texts):
+    were_texts_analyzed = findings and material.texts
+    if _is_local(options) and not were_texts_analyzed:
         result["notes"].append("the local model was not used: it reads --input in the step `contradictions`")
     return result
 
@@ -231,42 +235,45 @@ async def _write_files(
 
     writes_all = step == "all"
     notes = list[str]()
+    written_files = []
     if findings is not None:
-        read, notes = findings
-        found = steps.write_contradictions(files, material, read)
+        from_texts, notes = findings
+        contradictions = steps.write_contradictions(files, material, from_texts)
+        written_files.append(files.contradictions)
     else:
-        found = steps.read_contradictions(files)
-    written_files = [files.contradictions] if findings is not None else []
+        contradictions = steps.read_contradictions(files)
     if step == "contradictions":
-        return _build_result(files, written_files, found, notes)
+        return _build_result(files, written_files, contradictions, notes)
+
     if writes_all or step == "decision" or not files.decision.exists():
-        record = steps.write_decision(files, material, found)
+        record = steps.write_decision(files, material, contradictions)
         written_files.append(files.decision)
     else:
         record = steps.read_decision(files)
+
     if writes_all or step == "map":
         try:
-            steps.write_map(files, record, found, material.run)
+            steps.write_map(files, record, contradictions, material.run)
         except NotDrawnError as error:
             notes.append(str(error))
         written_files += [files.fragment, files.map]
+
     if writes_all or step in ("notarize", "summary"):
-        sums = steps.notarize_files(
-            files,
-            _list_sealed_inputs(material) if material.inputs or material.run else steps.list_notarized_inputs(files),
-        )
-        written_files += [files.sums, steps.write_summary(files, record, found, sums)]
-        await steps.seal_files(db, describe_operator(), files, record, found)
-    return _build_result(files, written_files, found, notes)
+        if material.inputs or material.run:
+            input_paths = _list_sealed_inputs(material)
+        else:  # keep the inputs that were sealed before
+            input_paths = steps.list_notarized_inputs(files)
+        sums = steps.notarize_files(files, input_paths)
+        written_files += [files.sums, steps.write_summary(files, record, contradictions, sums)]
+        await steps.seal_files(db, describe_operator(), files, record, contradictions)
+    return _build_result(files, written_files, contradictions, notes)
 
 
 def _build_result(
     files: SessionFiles, written_paths: list[Path], contradictions: Sequence[Contradiction], notes: list[str]
 ) -> dict[str, Any]:
     notes = [pluralize(len(contradictions), "contradiction"), *notes]
-    pairs = [
-        [clean_line(f"{claim.source}: {claim.says}", 300) for claim in (c.first, c.second)] for c in contradictions
-    ]
+    pairs = [[_format_claim(c.first), _format_claim(c.second)] for c in contradictions]
     return {
         "session": files.session,
         "files": [str(p) for p in written_paths],
@@ -275,6 +282,10 @@ def _build_result(
         "pairs": pairs,
         "found_by": [clean_line(c.found_by, 200) for c in contradictions],
     }
+
+
+def _format_claim(claim: Claim) -> str:
+    return clean_line(f"{claim.source}: {claim.says}", 300)
 
 
 def _read_texts(material: SynthesisInput, options: _StepArgs) -> TextFindings:
@@ -301,14 +312,19 @@ async def _ask_language_model(material: SynthesisInput) -> TextFindings:
     except DiagnosisError as error:
         return None, [f"analyzed with heuristics: the model request failed: {error}"]
     if contradictions is None:
-        return None, [] if settings.is_available else [RULES_NOTE]
+        notes = [] if settings.is_available else [RULES_NOTE]
+        return None, notes
     return contradictions, [f"analyzed by {settings.model}"]
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:
     """List the additional files to checksum: the input files and the run's `behaviour.jsonl`, if it exists."""
-    flown = [Path(material.run.folder) / "behaviour.jsonl"] if material.run is not None else []
-    return [*material.inputs, *(p for p in flown if p.exists())]
+    paths = list(material.inputs)
+    if material.run is not None:
+        behavior_log = Path(material.run.folder) / "behaviour.jsonl"
+        if behavior_log.exists():
+            paths.append(behavior_log)
+    return paths
 
 
 def _read_input(path: Path) -> str:

@@ -6,7 +6,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import msgspec
 import yaml
@@ -29,6 +29,7 @@ _DECISION_SPEAKERS = {
 NONE_STATED = "The input states no decision."
 DRAW_TIMEOUT_S = 20.0
 MAX_STATEMENTS = 5000  # maximum number of DOT statements in the merged map
+MAX_DECISIONS = 50
 _GRAPH_HEAD = "digraph cognitive_map {"
 _GRAPH_STYLE = ('  rankdir="LR";', '  node [shape="box", style="rounded", fontname="sans-serif"];')
 _SHAPE_BY_KIND = {
@@ -38,6 +39,17 @@ _SHAPE_BY_KIND = {
     "decision": "diamond",
     "claim": "plaintext",
 }
+
+
+class _Node(NamedTuple):
+    """A graph node. Its kind is a key of `_SHAPE_BY_KIND`."""
+
+    kind: str
+    name: str
+
+    @property
+    def quoted_id(self) -> str:
+        return quote_text(f"{self.kind}: {self.name}")
 
 
 class Difference(msgspec.Struct, forbid_unknown_fields=True):
@@ -83,26 +95,30 @@ def read_run_decision(run: StoredRun) -> tuple[list[str], list[str]]:
 def find_decisions(statements: Iterable[Statement]) -> list[str]:
     """Extract the decisions stated in the texts, keeping the original wording."""
     decisions = []
-    for s in (s for s in statements if not s.is_open):
-        if s.source.lower() in _DECISION_SPEAKERS:
-            decisions.append(s.text)
-        elif _DECISION_PATTERN.match(s.text):
-            decisions.append(f"{_DECISION_PATTERN.sub('', s.text)} ({s.source})")
-    return decisions[:50]
+    for statement in statements:
+        if statement.is_open:
+            continue
+        if statement.source.lower() in _DECISION_SPEAKERS:
+            decisions.append(statement.text)
+        elif _DECISION_PATTERN.match(statement.text):
+            decisions.append(f"{_DECISION_PATTERN.sub('', statement.text)} ({statement.source})")
+    return decisions[:MAX_DECISIONS]
 
 
 def build_differences(contradictions: Sequence[Contradiction]) -> list[Difference]:
     """Convert contradictions to decision record entries."""
-    return [
-        Difference(
-            clean_line(c.about, 200),
-            [f"{s.source}: {clean_line(s.says, 500)}" for s in (c.first, c.second)],
-            clean_line(c.test, 300),
-            clean_line(c.result, 500),
-            clean_line(c.proposal, 500),
-        )
-        for c in contradictions
-    ]
+    return [_build_difference(contradiction) for contradiction in contradictions]
+
+
+def _build_difference(contradiction: Contradiction) -> Difference:
+    claims = (contradiction.first, contradiction.second)
+    return Difference(
+        about=clean_line(contradiction.about, 200),
+        claims=[f"{claim.source}: {clean_line(claim.says, 500)}" for claim in claims],
+        test=clean_line(contradiction.test, 300),
+        result=clean_line(contradiction.result, 500),
+        proposal=clean_line(contradiction.proposal, 500),
+    )
 
 
 def quote_text(text: str, limit: int = 120) -> str:
@@ -111,40 +127,42 @@ def quote_text(text: str, limit: int = 120) -> str:
     return f'"{escaped_text}"'
 
 
-def _build_node(kind: str, name: str) -> str:
-    return f"  {quote_text(f'{kind}: {name}')} [label={quote_text(name)}, shape={quote_text(_SHAPE_BY_KIND[kind])}];"
+def _build_node(node: _Node) -> str:
+    return f"  {node.quoted_id} [label={quote_text(node.name)}, shape={quote_text(_SHAPE_BY_KIND[node.kind])}];"
 
 
-def _build_edge(first: tuple[str, str], second: tuple[str, str], label: str) -> str:
-    ends = " -> ".join(quote_text(f"{kind}: {name}") for kind, name in (first, second))
-    return f"  {ends} [label={quote_text(label, 60)}];"
+def _build_edge(tail: _Node, head: _Node, label: str) -> str:
+    return f"  {tail.quoted_id} -> {head.quoted_id} [label={quote_text(label, 60)}];"
 
 
 def build_fragment(decision: Decision, contradictions: Sequence[Contradiction], run: StoredRun | None) -> str:
     """Build a standalone DOT graph for one session."""
-    end = ("decision", decision.topic)
-    lines = [_build_node(*end)]
+    decision_node = _Node("decision", decision.topic)
+    lines = [_build_node(decision_node)]
     if run is not None:
-        lines += _list_run_statements(run, end)
-    for c in contradictions:
-        sides = [("claim", f"{s.source}: {s.says}") for s in (c.first, c.second)]
-        lines += [_build_node(*side) for side in sides]
-        lines += [_build_edge(sides[0], sides[1], "contradicts"), _build_edge(sides[1], end, c.about)]
+        lines += _list_run_statements(run, decision_node)
+    for contradiction in contradictions:
+        first = _Node("claim", f"{contradiction.first.source}: {contradiction.first.says}")
+        second = _Node("claim", f"{contradiction.second.source}: {contradiction.second.says}")
+        lines += [
+            _build_node(first),
+            _build_node(second),
+            _build_edge(first, second, "contradicts"),
+            _build_edge(second, decision_node, contradiction.about),
+        ]
     return build_graph(lines)
 
 
-def _list_run_statements(run: StoredRun, end: tuple[str, str]) -> list[str]:
+def _list_run_statements(run: StoredRun, decision_node: _Node) -> list[str]:
     intended_components = run.facts.get("intended", [])
     deviated_components = run.facts.get("deviated", [])
-    cause = ("cause", run.experiment)
-    incident = ("incident", f"{run.id}: {run.status}")
-    lines = [_build_node(*cause), _build_node(*incident), _build_edge(incident, end, "led to")]
+    cause = _Node("cause", run.experiment)
+    incident = _Node("incident", f"{run.id}: {run.status}")
+    lines = [_build_node(cause), _build_node(incident), _build_edge(incident, decision_node, "led to")]
     for name in dict.fromkeys([*intended_components, *deviated_components]):
-        component = ("component", name)
-        lines += [
-            _build_node(*component),
-            _build_edge(cause, component, "hit" if name in intended_components else "reached"),
-        ]
+        component = _Node("component", name)
+        lines.append(_build_node(component))
+        lines.append(_build_edge(cause, component, "hit" if name in intended_components else "reached"))
         lines.append(_build_edge(component, incident, "deviated" if name in deviated_components else "held"))
     return lines
 
@@ -156,12 +174,15 @@ def build_graph(statements: Iterable[str]) -> str:
 
 def read_statements(dot: str) -> list[str]:
     """Extract the node and edge statements from a DOT file written by `build_graph`."""
-    return [r for r in dot.splitlines() if r.startswith('  "') and r.endswith("];")]
+    return [line for line in dot.splitlines() if line.startswith('  "') and line.endswith("];")]
 
 
 def merge_graphs(dots: Iterable[str]) -> str:
     """Merge several graphs into one. Shared nodes appear only once."""
-    return build_graph(sorted({s for dot in dots for s in read_statements(dot)})[:MAX_STATEMENTS])
+    statements = set[str]()
+    for dot in dots:
+        statements.update(read_statements(dot))
+    return build_graph(sorted(statements)[:MAX_STATEMENTS])
 
 
 class NotDrawnError(Exception):

@@ -29,29 +29,37 @@ def choose_pairs(claims: Sequence[Meaning], similarities: Sequence[Sequence[floa
     An inference model assumes that both sentences describe the same situation, so it would label many unrelated pairs
     as contradictions.
     """
-    nearest = [max((s for j, s in enumerate(row) if j != i), default=0.0) for i, row in enumerate(similarities)]
-    chosen_pairs = []
+    nearest = [_find_highest_similarity(row, index) for index, row in enumerate(similarities)]
+    scored_pairs = []
     for (i, a), (j, b) in combinations(enumerate(claims), 2):
         similarity = similarities[i][j]
         is_nearest = similarity == nearest[i] or similarities[j][i] == nearest[j]
         is_related = is_nearest and not a.content.isdisjoint(b.content)
-        if similarity >= (MIN_NEAREST_SIMILARITY if is_related else MIN_SIMILARITY) and _can_contradict(a, b):
-            chosen_pairs.append((similarity, a, b))
-    return [(a, b) for _, a, b in sorted(chosen_pairs, key=lambda pair: -pair[0])]
+        threshold = MIN_NEAREST_SIMILARITY if is_related else MIN_SIMILARITY
+        if similarity >= threshold and _can_contradict(a, b):
+            scored_pairs.append((similarity, a, b))
+
+    scored_pairs.sort(key=lambda pair: -pair[0])
+    return [(a, b) for _, a, b in scored_pairs]
+
+
+def _find_highest_similarity(row: Sequence[float], own_index: int) -> float:
+    """Return a claim's similarity to its nearest neighbor."""
+    return max((similarity for index, similarity in enumerate(row) if index != own_index), default=0.0)
 
 
 def _can_contradict(a: Meaning, b: Meaning) -> bool:
     first = a.statement
     second = b.statement
-    is_about_two_people = first.source != second.source and all(_SELF_REPORT.match(s.text) for s in (first, second))
-    return not (
-        is_about_two_people or has_different_names(a, b) or has_different_times(a, b) or _has_two_subjects(a, b)
-    )
+    if first.source != second.source and all(_SELF_REPORT.match(s.text) for s in (first, second)):
+        return False  # two people who talk about themselves
+    return not (has_different_names(a, b) or has_different_times(a, b) or _has_two_subjects(a, b))
 
 
 def _has_two_subjects(a: Meaning, b: Meaning) -> bool:
     """Return whether the statements have different subjects, such as `the iOS app` and `the web app`."""
-    first, second = (_list_subject_terms(m) for m in (a, b))
+    first = _list_subject_terms(a)
+    second = _list_subject_terms(b)
     may_be_synonyms = len(first) == len(second) == 1
     return not (may_be_synonyms or b.content.issuperset(first) or a.content.issuperset(second))
 
@@ -87,13 +95,13 @@ def find_contradictions(
         notes.append(
             f"the model read only the {MAX_EVALUATED_PAIRS} most similar of {len(pairs)} pairs; split the texts"
         )
+
     contradictions = {(c.first, c.second): c for c in text_claims.find_contradictions(statements)}
     label = f"local model: {evaluate.name}"
     for a, b in pairs[:MAX_EVALUATED_PAIRS]:
-        texts = (a.statement.assertion, b.statement.assertion)
-        key = (a.statement.claim, b.statement.claim)
-        if any(evaluate.score_contradiction(*order) < MIN_CONTRADICTION_SCORE for order in (texts, texts[::-1])):
+        if not _is_contradiction(a.statement.assertion, b.statement.assertion, evaluate):
             continue
+        key = (a.statement.claim, b.statement.claim)
         if key in contradictions:
             contradictions[key] = replace(contradictions[key], found_by=f"{contradictions[key].found_by}; {label}")
         else:
@@ -102,11 +110,18 @@ def find_contradictions(
     return list(contradictions.values()), notes
 
 
-def _list_pairs(statements: Sequence[Statement], evaluate: SentenceClassifier) -> list[tuple[Meaning, Meaning]]:
+def _is_contradiction(first: str, second: str, classifier: SentenceClassifier) -> bool:
+    for premise, hypothesis in ((first, second), (second, first)):
+        if classifier.score_contradiction(premise, hypothesis) < MIN_CONTRADICTION_SCORE:
+            return False
+    return True
+
+
+def _list_pairs(statements: Sequence[Statement], classifier: SentenceClassifier) -> list[tuple[Meaning, Meaning]]:
     first_by_text: dict[str, Statement] = {}
     for statement in filter(text_claims.is_claim, statements):
         first_by_text.setdefault(statement.assertion, statement)
     texts = [text for text in first_by_text if len(text.split()) >= MIN_CLAIM_WORDS]
     if len(texts) < 2:
         return []
-    return choose_pairs([read_meaning(first_by_text[text]) for text in texts], evaluate.measure_similarities(texts))
+    return choose_pairs([read_meaning(first_by_text[text]) for text in texts], classifier.measure_similarities(texts))

@@ -32,7 +32,9 @@ def find_contradictions(run: StoredRun) -> list[Contradiction]:
 
 def _read_names(facts: RunFacts, key: str) -> list[str]:
     value = facts.get(key)
-    return [str(n) for n in value] if isinstance(value, Sequence) and not isinstance(value, str) else []
+    if not isinstance(value, Sequence) or isinstance(value, str):
+        return []
+    return [str(name) for name in value]
 
 
 def _check_hypothesis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:

@@ -25,12 +25,14 @@ from console.util.secrets import redact_secrets
 
 from . import checksums, run_claims, text_claims
 from . import decision_record as cognitive_map
-from .checksums import SUMS_FILE
+from .checksums import DIGEST_LENGTH, NAME_OFFSET, SUMS_FILE
 from .claim import Contradiction, Statement, split_statements
 from .decision_record import NONE_STATED, Decision, build_differences, find_decisions, read_run_decision, to_yaml
 
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 MAX_ABSTRACT_LENGTH = 1000  # characters
+MAX_NAME_LENGTH = 80  # must agree with `_NAME_PATTERN`
+MAX_NAME_WORDS = 5
 
 
 def check_session_name(text: str) -> str:
@@ -124,6 +126,7 @@ def write_contradictions(
     in_texts = text_claims.find_contradictions(statements) if from_texts is None else from_texts
     decisions = find_decisions(statements)
     contradictions += [text_claims.settle_contradiction(c, decisions) for c in in_texts]
+
     text = json.dumps({"topic": inputs.topic, "contradictions": [to_builtins(c) for c in contradictions]}, indent=2)
     files.write_file(files.contradictions, text + "\n")
     return contradictions
@@ -143,8 +146,15 @@ def read_decision(files: SessionFiles) -> Decision:
 
 def write_decision(files: SessionFiles, inputs: SynthesisInput, contradictions: Sequence[Contradiction]) -> Decision:
     """Write the decision record. Raises OSError on failure."""
-    decisions, grounds = read_run_decision(inputs.run) if inputs.run is not None else ([], [])
+    decisions: list[str] = []
+    grounds: list[str] = []
+    if inputs.run is not None:
+        decisions, grounds = read_run_decision(inputs.run)
     decisions += find_decisions(inputs.statements)
+
+    open_questions = [f"{s.text} ({s.source})" for s in inputs.statements if s.is_open]
+    open_questions += [f"{c.about}: {c.test}" for c in contradictions if not c.result]
+
     record = Decision(
         session=files.session,
         topic=clean_line(inputs.topic, 300),
@@ -154,10 +164,7 @@ def write_decision(files: SessionFiles, inputs: SynthesisInput, contradictions: 
         decision=[clean_line(s, 1000) for s in decisions] or [NONE_STATED],
         grounds=[clean_line(g, 500) for g in grounds],
         contradictions=build_differences(contradictions),
-        open_questions=[
-            *(clean_line(f"{s.text} ({s.source})", 500) for s in inputs.statements if s.is_open),
-            *(clean_line(f"{c.about}: {c.test}", 500) for c in contradictions if not c.result),
-        ],
+        open_questions=[clean_line(question, 500) for question in open_questions],
         inputs=[clean_line(str(p), 500) for p in inputs.inputs],
     )
     files.write_file(files.decision, to_yaml(record))
@@ -188,7 +195,8 @@ def list_notarized_inputs(files: SessionFiles) -> list[Path]:
         rows = files.sums.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
         return []
-    return [Path(row[66:]) for row in rows if row[66:].startswith("/")]
+    names = [row[NAME_OFFSET:] for row in rows]
+    return [Path(name) for name in names if name.startswith("/")]
 
 
 def notarize_files(files: SessionFiles, extra_paths: Sequence[Path] = ()) -> list[str]:
@@ -206,47 +214,51 @@ def write_summary(
     files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], sums: Sequence[str]
 ) -> Path:
     """Write the Markdown summary. Raises OSError on failure."""
-    open_ones = [f"- [ ] {escape_markdown_cell(q)}" for q in record.open_questions]
-    people = escape_markdown_cell(", ".join(record.participants)) or "not named"
+    participants = escape_markdown_cell(", ".join(record.participants)) or "not named"
     lines = [
         f"# {escape_markdown_cell(record.topic)}",
         "",
-        f"Session `{record.session}`, {record.written_utc}. Participants: {people}.",
+        f"Session `{record.session}`, {record.written_utc}. Participants: {participants}.",
         "",
-        f"## Decision ({record.status})",
-        "",
-        *(f"- {escape_markdown_cell(d)}" for d in record.decision),
-        "",
-        *([f"Rationale: {escape_markdown_cell('; '.join(record.grounds))}.", ""] if record.grounds else []),
-        "## Contradictions",
-        "",
-        *(line for c in contradictions for line in _format_contradiction(c)),
-        *([] if contradictions else ["None found.", ""]),
-        *(["## Open questions", "", *open_ones, ""] if open_ones else []),
-        "## Files and their SHA-256",
-        "",
-        *format_table_head("file", "sum"),
-        *(f"| `{escape_markdown_cell(row[66:])}` | `{row[:64]}` |" for row in sums),
-        "",
-        "Sealed in the originating host's audit log; verify the files with `chaos-console synth verify`.",
     ]
+
+    lines += [f"## Decision ({record.status})", ""]
+    lines += [f"- {escape_markdown_cell(decision)}" for decision in record.decision]
+    lines.append("")
+    if record.grounds:
+        lines += [f"Rationale: {escape_markdown_cell('; '.join(record.grounds))}.", ""]
+
+    lines += ["## Contradictions", ""]
+    for contradiction in contradictions:
+        lines += _format_contradiction(contradiction)
+    if not contradictions:
+        lines += ["None found.", ""]
+
+    if record.open_questions:
+        lines += ["## Open questions", ""]
+        lines += [f"- [ ] {escape_markdown_cell(question)}" for question in record.open_questions]
+        lines.append("")
+
+    lines += ["## Files and their SHA-256", "", *format_table_head("file", "sum")]
+    lines += [f"| `{escape_markdown_cell(row[NAME_OFFSET:])}` | `{row[:DIGEST_LENGTH]}` |" for row in sums]
+    lines += ["", "Sealed in the originating host's audit log; verify the files with `chaos-console synth verify`."]
     return files.write_file(files.summary, "\n".join(lines) + "\n")
 
 
-def _format_contradiction(c: Contradiction) -> list[str]:
+def _format_contradiction(contradiction: Contradiction) -> list[str]:
     sides = [
         f"  - {escape_markdown_cell(s.source)}: {escape_markdown_cell(s.says)} ({escape_markdown_cell(s.evidence)})"
-        for s in (c.first, c.second)
+        for s in (contradiction.first, contradiction.second)
     ]
     lines = [
-        f"- **{escape_markdown_cell(c.about)}** ({c.found_by})",
+        f"- **{escape_markdown_cell(contradiction.about)}** ({contradiction.found_by})",
         *sides,
-        f"  - deciding test: {escape_markdown_cell(c.test)}",
+        f"  - deciding test: {escape_markdown_cell(contradiction.test)}",
     ]
-    if c.result:
-        lines.append(f"  - result: {escape_markdown_cell(c.result)}")
-    if c.proposal:
-        lines.append(f"  - proposed: {escape_markdown_cell(c.proposal)}")
+    if contradiction.result:
+        lines.append(f"  - result: {escape_markdown_cell(contradiction.result)}")
+    if contradiction.proposal:
+        lines.append(f"  - proposed: {escape_markdown_cell(contradiction.proposal)}")
     return [*lines, ""]
 
 
@@ -265,5 +277,5 @@ async def seal_files(
 
 def choose_session_name(topic: str) -> str:
     """Generate a session name from the current UTC date and the first five words of the topic."""
-    words = "".join(c if c.isascii() and c.isalnum() else " " for c in topic.lower()).split()[:5]
-    return "-".join([format_utc_date(time.time()), *words])[:80]
+    words = re.findall(r"[A-Za-z0-9]+", topic.lower())[:MAX_NAME_WORDS]
+    return "-".join([format_utc_date(time.time()), *words])[:MAX_NAME_LENGTH]

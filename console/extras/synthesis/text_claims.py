@@ -9,7 +9,9 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import IntEnum
 from itertools import combinations, pairwise
+from typing import NamedTuple
 
 from console.util.structs import replace
 
@@ -33,6 +35,8 @@ MIN_EXCHANGE_LIKENESS = 0.25
 MIN_SHARED_WORDS = 2  # shared words required for a negation to count as a contradiction
 MIN_DENIED_SHARE = 0.75  # fraction of the shorter statement that must be shared for a negation to count
 MIN_DIFFERENCE = 0.1  # numbers with a smaller relative difference are treated as equal
+MAX_RARE_MENTIONS = 2  # a word is rare if at most this many statements have it in their subject
+MAX_TOPIC_LENGTH = 100  # characters
 _PLAN_PATTERN = re.compile(r"(?i)\b(?:should|must|will|would|could|needs?|needed|missing|planned|important|let's)\b")
 _TIME_PATTERN = re.compile(r"\b(?:before|after|during|yesterday|today|tomorrow|last|next|now)\b")
 _OBJECTION_PATTERN = re.compile(
@@ -45,6 +49,20 @@ _NO_SPEAKERS = ("action", "decision", "decided")  # line labels that mark outcom
 Suspicion = tuple[str, str]  # (heuristic name, suggested way to check which statement is true)
 
 
+class _Support(IntEnum):
+    """How well a claim is supported, judging by its wording."""
+
+    GUESS = -1
+    ASSERTION = 0
+    OBSERVATION = 1
+
+
+class _SuspectedPair(NamedTuple):
+    first: Meaning
+    second: Meaning
+    suspicion: Suspicion
+
+
 def propose_resolution(first_claim: Claim, second_claim: Claim, figures: tuple[str, str] | None) -> str:
     """Suggest how to proceed until the two claims have been tested.
 
@@ -53,8 +71,10 @@ def propose_resolution(first_claim: Claim, second_claim: Claim, figures: tuple[s
     """
     weaker, stronger = sorted((first_claim, second_claim), key=_rate_support)
     if _rate_support(weaker) < _rate_support(stronger):
-        reason = "it cites an observation" if _rate_support(stronger) > 0 else "the other is worded as a guess"
+        is_observed = _rate_support(stronger) is _Support.OBSERVATION
+        reason = "it cites an observation" if is_observed else "the other is worded as a guess"
         return f"go with the statement by {stronger.source} ({stronger.evidence}), because {reason}"
+
     goals = [claim for claim in (first_claim, second_claim) if _GOAL_PATTERN.search(claim.says)]
     if len(goals) == 1:
         goal = f"{goals[0].source} ({goals[0].evidence})"
@@ -66,28 +86,37 @@ def propose_resolution(first_claim: Claim, second_claim: Claim, figures: tuple[s
     return "neither is better supported: plan for the worse case, and ask each side when and where it was true"
 
 
-def _rate_support(claim: Claim) -> int:
-    return -1 if _GUESS_PATTERN.search(claim.says) else int(bool(_OBSERVATION_PATTERN.search(claim.says)))
+def _rate_support(claim: Claim) -> _Support:
+    if _GUESS_PATTERN.search(claim.says):
+        return _Support.GUESS
+    if _OBSERVATION_PATTERN.search(claim.says):
+        return _Support.OBSERVATION
+    return _Support.ASSERTION
 
 
 def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
     """Return potentially contradictory pairs of statements, most similar first."""
-    meanings = [read_meaning(s) for s in statements]
-    claims = [m for m in meanings if is_claim(m.statement)]
-    mentions = Counter(word for m in meanings for word in m.subject)
-    suspected_pairs = [
-        (a, b, suspicion)
-        for a, b in combinations(claims, 2)
-        if not a.content.isdisjoint(b.content) and (suspicion := next(_find_suspicions(a, b, mentions), None))
-    ]
-    answered_statements = {b.statement for _, b, _ in suspected_pairs}
-    suspected_pairs += [
-        (a, b, ("an objection", "ask both for their evidence"))
-        for a, b in pairwise(meanings)
-        if b.statement not in answered_statements and _is_objection(a, b)
-    ]
-    suspected_pairs.sort(key=lambda pair: -_measure_likeness(pair[0].content, pair[1].content))
-    return [build_contradiction(*pair) for pair in suspected_pairs[:MAX_FOUND]]
+    meanings = [read_meaning(statement) for statement in statements]
+    claims = [meaning for meaning in meanings if is_claim(meaning.statement)]
+    mentions = Counter[str]()
+    for meaning in meanings:
+        mentions.update(meaning.subject)
+
+    pairs = []
+    for a, b in combinations(claims, 2):
+        if a.content.isdisjoint(b.content):
+            continue
+        suspicion = next(_find_suspicions(a, b, mentions), None)
+        if suspicion is not None:
+            pairs.append(_SuspectedPair(a, b, suspicion))
+
+    paired_replies = {pair.second.statement for pair in pairs}
+    for previous, reply in pairwise(meanings):
+        if reply.statement not in paired_replies and _is_objection(previous, reply):
+            pairs.append(_SuspectedPair(previous, reply, ("an objection", "ask both for their evidence")))
+
+    pairs.sort(key=lambda pair: -_measure_likeness(pair.first.content, pair.second.content))
+    return [build_contradiction(*pair) for pair in pairs[:MAX_FOUND]]
 
 
 def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str]) -> Contradiction:
@@ -95,7 +124,8 @@ def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str])
     list_content = load_lexicon().list_content
     subject = set(list_content(contradiction.first.says)).intersection(list_content(contradiction.second.says))
     for decision in reversed(decisions):
-        if 2 * len(subject.intersection(list_content(decision))) > len(subject):
+        shared_terms = subject.intersection(list_content(decision))
+        if len(shared_terms) > len(subject) / 2:
             return replace(contradiction, result=f"decided: {decision}", proposal="")
     return contradiction
 
@@ -112,30 +142,41 @@ def has_different_names(a: Meaning, b: Meaning) -> bool:
 
 def has_different_times(a: Meaning, b: Meaning) -> bool:
     """Return whether the statements refer to different times, such as `before` and `after`."""
-    times, other_times = (set(_TIME_PATTERN.findall(m.statement.text.lower())) for m in (a, b))
-    return bool(times and other_times and not times & other_times)
+    times = set(_TIME_PATTERN.findall(a.statement.text.lower()))
+    other_times = set(_TIME_PATTERN.findall(b.statement.text.lower()))
+    if not times or not other_times:
+        return False
+    return times.isdisjoint(other_times)
 
 
 def build_contradiction(a: Meaning, b: Meaning, suspicion: Suspicion) -> Contradiction:
     """Build a `Contradiction` for a pair of statements, including its topic and a proposed resolution."""
-    (rule, test) = suspicion
+    rule, test = suspicion
     claims = (a.statement.claim, b.statement.claim)
     shared_terms = a.content & b.content
     topic = _quote_terms(a, shared_terms) or _quote_terms(b, shared_terms) or _quote_terms(a, a.content)
-    proposal = propose_resolution(*claims, _find_different_figures(a, b) if rule == _FIGURES_RULE else None)
+    figures = _find_different_figures(a, b) if rule == _FIGURES_RULE else None
+    proposal = propose_resolution(*claims, figures)
     return Contradiction(topic, *claims, test, found_by=f"rule of thumb: {rule}", proposal=proposal)
 
 
 def _quote_terms(meaning: Meaning, terms: Words) -> str:
     """Return the given terms as they are written in the statement."""
     written_words = re.findall(r"[a-z][\w'-]+", meaning.statement.assertion.lower())
-    return " ".join(dict.fromkeys(w for w in written_words if terms.intersection(load_lexicon().split_terms(w))))[:100]
+    matching_words = [word for word in written_words if terms.intersection(load_lexicon().split_terms(word))]
+    return " ".join(dict.fromkeys(matching_words))[:MAX_TOPIC_LENGTH]
 
 
 def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Iterator[Suspicion]:
+    """Yield the heuristics that match a pair, in order of precedence. The caller uses only the first.
+
+    Args:
+        mentions: The number of statements that have each word in their subject.
+    """
     if a.statement.text == b.statement.text:
         return
-    if not (a.is_negated or b.is_negated):
+    is_affirmed = not (a.is_negated or b.is_negated)
+    if is_affirmed:
         yield from _compare_answers(a, b)
     if has_different_names(a, b):
         return
@@ -143,13 +184,15 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
         yield "an amount proposed and rejected", "find out which amount is needed"
     if _denies_subject(a, b) or _denies_subject(b, a):
         yield "present and absent", "check whether it exists"
-    for group in load_lexicon().choices:
-        one = a.content & group
-        other_terms = b.content & group
-        if one and other_terms and not one & other_terms:
-            if _is_same_subject(a.subject - one, b.subject - other_terms) and not (a.is_negated or b.is_negated):
-                yield "different times", f"look it up: {_quote_terms(a, one)} or {_quote_terms(b, other_terms)}"
+
+    for group in load_lexicon().choices:  # mutually exclusive words, such as weekdays
+        choice = a.content & group
+        other_choice = b.content & group
+        if choice and other_choice and choice.isdisjoint(other_choice):
+            if is_affirmed and _is_same_subject(a.subject - choice, b.subject - other_choice):
+                yield "different times", f"look it up: {_quote_terms(a, choice)} or {_quote_terms(b, other_choice)}"
             return
+
     is_exchange = _is_exchange(a, b, mentions)
     if is_exchange or _is_same_subject(a.subject, b.subject):
         yield from _compare_claims(a, b, is_exchange=is_exchange)
@@ -157,12 +200,14 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
 
 def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
     """Return whether two speakers appear to discuss the same topic, based on shared measurements or rare words."""
+    if a.statement.source == b.statement.source:
+        return False
+
     shared_terms = a.subject & b.subject
     has_same_measure = a.figures and b.figures and len(a.content & b.content) >= MIN_SHARED_WORDS
-    if a.statement.source == b.statement.source or not (
-        has_same_measure or any(mentions[w] <= 2 for w in shared_terms)
-    ):
+    if not has_same_measure and not any(mentions[word] <= MAX_RARE_MENTIONS for word in shared_terms):
         return False
+
     is_covered = 2 * len(shared_terms) >= min(len(a.subject), len(b.subject))
     return is_covered and _measure_likeness(a.subject, b.subject) >= MIN_EXCHANGE_LIKENESS
 
@@ -170,14 +215,14 @@ def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
 def _compare_answers(a: Meaning, b: Meaning) -> Iterator[Suspicion]:
     """Detect conflicting causes or owners, and reversed comparisons."""
     if a.role and b.role:
-        (role, about, answer) = a.role
-        (other_role, other_about, other_answer) = b.role
-        is_same_question = role == other_role and (about <= other_about or other_about <= about)
-        if is_same_question and answer - other_answer and other_answer - answer:
+        role, about, answer = a.role
+        other_role, other_about, other_answer = b.role
+        if role == other_role and _is_either_subset(about, other_about) and not _is_either_subset(answer, other_answer):
             yield (
                 f"another {role}",
                 f"find out the {role}: {_quote_terms(a, answer)} or {_quote_terms(b, other_answer)}",
             )
+
     both_compare = a.comparison and b.comparison and a.comparison != b.comparison
     if both_compare and all(map(_is_same_subject, a.comparison, reversed(b.comparison))):
         yield "a reversed comparison", "compare the two under the same conditions"
@@ -188,45 +233,76 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
 
     A plan does not count as contradicting the current state.
     """
-    texts = a.statement.text.lower(), b.statement.text.lower()
-    is_same_mood = len({bool(_PLAN_PATTERN.search(text)) for text in texts}) == 1
+    is_same_mood = _is_plan(a) == _is_plan(b)
     is_other_time = has_different_times(a, b)
-    opposed_count = sum(end != b.ends.get(scale, end) for scale, end in a.ends.items())
     is_affirmed = not (a.is_negated or b.is_negated)
+    has_antonyms = _is_opposed(a.ends, b.ends)
     figures = _find_different_figures(a, b)
-    is_sequence = is_other_time and (figures or not _is_same_subject(a.subject, b.subject))
+
+    is_sequence = False  # whether the statements describe a change over time
+    if is_other_time:
+        is_sequence = figures is not None or not _is_same_subject(a.subject, b.subject)
+    is_comparable = is_affirmed and is_same_mood and not is_sequence
     # Statements with two pairs of antonyms agree: `more replicas are slower` and `fewer replicas are faster`.
-    if opposed_count and is_affirmed and is_same_mood and not is_sequence and not _has_two_opposites(a, b):
+    if has_antonyms and is_comparable and not _has_two_opposites(a, b):
         yield "opposite words", "find a case that shows which of the two holds"
     if is_other_time:
         return
-    is_list = a.statement.source == b.statement.source and a.subject - b.subject and b.subject - a.subject
-    if figures and is_affirmed and not is_list:
-        is_time = any(kind in EXACT_KINDS and text == figures[0] for _, kind, text in a.figures)
-        rule, test = ("different times", "look it up") if is_time else (_FIGURES_RULE, "measure it")
-        yield rule, f"{test}: {figures[0]} or {figures[1]}"
-    if a.is_negated != b.is_negated and is_same_mood and not (opposed_count or figures):
-        shared_count = len(a.subject & b.subject)
-        if a.ends.keys() & b.ends.keys():
-            shared_count += 1
-        denial, other = (a, b) if a.is_negated else (b, a)
-        # For example, `We lost no data` and `200 orders were lost`.
-        is_counted = bool(other.figures and not denial.ends and re.search(r"(?i)\bno\b", denial.statement.text))
-        is_answer = is_exchange and (shared_count >= MIN_SHARED_WORDS or is_counted)
-        if is_answer or shared_count >= max(MIN_SHARED_WORDS, MIN_DENIED_SHARE * min(len(a.content), len(b.content))):
-            yield "with and without a not", "look for a case that contradicts the negative statement"
+
+    if figures and is_affirmed and not _is_enumeration(a, b):
+        own_figure, other_figure = figures
+        if any(figure.kind in EXACT_KINDS and figure.text == own_figure for figure in a.figures):
+            yield "different times", f"look it up: {own_figure} or {other_figure}"
+        else:
+            yield _FIGURES_RULE, f"measure it: {own_figure} or {other_figure}"
+
+    if has_antonyms or figures:
+        return
+    if a.is_negated != b.is_negated and is_same_mood and _is_denial(a, b, is_exchange=is_exchange):
+        yield "with and without a not", "look for a case that contradicts the negative statement"
+
+
+def _is_plan(meaning: Meaning) -> bool:
+    return _PLAN_PATTERN.search(meaning.statement.text.lower()) is not None
+
+
+def _is_enumeration(a: Meaning, b: Meaning) -> bool:
+    """Return whether one speaker lists figures for two different things."""
+    return a.statement.source == b.statement.source and not _is_either_subset(a.subject, b.subject)
+
+
+def _is_denial(a: Meaning, b: Meaning, *, is_exchange: bool) -> bool:
+    """Return whether the negated statement of a pair shares enough with the other one to deny it."""
+    shared_count = len(a.subject & b.subject)
+    if a.ends.keys() & b.ends.keys():
+        shared_count += 1
+    if not is_exchange:
+        shorter_length = min(len(a.content), len(b.content))
+        return shared_count >= max(MIN_SHARED_WORDS, MIN_DENIED_SHARE * shorter_length)
+    if shared_count >= MIN_SHARED_WORDS:
+        return True
+
+    # A count contradicts a `no`, as in `We lost no data` and `200 orders were lost`.
+    denial, other = (a, b) if a.is_negated else (b, a)
+    return bool(other.figures and not denial.ends and re.search(r"(?i)\bno\b", denial.statement.text))
+
+
+def _is_opposed(ends: Mapping[int, bool], other_ends: Mapping[int, bool]) -> bool:
+    """Return whether the two take opposite sides of any antonym pair."""
+    return any(side != other_ends.get(pair_index, side) for pair_index, side in ends.items())
 
 
 def _has_two_opposites(a: Meaning, b: Meaning) -> bool:
-    ends = load_lexicon().ends
-    return all(
-        sum(
-            any(end != other_meaning.ends.get(s, end) for s, end in ends.get(term, {}).items())
-            for term in meaning.content
-        )
-        > 1
-        for meaning, other_meaning in ((a, b), (b, a))
-    )
+    return _count_opposed_terms(a, b) > 1 and _count_opposed_terms(b, a) > 1
+
+
+def _count_opposed_terms(meaning: Meaning, other_meaning: Meaning) -> int:
+    known_ends = load_lexicon().ends
+    return sum(_is_opposed(known_ends.get(term, {}), other_meaning.ends) for term in meaning.content)
+
+
+def _is_either_subset(words: Words, other_words: Words) -> bool:
+    return words <= other_words or other_words <= words
 
 
 def _is_same_subject(words: Words, other_words: Words) -> bool:
@@ -251,21 +327,20 @@ def _is_objection(claim: Meaning, reply: Meaning) -> bool:
 
 def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
     """Return whether one speaker says that an amount proposed by another speaker is too small or too large."""
-    texts = rejection.statement.text, proposal.statement.text
     if rejection.statement.source == proposal.statement.source or proposal.is_negated:
         return False
-    is_same_amount = any(
-        rejected_figure[:2] == proposed_figure[:2]
-        for rejected_figure in rejection.figures[:1]
-        for proposed_figure in proposal.figures[:1]
-    )
-    is_dispute = _UNFIT_PATTERN.search(texts[0]) and _PROPOSAL_PATTERN.search(texts[1])
-    return (
-        is_same_amount
-        and bool(is_dispute)
-        and not _UNFIT_PATTERN.search(texts[1])
-        and (rejection.subject <= proposal.subject)
-    )
+    if not rejection.figures or not proposal.figures:
+        return False
+
+    rejected = rejection.figures[0]
+    proposed = proposal.figures[0]
+    if rejected.value != proposed.value or rejected.kind != proposed.kind:
+        return False
+
+    proposal_text = proposal.statement.text
+    if not _PROPOSAL_PATTERN.search(proposal_text) or _UNFIT_PATTERN.search(proposal_text):
+        return False
+    return bool(_UNFIT_PATTERN.search(rejection.statement.text)) and rejection.subject <= proposal.subject
 
 
 def _denies_subject(denial: Meaning, other_meaning: Meaning) -> bool:
@@ -277,12 +352,12 @@ def _denies_subject(denial: Meaning, other_meaning: Meaning) -> bool:
 
 def _find_different_figures(a: Meaning, b: Meaning) -> tuple[str, str] | None:
     """Return the first pair of numbers that have the same kind of unit but different values."""
-    other_figures = {kind: (value, text) for value, kind, text in b.figures}
-    for value, kind, text in a.figures:
-        other_figure = other_figures.get(kind)
-        tolerance = 0.0 if kind in EXACT_KINDS else MIN_DIFFERENCE
-        if other_figure is not None and abs(other_figure[0] - value) > tolerance * max(
-            abs(value), abs(other_figure[0])
-        ):
-            return text, other_figure[1]
+    other_by_kind = {figure.kind: figure for figure in b.figures}
+    for figure in a.figures:
+        other = other_by_kind.get(figure.kind)
+        if other is None:
+            continue
+        tolerance = 0.0 if figure.kind in EXACT_KINDS else MIN_DIFFERENCE
+        if abs(other.value - figure.value) > tolerance * max(abs(figure.value), abs(other.value)):
+            return figure.text, other.text
     return None
