@@ -43,15 +43,13 @@ def show_schedule(as_json: bool) -> int:
     if as_json:
         emit_json([to_builtins(job) for job in jobs])
     elif jobs:
-        rows = [
-            (
-                job.name,
-                format_utc_minute(job.due_wall) if job.due_wall > time.time() else "due",
-                format_utc_minute(job.last.at_wall) if job.last else "never",
-                job.last.message if job.last else "-",
-            )
-            for job in jobs
-        ]
+        rows = []
+        for job in jobs:
+            next_run = format_utc_minute(job.due_wall) if job.due_wall > time.time() else "due"
+            if job.last:
+                rows.append((job.name, next_run, format_utc_minute(job.last.at_wall), job.last.message))
+            else:
+                rows.append((job.name, next_run, "never", "-"))
         print_table(rows, ("job", "next (utc)", "last (utc)", "result"))
     else:
         click.echo("not configured: set failure_modes or weekly_report under [schedule] in the config file")
@@ -77,7 +75,8 @@ def list_commands(as_json: bool) -> int:
         argument = command.argument.upper()
         if argument and not command.argument_required:
             argument = f"[{argument}]"
-        rows.append((f"/{command.name}", argument, "operators" if command.for_operators else "everybody", command.help))
+        audience = "operators" if command.for_operators else "everybody"
+        rows.append((f"/{command.name}", argument, audience, command.help))
     print_table(rows, ("command", "text", "for", "what"))
     return ExitCode.OK
 
@@ -130,11 +129,13 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
 
     for route in options.settings.alerts:
         try:
-            await asyncio.to_thread(check_address, await asyncio.to_thread(resolve_address, route))
+            address = await asyncio.to_thread(resolve_address, route)
+            await asyncio.to_thread(check_address, address)
         except RouteError as error:
             raise CommandError(str(error), ExitCode.USAGE) from error
         except DeliveryError as error:
             raise CommandError(f"route {route.name!r}: {error}", ExitCode.USAGE) from error
+
     session = await start_session(options)
     try:
         watch = Watch(session, options.settings, options.home, click.echo)
@@ -142,7 +143,8 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
         try:
             await watch.run(host, port)
         except asyncio.CancelledError:
-            if not options.settings.alerts or not (unsent := watch.router.tracker.list_unsent()):
+            unsent = watch.router.tracker.list_unsent() if options.settings.alerts else []
+            if not unsent:
                 raise
             last = f"{unsent[-1].title}: {unsent[-1].reason}"
             message = f"failed to deliver {pluralize(len(unsent), 'critical alert')}; most recent: {last}"
@@ -150,7 +152,8 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
     except (RouteError, MissingSecretError) as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     except OSError as error:
-        location = f"--port {port} cannot be used" if port is not None and not error.filename else f"{error.filename}"
+        is_port_error = port is not None and not error.filename
+        location = f"--port {port} cannot be used" if is_port_error else f"{error.filename}"
         raise CommandError(f"{location}: {error.strerror}", ExitCode.NOT_RUN) from error
     finally:
         await session.close("the watch has ended")
@@ -173,18 +176,14 @@ def alerts() -> None:
 def list_routes(as_json: bool) -> int:
     """List alert routes, omitting their addresses."""
     routes = build_options().settings.alerts
-    rows = [
-        (
-            r.name,
-            r.severity,
-            ",".join(r.sources),
-            ",".join(r.components) or "all",
-            ",".join(r.kinds) or "all",
-            r.quiet,
-            f"{r.unacknowledged:g}min" if r.unacknowledged else "",
-        )
-        for r in routes
-    ]
+    rows = []
+    for route in routes:
+        sources = ",".join(route.sources)
+        components = ",".join(route.components) or "all"
+        kinds = ",".join(route.kinds) or "all"
+        escalation_delay = f"{route.unacknowledged:g}min" if route.unacknowledged else ""
+        rows.append((route.name, route.severity, sources, components, kinds, route.quiet, escalation_delay))
+
     names = ("route", "severity", "sources", "components", "kinds", "quiet", "unacknowledged")
     if as_json:
         emit_json([dict(zip(names, row, strict=True)) for row in rows])

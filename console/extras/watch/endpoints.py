@@ -97,10 +97,10 @@ async def serve_status(
         return web.Response(text="ok\n")
 
     async def answer_ready(_: web.Request) -> web.Response:
-        is_starting = figures.read_view().starting
-        return web.Response(
-            status=503 if is_starting else 200, text=f"waiting for {is_starting}\n" if is_starting else "ready\n"
-        )
+        waiting_for = figures.read_view().starting
+        if waiting_for:
+            return web.Response(status=503, text=f"waiting for {waiting_for}\n")
+        return web.Response(status=200, text="ready\n")
 
     app = web.Application(client_max_size=1024)
     app.add_routes(

@@ -34,7 +34,9 @@ class EventCounter:
 
     def __init__(self) -> None:
         self.injections: Counter[str] = Counter()
-        self.incidents = self.reverts = self.diagnoses = 0
+        self.incidents = 0
+        self.reverts = 0
+        self.diagnoses = 0
         self.tokens: Counter[str] = Counter()  # keyed by direction ("in" or "out")
         self.cost_usd = 0.0  # total cost, counting only models with known pricing
 
@@ -110,13 +112,18 @@ class MetricsCollector(Struct, frozen=True, eq=False):  # the registry hashes co
 def _collect_cluster(view: View) -> Iterator[Metric]:
     yield _build_gauge("level", "0 green, 1 yellow, 2 orange, 3 red, -1 no data", _LEVELS[view.level])
     yield _build_gauge("injections", "active faults in this lab", len(view.active))
-    health_values = [(h.name, float(h.well)) for role in SERVER_ROLES for h in evaluate_components(view.cluster, role)]
+
+    health_values = []
+    for role in SERVER_ROLES:
+        health_values += [(health.name, float(health.well)) for health in evaluate_components(view.cluster, role)]
     yield _build_gauges("component_well", "1 if all sources report the component as healthy", "name", health_values)
+
     open_severities = [
         view.verdicts[i.id].severity for i in view.incidents if i.ended is None and i.id in view.verdicts
     ]
     counts = [(severity, float(open_severities.count(severity))) for severity in reversed(SEVERITIES)]
     yield _build_gauges("incidents", "open incidents", "severity", counts)
+
     if view.cluster.workload.intervals:
         ops = view.cluster.workload.intervals[-1].ops
         yield _build_gauge("client_ops", "client ops/s in the last interval", ops)
@@ -127,29 +134,34 @@ def _collect_observation(view: View) -> Iterator[Metric]:
     cluster = view.cluster
     sources = [(name, float(source.ok)) for name, source in cluster.sources.items()]
     yield _build_gauges("source_up", "1 if the source is up", "name", sources)
+
     polls = [(name, cluster.get_port_probe(name).rtt_ms) for name in cluster.probes]
     poll_seconds = [(name, ms / 1000) for name, ms in polls if ms is not None]
     yield _build_gauges("poll_seconds", "response time of the component's last probe", "name", poll_seconds)
+
     record = view.latest_record
-    lanes = [(lane, t - record.began) for lane, t in record.lanes if t is not None] if record is not None else []
-    text = "time to detect the latest fault, by source"
-    yield _build_gauges("detection_seconds", text, "lane", [(lane, s) for lane, s in lanes if s >= 0])
+    detection_times = []
+    if record is not None:
+        for source_name, detected_at in record.lanes:
+            if detected_at is not None and detected_at >= record.began:
+                detection_times.append((source_name, detected_at - record.began))
+    yield _build_gauges("detection_seconds", "time to detect the latest fault, by source", "lane", detection_times)
 
 
-def _build_gauge(name: str, text: str, value: float) -> Metric:
-    return GaugeMetricFamily(f"chaos_console_{name}", text, value=value)
+def _build_gauge(name: str, help_text: str, value: float) -> Metric:
+    return GaugeMetricFamily(f"chaos_console_{name}", help_text, value=value)
 
 
-def _build_gauges(name: str, text: str, label: str, rows: LabelledValues) -> Metric:
-    return _add_values(GaugeMetricFamily(f"chaos_console_{name}", text, labels=[label]), rows)
+def _build_gauges(name: str, help_text: str, label: str, rows: LabelledValues) -> Metric:
+    return _add_values(GaugeMetricFamily(f"chaos_console_{name}", help_text, labels=[label]), rows)
 
 
-def _build_counter(name: str, text: str, value: float) -> Metric:
-    return CounterMetricFamily(f"chaos_console_{name}", text, value=value)
+def _build_counter(name: str, help_text: str, value: float) -> Metric:
+    return CounterMetricFamily(f"chaos_console_{name}", help_text, value=value)
 
 
-def _build_counters(name: str, text: str, label: str, rows: LabelledValues) -> Metric:
-    return _add_values(CounterMetricFamily(f"chaos_console_{name}", text, labels=[label]), rows)
+def _build_counters(name: str, help_text: str, label: str, rows: LabelledValues) -> Metric:
+    return _add_values(CounterMetricFamily(f"chaos_console_{name}", help_text, labels=[label]), rows)
 
 
 def _add_values(family: GaugeMetricFamily | CounterMetricFamily, rows: LabelledValues) -> Metric:

@@ -154,14 +154,12 @@ class IncidentAlerts:
         began_later = since is not None and incident.began > since + PRESENT_AT_START_S
         if began_later or not incident.sure or incident.ended is not None:
             return ""
-        key = next(
-            (k for k, earlier_alert in self._earlier_alerts.items() if earlier_alert.component == incident.component),
-            "",
-        )
-        if key:
-            del self._earlier_alerts[key]
-            self._keys[incident.id] = key
-        return key
+        for key, earlier_alert in self._earlier_alerts.items():
+            if earlier_alert.component == incident.component:
+                del self._earlier_alerts[key]
+                self._keys[incident.id] = key
+                return key
+        return ""
 
     def _end_earlier_alerts(self, now: float, wall: float, seeing: bool) -> list[Alert]:
         if not seeing:

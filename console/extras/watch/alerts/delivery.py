@@ -42,17 +42,29 @@ def describe_refusal(log_lines: Sequence[tuple[str, str]]) -> str:
     Args:
         log_lines: The (level, text) pairs that Apprise logged.
     """
-    summary = next((text for level, text in reversed(log_lines) if level in ("WARNING", "ERROR")), "no reason given")
-    details = [detail for level, text in log_lines if level == "DEBUG" and (detail := _read_detail(text))]
-    return clean_line(": ".join([summary.rstrip(". "), *details[-1:]]), 250)
+    summary = "no reason given"
+    detail = ""
+    for level, text in log_lines:  # the last of each wins
+        if level in ("WARNING", "ERROR"):
+            summary = text
+        elif level == "DEBUG":
+            detail = _read_detail(text) or detail
+
+    summary = summary.rstrip(". ")
+    return clean_line(f"{summary}: {detail}" if detail else summary, 250)
 
 
 def _read_detail(text: str) -> str:
-    if answer := _ANSWER_LINE.fullmatch(text):
-        message = " ".join(_decode_response(answer[1]).split())
-        return "" if message.startswith("<") else message[:MAX_ANSWER_LENGTH]
-    error = _CONNECTION_ERROR.search(text) if "Exception" in text else None
-    return next(filter(None, error.groups()), "").strip().lower() if error else ""
+    """Return the response body or connection error in a debug line, or an empty string. HTML is left out."""
+    if response := _ANSWER_LINE.fullmatch(text):
+        body = " ".join(_decode_response(response[1]).split())
+        return "" if body.startswith("<") else body[:MAX_ANSWER_LENGTH]
+
+    if "Exception" in text and (error := _CONNECTION_ERROR.search(text)):
+        for reason in error.groups():  # each alternative has its own group
+            if reason:
+                return reason.strip().lower()
+    return ""
 
 
 def _decode_response(text: str) -> str:
@@ -80,11 +92,12 @@ class DeliveryError(Exception):
 
 def check_address(address: str) -> None:
     """Validate an address without sending anything. This call blocks. Raises DeliveryError if it is invalid."""
-    kind, _, rest = address.partition(":")
-    if kind == "pagerduty" and not rest.startswith("//"):
-        if not rest.partition("@")[0]:
+    scheme, _, rest = address.partition(":")
+    if scheme == "pagerduty" and not rest.startswith("//"):
+        key, _, _ = rest.partition("@")
+        if not key:
             raise DeliveryError("pagerduty: requires a service integration key", final=True)
-    elif kind == "file":
+    elif scheme == "file":
         path = Path(rest).expanduser()
         if not rest or path.is_dir() or not path.parent.is_dir():
             raise DeliveryError(f"file:{rest} must be a file in an existing directory", final=True)
@@ -94,10 +107,10 @@ def check_address(address: str) -> None:
 
 def deliver_alert(address: str, alert: Alert) -> None:
     """Send an alert to an address. Raises DeliveryError on failure."""
-    kind, _, rest = address.partition(":")
-    if kind == "pagerduty" and not rest.startswith("//"):
+    scheme, _, rest = address.partition(":")
+    if scheme == "pagerduty" and not rest.startswith("//"):
         _send_to_pagerduty(rest, alert)
-    elif kind == "file":
+    elif scheme == "file":
         _append_line(Path(rest).expanduser(), to_builtins(alert))
     else:
         _send_by_apprise(address, alert)
@@ -134,12 +147,10 @@ def _append_line(path: Path, line: Mapping[str, Any]) -> None:
 def _send_by_apprise(address: str, alert: Alert) -> None:
     import apprise
 
-    good = apprise.NotifyType.SUCCESS
-    bad = apprise.NotifyType.FAILURE
     if alert.phase is Phase.OVER:
-        kind = good
+        kind = apprise.NotifyType.SUCCESS
     elif alert.severity == "critical":
-        kind = bad
+        kind = apprise.NotifyType.FAILURE
     else:
         kind = apprise.NotifyType.WARNING
     _send_notification(address, alert.title, alert.text, kind, apprise.NotifyFormat.TEXT)
@@ -158,56 +169,54 @@ def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = 
     """Send a Markdown report, attaching files if the service supports them. Raises DeliveryError on failure."""
     import apprise
 
-    kind, _, rest = address.partition(":")
-    if kind == "pagerduty" and not rest.startswith("//"):
+    scheme, _, rest = address.partition(":")
+    if scheme == "pagerduty" and not rest.startswith("//"):
         raise DeliveryError("PagerDuty accepts incidents, not reports", final=True)
-    if kind == "file":
+    if scheme == "file":
         _append_line(Path(rest).expanduser(), {"title": title, "text": text, "at": time.time()})
     else:
-        shown_text = text if kind in ("mailto", "mailtos") else align_tables(text)
+        shown_text = text if scheme in ("mailto", "mailtos") else align_tables(text)
         _send_notification(
             address,
             title,
             text=shown_text,
             kind=apprise.NotifyType.INFO,
-            form=apprise.NotifyFormat.MARKDOWN,
+            body_format=apprise.NotifyFormat.MARKDOWN,
             files=files,
         )
 
 
 def _send_notification(
-    address: str, title: str, text: str, kind: Any, form: Any = None, files: Sequence[Path] = ()
+    address: str, title: str, text: str, kind: Any, body_format: Any = None, files: Sequence[Path] = ()
 ) -> None:
     attachments = [str(f) for f in files] or None
     # Only 307 and 308 redirects preserve the request body. Following any other redirect, such as to a login page, would
     # drop the message but appear to succeed.
-    for follows in (False, True):
-        notifier = _build_notifier(address, follows=follows)
+    for follow_redirects in (False, True):
+        notifier = _build_notifier(address, follow_redirects=follow_redirects)
         logged_messages: list[tuple[str, str]] = []
         # Apprise may sleep to respect a rate limit. The timeout limits how long this delays the next alert.
-        if notifier.notify(
+        is_delivered = notifier.notify(
             text,
             title,
             kind,
-            body_format=form,
+            body_format=body_format,
             attach=attachments,
             timeout=3 * DEADLINE_S,
             log_level=logging.DEBUG,
             log_callback=partial(_keep_line, logged_messages),
-        ):
+        )
+        if is_delivered:
             return
+
         reason = describe_refusal(logged_messages)
         if not any(f"error={status}" in reason for status in (307, 308)):
             break
     raise DeliveryError(f"the service did not accept the message: {reason}")
 
 
-def _build_notifier(address: str, *, follows: bool = False) -> Any:
-    """Create an Apprise notifier for an address. Raises DeliveryError if the address is invalid.
-
-    Args:
-        follows: Whether to follow HTTP redirects.
-    """
+def _build_notifier(address: str, *, follow_redirects: bool = False) -> Any:
+    """Create an Apprise notifier for an address. Raises DeliveryError if the address is invalid."""
     import apprise
 
     log = logging.getLogger("apprise")  # these records contain secret URLs, so keep them out of other logs
@@ -215,7 +224,8 @@ def _build_notifier(address: str, *, follows: bool = False) -> Any:
     log.setLevel(logging.DEBUG)  # failure details are only logged at debug level
     if not log.handlers:
         log.addHandler(logging.NullHandler())
-    notifier = apprise.Apprise(asset=apprise.AppriseAsset(http_redirects=follows))
+
+    notifier = apprise.Apprise(asset=apprise.AppriseAsset(http_redirects=follow_redirects))
     if not notifier.add(address):  # Apprise also accepts the native webhook URLs of Slack, Discord, and others
         scheme = address.partition("://")[0].lower()
         if scheme in ("http", "https"):
@@ -223,6 +233,7 @@ def _build_notifier(address: str, *, follows: bool = False) -> Any:
                 f"a webhook URL must start with {scheme.replace('http', 'json')}://, not {scheme}://", final=True
             )
         raise DeliveryError("unsupported or incomplete apprise URL", final=True)
+
     if "overflow=" not in address:
         for service in notifier:  # split text that exceeds the service's limit into several messages
             service.overflow_mode = apprise.OverflowMode.SPLIT

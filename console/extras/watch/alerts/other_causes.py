@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
+from typing import NamedTuple
 
 from console.model.cluster import Cluster
 from console.model.health.cluster_level import LOST_MAJORITY, UNKNOWN_STATE, find_reasons, list_open
@@ -81,6 +82,7 @@ class Escalation:
             if ticket.is_open and ticket.state in _WAITING_STATES:
                 for route in self._routes:
                     await self._escalate_ticket(ticket, route)
+
         ongoing_keys = {_build_key(t) for t in waiting_tickets if t.is_open}
         for key, _ in self._register:
             if key.startswith(_KEY_PREFIX) and key not in ongoing_keys:
@@ -88,9 +90,11 @@ class Escalation:
 
     async def _escalate_ticket(self, ticket: Ticket, route: AlertRoute) -> None:
         last_alert = self._register.get(_build_key(ticket))
+        is_escalated = last_alert is not None and route.name in last_alert.routes
         is_early = self._wall() - ticket.began_wall < route.unacknowledged * 60
-        if is_early or (last_alert is not None and route.name in last_alert.routes):
+        if is_early or is_escalated:
             return
+
         minutes = f"{route.unacknowledged:g}min"
         advice = f"Action: {ticket.action}" if ticket.action else ""
         title = f"{ticket.id} not acknowledged for {minutes}: {_get_fault(ticket)} of {ticket.component}"
@@ -102,7 +106,8 @@ class Escalation:
             await tickets.record_escalation(self._db, self._actor, ticket.id, route.name, route.unacknowledged)
 
     async def _end_alert(self, key: str) -> None:
-        ticket = await tickets.find_ticket(self._db, key.removeprefix(_KEY_PREFIX).partition("/")[0])
+        ticket_id, _, _ = key.removeprefix(_KEY_PREFIX).partition("/")
+        ticket = await tickets.find_ticket(self._db, ticket_id)
         if ticket is None:
             self._register.end_incident(key)
             return
@@ -122,13 +127,12 @@ def _get_fault(ticket: Ticket) -> str:
 
 
 def _build_alert(ticket: Ticket, phase: Phase, title: str, text: str, at: float, key: str = "") -> Alert:
-    component = ticket.component
     return Alert(
         key=key or _build_key(ticket),
         phase=phase,
         severity=ticket.severity,
         fault=_get_fault(ticket),
-        component=component,
+        component=ticket.component,
         title=clean_line(title, 200),
         text=text,
         at=at,
@@ -150,11 +154,13 @@ class AuditAlerts:
 
     async def list_due_alerts(self) -> list[Alert]:
         """Return alerts for the entries added since the last call. Raises StorageError on failure."""
-        if self._last_seq is None:
+        if self._last_seq is None:  # the first call skips the existing entries
             self._last_seq = max((row.seq for row in await audit.read_rows(self._db, 1)), default=0)
         rows = await audit.read_rows_after(self._db, self._last_seq, MAX_ROWS)
-        self._last_seq = rows[-1].seq if rows else self._last_seq
-        return [alert for row in rows if (alert := self._build_alert(row)) is not None]
+        if rows:
+            self._last_seq = rows[-1].seq
+        alerts = [self._build_alert(row) for row in rows]
+        return [alert for alert in alerts if alert is not None]
 
     def _build_alert(self, row: AuditRow) -> Alert | None:
         data = parse_data(row)
@@ -176,6 +182,7 @@ class AuditAlerts:
             title = f"the scheduled job {clean_line(data.get('job'), 40)} failed"
         else:
             return None
+
         key = f"{self._project}/audit/{row.seq}"
         title = f"{self._project}: {title}"
         return Alert(
@@ -191,6 +198,12 @@ class AuditAlerts:
         )
 
 
+class _OpenProblem(NamedTuple):
+    problem: HealthProblem
+    first_seen: float  # session seconds
+    last_seen: float
+
+
 class ProblemAlerts:
     """Generates alerts for persistent cluster health problems, reporting each problem once.
 
@@ -202,9 +215,7 @@ class ProblemAlerts:
         self._cluster = cluster
         self._register = register
         self._key_prefix = f"{cluster}/trouble/"
-        self._open_problems: dict[
-            str, tuple[HealthProblem, float, float]
-        ] = {}  # key -> (problem, first seen, last seen)
+        self._open_problems: dict[str, _OpenProblem] = {}  # by alert key
         self._reported_keys = {key for key, _ in register if key.startswith(self._key_prefix)}
 
     def list_due_alerts(
@@ -226,30 +237,47 @@ class ProblemAlerts:
         """
         if not seeing:
             return []
-        # Components with an open incident are already covered by incident alerts.
-        explained_components = {name for i in list_open(incidents) for name in ("", *i.components)}
-        for problem in find_reasons(cluster, incidents):
-            if problem.kind != UNKNOWN_STATE:
-                key = f"{self._key_prefix}{problem.kind}/{problem.component}"
-                self._open_problems[key] = problem, self._open_problems.get(key, (problem, now, now))[1], now
+
+        # Components with an open incident are already covered by incident alerts, and so is the whole cluster ("").
+        explained_components = set[str]()
+        for incident in list_open(incidents):
+            explained_components.update(("", *incident.components))
+        self._track_problems(find_reasons(cluster, incidents), now)
+
         due_alerts = []
-        for key, (problem, first_seen, last_seen) in list(self._open_problems.items()):
-            if now - last_seen >= PROBLEM_ENDED_S:
-                del self._open_problems[key]
-            elif (
-                key not in self._reported_keys
-                and last_seen - first_seen >= MIN_PROBLEM_S
-                and problem.component not in explained_components
-            ):
+        for key, (problem, first_seen, last_seen) in self._open_problems.items():
+            is_persistent = last_seen - first_seen >= MIN_PROBLEM_S
+            if is_persistent and key not in self._reported_keys and problem.component not in explained_components:
                 self._reported_keys.add(key)
                 due_alerts.append(self._build_alert(key, Phase.BEGAN, problem, wall, injected_faults))
-        ended_keys = [key for key in self._reported_keys if key not in self._open_problems and now >= PROBLEM_ENDED_S]
+
+        if now >= PROBLEM_ENDED_S:  # a problem from a previous watch needs time to be seen again
+            due_alerts += self._end_alerts(wall)
+        return due_alerts
+
+    def _track_problems(self, problems: Iterable[HealthProblem], now: float) -> None:
+        """Record the current problems, and forget those that have not been seen for `PROBLEM_ENDED_S`."""
+        for problem in problems:
+            if problem.kind == UNKNOWN_STATE:
+                continue
+            key = f"{self._key_prefix}{problem.kind}/{problem.component}"
+            first_seen = self._open_problems[key].first_seen if key in self._open_problems else now
+            self._open_problems[key] = _OpenProblem(problem, first_seen, now)
+
+        for key, open_problem in list(self._open_problems.items()):
+            if now - open_problem.last_seen >= PROBLEM_ENDED_S:
+                del self._open_problems[key]
+
+    def _end_alerts(self, wall: float) -> list[Alert]:
+        """Close the alerts for reported problems that are no longer open."""
+        ended_keys = [key for key in self._reported_keys if key not in self._open_problems]
+        alerts = []
         for key in ended_keys:
             self._reported_keys.remove(key)
             kind, _, component = key.removeprefix(self._key_prefix).partition("/")
-            problem = HealthProblem(kind, component, " of ".join(filter(None, (kind, component))))
-            due_alerts.append(self._build_alert(key, Phase.OVER, problem, wall, ()))
-        return due_alerts
+            text = " of ".join(part for part in (kind, component) if part)
+            alerts.append(self._build_alert(key, Phase.OVER, HealthProblem(kind, component, text), wall, ()))
+        return alerts
 
     def _build_alert(
         self, key: str, phase: Phase, problem: HealthProblem, wall: float, injected_faults: Sequence[str]

@@ -24,6 +24,13 @@ MAX_ENTRIES = 8
 CHECK_PERIOD_S = 0.2
 MAX_MODEL_WAIT_S = 90.0  # below the 120 s command timeout, which a local model can exceed
 DOCUMENTED_KINDS = (FoundIn.FAULT, FoundIn.SCENARIO)
+# Limits for answering a question without an advisor.
+ENOUGH_LINES = 4  # no more words are searched once the answer has this many lines
+MIN_SEARCH_WORD_LENGTH = 4
+MAX_WORD_RESULTS = 2 * MAX_ENTRIES  # a word with more results is too common to be useful
+MAX_SHOWN_PER_WORD = 3
+MAX_DIAGNOSES = 2
+_PROBLEM_WORDS = {"wrong", "broken", "down", "happening", "failing", "why"}
 
 
 def describe_capacity(view: View) -> str:
@@ -42,6 +49,7 @@ def describe_capacity(view: View) -> str:
         if size is not None and free is not None:
             sizes.append(size)
             used_bytes += max(0.0, size - free)
+
     if len(sizes) > 1:
         remaining_size = sum(sizes) - max(sizes)  # the worst case is the loss of the largest store
         share = f"{used_bytes / remaining_size:.0%}" if remaining_size > 0 else "over 100%"
@@ -54,20 +62,26 @@ async def describe_status(context: ChatContext, _: ChatRequest) -> str:
     view = context.session.view()
     if view.starting:
         return f"{view.project}: waiting for {view.starting}"
-    stores, members = (evaluate_components(view.cluster, role) for role in (Role.STORE, Role.PD))
-    health_text = (
-        f"{sum(h.well for h in stores)} of {len(stores)} stores and {sum(h.well for h in members)} of {len(members)}"
-    )
+
+    stores = evaluate_components(view.cluster, Role.STORE)
+    members = evaluate_components(view.cluster, Role.PD)
+    healthy_stores = sum(health.well for health in stores)
+    healthy_members = sum(health.well for health in members)
+    health_text = f"{healthy_stores} of {len(stores)} stores and {healthy_members} of {len(members)} PD members"
     lines = [
         f"{view.project} ({view.mode.value}): {view.level.value}",
-        f"{health_text} PD members are healthy; PD leader {view.cluster.leader or 'unknown'}",
+        f"{health_text} are healthy; PD leader {view.cluster.leader or 'unknown'}",
         *list_reasons(view.cluster, view.incidents)[:MAX_ENTRIES],
         *list_notes(view.cluster)[:MAX_ENTRIES],
     ]
+
     load = view.cluster.workload
     if load.intervals:
-        counted_by, unit = (load.counted_by, "requests/s") if load.by_stores else ("clients", "operations/s")
-        lines.append(f"{counted_by}: {load.intervals[-1].ops:.0f} {unit}")
+        ops = load.intervals[-1].ops
+        if load.by_stores:
+            lines.append(f"{load.counted_by}: {ops:.0f} requests/s")
+        else:
+            lines.append(f"clients: {ops:.0f} operations/s")
     lines += [f"injected: {i.kind} on {i.component}" for i in view.active]
     lines += [_format_incident(view, i) for i in list_open(view.incidents)[:MAX_ENTRIES]]
     return "\n".join(lines)
@@ -100,26 +114,28 @@ async def diagnose_incident(context: ChatContext, request: ChatRequest) -> str:
     if request.text and not chosen_incidents:
         return "Incident not found; `incidents` lists them."
     if not request.operator:
-        diagnoses = [
-            view.verdicts[i.id] for i in chosen_incidents or list_open(view.incidents) if i.id in view.verdicts
-        ]
+        incidents = chosen_incidents or list_open(view.incidents)
+        diagnoses = [view.verdicts[i.id] for i in incidents if i.id in view.verdicts]
         return _format_diagnosis("rules", diagnoses[-1]) if diagnoses else "No open incidents."
+
     earlier_run = view.diagnosis
     message = context.session.diagnose(chosen_incidents[-1].id if chosen_incidents else "")
     if not view.incidents:
         return message
+
     for _ in range(round(MAX_MODEL_WAIT_S / CHECK_PERIOD_S)):
         run = context.session.view().diagnosis
         if run is not None and run is not earlier_run and run.status is not DiagnosisStatus.STREAMING:
             break
         await asyncio.sleep(CHECK_PERIOD_S)
-    if run is None or run is earlier_run:
+
+    if run is None or run is earlier_run:  # no diagnosis was started
         return message
     if run.diagnosis is not None:
         return _format_diagnosis(run.author, run.diagnosis)
-    rules = context.session.view().verdicts.get(run.incident)
+    rule_diagnosis = context.session.view().verdicts.get(run.incident)
     failure = f"{run.author}: {run.error or 'no answer yet'}"
-    return f"{_format_diagnosis('rules', rules)}\n{failure}" if rules else failure
+    return f"{_format_diagnosis('rules', rule_diagnosis)}\n{failure}" if rule_diagnosis else failure
 
 
 async def answer_question(context: ChatContext, request: ChatRequest) -> str:
@@ -130,21 +146,33 @@ async def answer_question(context: ChatContext, request: ChatRequest) -> str:
     view = context.session.view()
     if context.advisor is not None:
         return await context.advisor.answer_question(request.command, request.text, view)
-    words = {w.strip("?!.,:;'\"").lower() for w in request.text.split()}
-    named_incidents = [i for i in view.incidents if words & {c.lower() for c in i.components}]
-    asks_for_problem = bool(words & {"wrong", "broken", "down", "happening", "failing", "why"})
-    subjects = named_incidents or (list_open(view.incidents) if asks_for_problem else [])
-    lines = [_format_diagnosis("rules", view.verdicts[i.id]) for i in subjects[-2:] if i.id in view.verdicts]
+
+    words = {word.strip("?!.,:;'\"").lower() for word in request.text.split()}
+    lines = _list_relevant_diagnoses(view, words)
     for word in sorted(words, key=len, reverse=True):
-        if len(lines) >= 4 or len(word) < 4:
+        if len(lines) >= ENOUGH_LINES or len(word) < MIN_SEARCH_WORD_LENGTH:
             break
         try:
             results = await context.session.lookups.search.find(word)
         except UnavailableError:
             continue
-        if results and len(results) <= 2 * MAX_ENTRIES:
-            lines += [_format_result(f) for f in results if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION)][:3]
+        if len(results) <= MAX_WORD_RESULTS:
+            public_results = [result for result in results if result.where not in (FoundIn.AUDIT, FoundIn.QUESTION)]
+            lines += [_format_result(result) for result in public_results[:MAX_SHOWN_PER_WORD]]
     return "\n".join(dict.fromkeys(lines)) or "No answer was found; try `search` with single words."
+
+
+def _list_relevant_diagnoses(view: View, words: set[str]) -> list[str]:
+    """Format the latest diagnoses for the named components, or for the open incidents if asked what is wrong."""
+    incidents = []
+    for incident in view.incidents:
+        if any(component.lower() in words for component in incident.components):
+            incidents.append(incident)
+    if not incidents and words & _PROBLEM_WORDS:
+        incidents = list(list_open(view.incidents))
+
+    latest_incidents = incidents[-MAX_DIAGNOSES:]
+    return [_format_diagnosis("rules", view.verdicts[i.id]) for i in latest_incidents if i.id in view.verdicts]
 
 
 async def search_texts(context: ChatContext, request: ChatRequest) -> str:
@@ -153,13 +181,16 @@ async def search_texts(context: ChatContext, request: ChatRequest) -> str:
         results = await context.session.lookups.search.find(request.text)
     except UnavailableError as error:
         return str(error)
-    results = tuple(f for f in results if f.where is not FoundIn.QUESTION)  # advisor answers may quote local files
-    results = tuple(f for f in results if request.operator or f.where is not FoundIn.AUDIT)
-    more_lines = [f"and {len(results) - MAX_ENTRIES} more"] if len(results) > MAX_ENTRIES else []
-    return (
-        "\n".join([*(_format_result(f) for f in results[:MAX_ENTRIES]), *more_lines])
-        or "No results match all of these words."
-    )
+
+    hidden_kinds = {FoundIn.QUESTION}  # advisor answers may quote local files
+    if not request.operator:
+        hidden_kinds.add(FoundIn.AUDIT)
+    visible_results = [result for result in results if result.where not in hidden_kinds]
+
+    lines = [_format_result(result) for result in visible_results[:MAX_ENTRIES]]
+    if len(visible_results) > MAX_ENTRIES:
+        lines.append(f"and {len(visible_results) - MAX_ENTRIES} more")
+    return "\n".join(lines) or "No results match all of these words."
 
 
 async def explain_fault(context: ChatContext, request: ChatRequest) -> str:
@@ -170,16 +201,16 @@ async def explain_fault(context: ChatContext, request: ChatRequest) -> str:
         results = await context.session.lookups.search.find(request.text)
     except UnavailableError:
         results = ()
-    texts = [f for f in results if f.where in DOCUMENTED_KINDS]
-    if not texts:
+    documents = [result for result in results if result.where in DOCUMENTED_KINDS]
+    if not documents:
         return "No fault or scenario contains these words."
-    best = next((f for f in texts if f.name == request.text), texts[0])
-    other_names = ", ".join(f.name for f in texts if f is not best)[:300]
-    lines = [
-        best.title,
-        *await context.session.lookups.search.read_result(best),
-        f"See also: {other_names}" if other_names else "",
-    ]
+
+    exact_matches = [document for document in documents if document.name == request.text]
+    best = (exact_matches or documents)[0]
+    other_names = ", ".join(document.name for document in documents if document is not best)[:300]
+    lines = [best.title, *await context.session.lookups.search.read_result(best)]
+    if other_names:
+        lines.append(f"See also: {other_names}")
     return "\n".join(line for line in lines if line)
 
 
@@ -200,26 +231,26 @@ async def get_invitation(context: ChatContext, _: ChatRequest) -> str:
 
 def _format_incident(view: View, incident: Incident) -> str:
     diagnosis = view.verdicts.get(incident.id)
-    summary = (
-        f"{diagnosis.fault} ({diagnosis.confidence:.0%}), {diagnosis.severity}"
-        if diagnosis is not None
-        else "not diagnosed yet"
-    )
+    if diagnosis is None:
+        summary = "not diagnosed yet"
+    else:
+        summary = f"{diagnosis.fault} ({diagnosis.confidence:.0%}), {diagnosis.severity}"
     return f"{incident.id} {incident.component}: {summary}, for {max(0.0, view.now - incident.began):.0f}s"
 
 
-def _format_ticket(t: Ticket) -> str:
-    return (
-        f"{t.id} {t.component}: {t.diagnosis_summary or t.symptom}, {t.severity}, "
-        f"{t.state.label}, {'active' if t.is_open else 'ended'}"
-    )
+def _format_ticket(ticket: Ticket) -> str:
+    summary = ticket.diagnosis_summary or ticket.symptom
+    status = "active" if ticket.is_open else "ended"
+    return f"{ticket.id} {ticket.component}: {summary}, {ticket.severity}, {ticket.state.label}, {status}"
 
 
 def _format_diagnosis(author: str, diagnosis: Diagnosis) -> str:
     headline = f"{diagnosis.fault} of {diagnosis.component}, {diagnosis.confidence:.0%} ({author})"
-    advice = () if diagnosis.is_over else (f"Action: {diagnosis.action}",)
-    return "\n".join((headline, diagnosis.narrative, *advice))
+    lines = [headline, diagnosis.narrative]
+    if not diagnosis.is_over:
+        lines.append(f"Action: {diagnosis.action}")
+    return "\n".join(lines)
 
 
-def _format_result(f: SearchResult) -> str:
-    return f"{f.where.label} {f.name}: {f.title}. {f.snippet}".strip()
+def _format_result(result: SearchResult) -> str:
+    return f"{result.where.label} {result.name}: {result.title}. {result.snippet}".strip()

@@ -138,18 +138,20 @@ def format_code_block(text: str, max_length: int) -> str:
 
 def build_registration(commands: Mapping[str, SlashCommand]) -> list[dict[str, Any]]:
     """Build the payload for Discord's command registration API."""
-    return [
-        {
-            "name": c.name,
-            "description": c.help[:100],
-            "options": [
-                {"type": TEXT_OPTION, "name": c.argument, "description": c.argument, "required": c.argument_required}
-            ]
-            if c.argument
-            else [],
-        }
-        for c in commands.values()
-    ]
+    payload = []
+    for command in commands.values():
+        options = []
+        if command.argument:
+            options.append(
+                {
+                    "type": TEXT_OPTION,
+                    "name": command.argument,
+                    "description": command.argument,
+                    "required": command.argument_required,
+                }
+            )
+        payload.append({"name": command.name, "description": command.help[:100], "options": options})
+    return payload
 
 
 def register_commands(settings: Settings, token: str, commands: Mapping[str, SlashCommand]) -> int:

@@ -139,8 +139,10 @@ class SlashCommands:
             return "\n".join(f"{c.name:<12} {c.help}" for c in self.all.values())
         command = self.all.get(request.command)
         if command is None:
-            near = find_nearest(request.command, self.all)
-            return f"Unknown command{f'; did you mean {near}?' if near else ''} ({', '.join(self.all)})"
+            nearest = find_nearest(request.command, self.all)
+            hint = f"; did you mean {nearest}?" if nearest else ""
+            return f"Unknown command{hint} ({', '.join(self.all)})"
+
         self.usage_counts[command.name] += 1
         if self._is_too_frequent(request.who):
             return f"Rate limit of {MAX_PER_MINUTE} commands per minute exceeded; try again shortly."
