@@ -35,6 +35,7 @@ MAX_SQL_ROUNDS = 600
 MAX_METRICS_AGE_S = 3.0  # a failed server keeps its last rates
 SAME_REQUEST_S = 0.1  # distinct probes are sent more than this far apart
 MAX_SPENT_US = 2**63
+MIN_REPORT_S = 0.001
 
 
 def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
@@ -43,7 +44,7 @@ def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
         report = msgspec.convert(obs.data, ApplicationReport)
     except msgspec.ValidationError:
         return cluster
-    if not _is_possible(report):
+    if not _is_valid_report(report):
         return cluster
     application = _add_report(cluster.application, report, obs.t)
     if application.last_pass is None or report.paused:
@@ -73,10 +74,19 @@ def fold_sql_round(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     if cluster.application is None or not 0 <= sql_round.seconds < math.inf:
         return cluster
-    metrics = (server.metrics for server in cluster.sql_servers.values() if server.metrics is not None)
-    has_lock_waits = any(each.rates.get("sql_lock_waits") for each in metrics if obs.t - each.at <= MAX_METRICS_AGE_S)
+    has_lock_waits = _has_lock_waits(cluster, obs.t)
     rounds = (*cluster.application.sql_rounds, replace(sql_round, t=obs.t, has_lock_waits=has_lock_waits))
     return replace(cluster, application=replace(cluster.application, sql_rounds=rounds[-MAX_SQL_ROUNDS:]))
+
+
+def _has_lock_waits(cluster: Cluster, t: float) -> bool:
+    for server in cluster.sql_servers.values():
+        metrics = server.metrics
+        if metrics is None or t - metrics.at > MAX_METRICS_AGE_S:
+            continue
+        if metrics.rates.get("sql_lock_waits"):
+            return True
+    return False
 
 
 def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
@@ -89,10 +99,10 @@ def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
     return replace(after, workload=replace(before.workload, complaints=after.workload.complaints))
 
 
-def _is_possible(report: ApplicationReport) -> bool:
+def _is_valid_report(report: ApplicationReport) -> bool:
     ages = (*report.passed, *report.failed, report.waited_s, report.hung_s)
     return (
-        0.001 <= report.seconds < math.inf
+        MIN_REPORT_S <= report.seconds < math.inf
         and 0 < report.within_s < math.inf
         and 0 <= report.spent_us < MAX_SPENT_US
         and len(ages) <= MAX_PROBES_PER_REPORT
@@ -101,24 +111,32 @@ def _is_possible(report: ApplicationReport) -> bool:
 
 
 def _add_report(before: ApplicationState | None, report: ApplicationReport, t: float) -> ApplicationState:
-    before = before or ApplicationState(report.phase, report.within_s, t, t)
+    before = before or ApplicationState(report.phase, report.within_s, t=t, decided_until=t)
+
+    # A stall is a long gap between two consecutive passes.
     new_passes = sorted(t - age for age in report.passed)
     passes = new_passes if before.last_pass is None else [before.last_pass, *new_passes]
     if report.paused and passes and before.t - passes[-1] <= MAX_APP_SILENCE_S:
         passes = [t]  # A pause neither starts nor ends a stall.
     gaps = (Period(began, ended) for began, ended in pairwise(passes))
+    new_stalls = [gap for gap in gaps if gap.seconds > MAX_APP_SILENCE_S]
+
     # Failures before the app first became ready are not an outage.
-    new_failures = [t - age for age in report.failed if before.last_pass is not None]
+    new_failures = []
+    if before.last_pass is not None:
+        new_failures = [t - age for age in report.failed]
+
+    new_panics = [Panic(t, text) for text in report.panics]
     return ApplicationState(
         phase=report.phase,
         within_s=report.within_s,
         t=t,
         decided_until=t - report.waited_s,
         last_pass=max(passes, default=None),
-        stalls=(*before.stalls, *(gap for gap in gaps if gap.seconds > MAX_APP_SILENCE_S))[-MAX_STALLS:],
+        stalls=(*before.stalls, *new_stalls)[-MAX_STALLS:],
         failures=tuple(sorted([*before.failures, *new_failures])[-MAX_PROBES:]),
         error=report.error or before.error,
-        panics=(*before.panics, *(Panic(t, text) for text in report.panics))[-MAX_PANICS:],
+        panics=(*before.panics, *new_panics)[-MAX_PANICS:],
         end=report.end,
         error_kind=report.error_kind if report.error else before.error_kind,
         passes=(*before.passes, *new_passes)[-MAX_PROBES:],
@@ -131,6 +149,7 @@ def _add_report(before: ApplicationState | None, report: ApplicationReport, t: f
 
 
 def _add_hang(hangs: tuple[Period, ...], hang: Period) -> tuple[Period, ...]:
+    """Append a hang, or update the latest one if the same request is still pending."""
     if not hang.seconds:
         return hangs
     if hangs and abs(hangs[-1].began - hang.began) < SAME_REQUEST_S:

@@ -21,6 +21,8 @@ from console.util.structs import replace
 
 MAX_EVENTS = 200
 MAX_NOTES = 20
+SHORT_ID_LENGTH = 12  # characters in the short form of a container ID
+_NS_PER_PERCENT = 1e7  # 1% of a second
 T = TypeVar("T")
 _STATE_AFTER_ACTION = {
     "start": "running",
@@ -92,32 +94,36 @@ def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], service: str, t: float) -> Instance:
-    state = str(row.get("state", "unknown"))
-    networks = row.get("networks")
-    reason = str(row.get("reason") or "")
+    """Merge a row into an instance. Most fields that the row omits keep their previous value."""
     base = old_instance or Instance(name=str(row["name"]), service=service, role=Role.OTHER, since=t)
+    state = str(row.get("state", "unknown"))
+    reason = str(row.get("reason") or "")
+    instance_id = str(row.get("id") or base.id)
+    was_recreated = base.id and instance_id != base.id
+    networks = row.get("networks")
     limits = row.get("limits")
     labels = row.get("labels")
     addresses = row.get("addresses")
-    was_recreated = old_instance is not None and old_instance.id and row.get("id") and str(row["id"]) != old_instance.id
+
     exit_code = row.get("exit_code")
     if not isinstance(exit_code, int):
         exit_code = None if reason else base.exit_code  # a reason replaces the exit code
+
     return replace(
         base,
         name=str(row["name"]),
         role=_read_role(row, service),
         state=state,
         since=base.since if base.state == state else t,
-        id=str(row.get("id") or base.id),
+        id=instance_id,
         image=str(row.get("image") or base.image),
         exit_code=exit_code,
         oom=bool(row.get("oom", base.oom)),
         unhealthy=bool(row.get("unhealthy")),
-        networks=tuple(str(n) for n in networks) if isinstance(networks, list) else base.networks,
+        networks=tuple(map(str, networks)) if isinstance(networks, list) else base.networks,
         limits=_read_limits(limits) if isinstance(limits, Mapping) else base.limits,
         labels=dict(labels) if isinstance(labels, Mapping) else base.labels,
-        addresses=tuple(str(a) for a in addresses) if isinstance(addresses, list) else base.addresses,
+        addresses=tuple(map(str, addresses)) if isinstance(addresses, list) else base.addresses,
         recreated_at=t if was_recreated else base.recreated_at,
         host=str(row.get("host") or base.host),
         zone=str(row.get("zone") or base.zone),
@@ -142,12 +148,14 @@ def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
     attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
     if not isinstance(attributes, Mapping):
         return cluster
+
     action = str(data.get("Action", "")).split(":", 1)[0]
     action = _ACTION_BY_PODMAN_NAME.get(action, action)
     if data.get("Type") == "network" and action in ("connect", "disconnect"):
         return _fold_network_event(cluster, obs.t, action, *read_network_event(data))
     if data.get("Type") != "container" or action not in _KEPT_ACTIONS:
         return cluster
+
     service = _find_component(cluster, attributes)
     event = EngineEvent(
         t=obs.t,
@@ -161,6 +169,7 @@ def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
     cluster = _add_event(cluster, event)
     if instance is None:
         return cluster
+
     container_id = str(data["Actor"].get("ID", ""))
     if instance.id and container_id and container_id != instance.id:
         if action != "start" or instance.state not in ENDED_STATES:
@@ -170,7 +179,7 @@ def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _add_event(cluster: Cluster, event: EngineEvent) -> Cluster:
-    return replace(cluster, events=(*cluster.events[-MAX_EVENTS + 1 :], event))
+    return replace(cluster, events=(*cluster.events, event)[-MAX_EVENTS:])
 
 
 def _apply_event(instance: Instance, event: EngineEvent) -> Instance:
@@ -189,9 +198,8 @@ def _apply_event(instance: Instance, event: EngineEvent) -> Instance:
 
 
 def _find_instance_by_id(cluster: Cluster, container_id: str) -> Instance | None:
-    """Match on the first 12 characters, which are the short form of a container ID."""
     for instance in cluster.instances.values():
-        if instance.id and container_id.startswith(instance.id[:12]):
+        if instance.id and container_id.startswith(instance.id[:SHORT_ID_LENGTH]):
             return instance
     return None
 
@@ -200,7 +208,7 @@ def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: s
     instance = _find_instance_by_id(cluster, container_id)
     if instance is None:
         return cluster
-    networks = tuple(n for n in instance.networks or () if n != network)
+    networks = tuple(name for name in instance.networks or () if name != network)
     if action == "connect":
         networks = (*networks, network)
     cluster = _add_event(cluster, EngineEvent(t, action, instance.name, instance.service))
@@ -218,7 +226,7 @@ def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
     if instance is None:
         return cluster
     noticed_at = read_finite(data.get("noticed")) or obs.t
-    ended_at = _find_end(cluster, instance, min(noticed_at, obs.t))
+    ended_at = _find_exit_time(cluster, instance, min(noticed_at, obs.t))
     if data.get("shutdown") is True:
         instance = replace(instance, shut_down_at=ended_at)
         return replace(cluster, instances={**cluster.instances, instance.service: instance})
@@ -226,17 +234,21 @@ def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
         crash = Crash(instance.service, ended_at, msgspec.convert(data, CrashLog))
     except msgspec.ValidationError:
         return cluster
-    return replace(cluster, crashes=(*cluster.crashes[-MAX_EVENTS + 1 :], crash))
+    return replace(cluster, crashes=(*cluster.crashes, crash)[-MAX_EVENTS:])
 
 
-def _find_end(cluster: Cluster, instance: Instance, noticed_at: float) -> float:
+def _find_exit_time(cluster: Cluster, instance: Instance, noticed_at: float) -> float:
     """Return the time of an instance's latest exit at or before `noticed_at`."""
-    ends = [e.t for e in cluster.events if e.service == instance.service and e.action == "die" and e.t <= noticed_at]
+    exit_times = []
+    for event in cluster.events:
+        if event.service == instance.service and event.action == "die" and event.t <= noticed_at:
+            exit_times.append(event.t)
+
     if instance.state in (*ENDED_STATES, "restarting") and instance.since <= noticed_at:
-        is_reported = bool(ends) and ends[-1] >= (instance.started_at or 0.0)
-        if not is_reported:  # exits before the session have no event
-            ends.append(instance.since)
-    return max(ends, default=noticed_at)
+        has_event = bool(exit_times) and exit_times[-1] >= (instance.started_at or 0.0)
+        if not has_event:  # exits before the session have no event
+            exit_times.append(instance.since)
+    return max(exit_times, default=noticed_at)
 
 
 def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:
@@ -248,7 +260,7 @@ def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:
     instance = cluster.instances.get(service)
     if instance is None or not isinstance(obs.data, Mapping):
         return cluster
-    values = {f: _read_number(obs.data.get(f)) or 0 for f in _STATS_COUNTERS}
+    values = {counter: _read_number(obs.data.get(counter)) or 0 for counter in _STATS_COUNTERS}
     stats = _calculate_rates(instance.stats, InstanceStats(at=obs.t, **values))
     return replace(cluster, instances={**cluster.instances, service: replace(instance, stats=stats)})
 
@@ -269,17 +281,17 @@ _STATS_COUNTERS = (
 )
 
 
-def _calculate_rates(old_stats: InstanceStats | None, now: InstanceStats) -> InstanceStats:
-    if old_stats is None or now.at <= old_stats.at or now.cpu_total_ns < old_stats.cpu_total_ns:
-        return now
-    seconds = now.at - old_stats.at
+def _calculate_rates(old_stats: InstanceStats | None, stats: InstanceStats) -> InstanceStats:
+    if old_stats is None or stats.at <= old_stats.at or stats.cpu_total_ns < old_stats.cpu_total_ns:
+        return stats
+    seconds = stats.at - old_stats.at
     return replace(
-        now,
-        cpu_pct=(now.cpu_total_ns - old_stats.cpu_total_ns) / seconds / 1e7,
-        throttled_pct=max(0, now.throttled_ns - old_stats.throttled_ns) / seconds / 1e7,
-        rx_rate=max(0, now.rx_bytes - old_stats.rx_bytes) / seconds,
-        tx_rate=max(0, now.tx_bytes - old_stats.tx_bytes) / seconds,
-        written_rate=max(0, now.disk_written - old_stats.disk_written) / seconds,
+        stats,
+        cpu_pct=(stats.cpu_total_ns - old_stats.cpu_total_ns) / seconds / _NS_PER_PERCENT,
+        throttled_pct=max(0, stats.throttled_ns - old_stats.throttled_ns) / seconds / _NS_PER_PERCENT,
+        rx_rate=max(0, stats.rx_bytes - old_stats.rx_bytes) / seconds,
+        tx_rate=max(0, stats.tx_bytes - old_stats.tx_bytes) / seconds,
+        written_rate=max(0, stats.disk_written - old_stats.disk_written) / seconds,
     )
 
 

@@ -56,15 +56,20 @@ def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply a `status`, `direct` or `tcp` probe result. A component with no known role is assumed to be a store."""
     response = HttpResponse.parse(obs.data)
     instance = cluster.instances.get(obs.src)
-    is_guess = instance is not None and instance.role.traits.is_port_guessed and obs.src not in cluster.probes
-    if is_guess and response.reach is not Reach.OK:
-        return cluster
+    is_port_unconfirmed = (
+        instance is not None and instance.role.traits.is_port_guessed and obs.src not in cluster.probes
+    )
+    if is_port_unconfirmed and response.reach is not Reach.OK:
+        return cluster  # the guessed port may be wrong, so its failure says nothing about the server
+
     if obs.src not in cluster.stores or obs.src in cluster.members:
         role = find_role(cluster, obs.src)
         if role is Role.PD and obs.kind != "status":
-            return pd.fold_response(cluster, obs, obs.kind)[0]
+            cluster, _ = pd.fold_response(cluster, obs, obs.kind)
+            return cluster
         if role not in PLAIN_ROLES:
             cluster = add_store(cluster, cluster.stores.get(obs.src) or Store(obs.src))
+
     cluster = add_answer(cluster, obs, obs.kind, response)
     if obs.src in cluster.sql_traffic.servers and response.reach is not Reach.OK:
         return servers.add_sql_intervals(cluster, obs.t)  # with all TiDB servers down, no scrapes arrive
@@ -72,12 +77,14 @@ def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:
-    lag = (read_finite(obs.data.get("lag_ms")) if isinstance(obs.data, Mapping) else None) or 0.0
-    observer = replace(cluster.observer, at=obs.t, lag_ms=lag)
-    if lag > SICK_LAG_MS:
+    lag_ms = 0.0
+    if isinstance(obs.data, Mapping):
+        lag_ms = read_finite(obs.data.get("lag_ms")) or 0.0
+    observer = replace(cluster.observer, at=obs.t, lag_ms=lag_ms)
+    if lag_ms > SICK_LAG_MS:
         if obs.t >= observer.sick_until:  # a new stall begins
-            observer = replace(observer, sick_since=obs.t, late_ms=lag)
-        observer = replace(observer, sick_until=obs.t + SICK_FOR_S, late_ms=max(lag, observer.late_ms))
+            observer = replace(observer, sick_since=obs.t, late_ms=lag_ms)
+        observer = replace(observer, sick_until=obs.t + SICK_FOR_S, late_ms=max(lag_ms, observer.late_ms))
     return replace(cluster, observer=observer)
 
 
@@ -85,8 +92,10 @@ def _fold_host(cluster: Cluster, obs: Observation) -> Cluster:
     data = obs.data if isinstance(obs.data, Mapping) else {}
     pressure = read_finite(data.get("pressure"))
     load = read_finite(data.get("load"))
-    until = obs.t + BUSY_MEMORY_S if (pressure or 0.0) >= BUSY_PRESSURE else cluster.observer.busy_until
-    observer = replace(cluster.observer, pressure=pressure, load=load, pressure_at=obs.t, busy_until=until)
+    busy_until = cluster.observer.busy_until
+    if pressure is not None and pressure >= BUSY_PRESSURE:
+        busy_until = obs.t + BUSY_MEMORY_S
+    observer = replace(cluster.observer, pressure=pressure, load=load, pressure_at=obs.t, busy_until=busy_until)
     return replace(cluster, observer=observer)
 
 
@@ -95,15 +104,21 @@ def _fold_source(cluster: Cluster, obs: Observation) -> Cluster:
     data = obs.data if isinstance(obs.data, Mapping) else {}
     ok = data.get("ok") is True
     before = cluster.sources.get(name) or SourceHealth(name, ok, obs.t)
-    period = data.get("period_s")
+    period_s = data.get("period_s")
+    if ok:
+        last_ok: float | None = obs.t
+        error = ""
+    else:
+        last_ok = before.last_ok
+        error = str(data.get("error", ""))
     health = SourceHealth(
         name=name,
         ok=ok,
         since=before.since if before.ok == ok else obs.t,
         at=obs.t,
-        last_ok=obs.t if ok else before.last_ok,
-        error="" if ok else str(data.get("error", "")),
-        period_s=float(period) if isinstance(period, (int, float)) else before.period_s,
+        last_ok=last_ok,
+        error=error,
+        period_s=float(period_s) if isinstance(period_s, (int, float)) else before.period_s,
     )
     platform = PLATFORM_BY_SOURCE.get(name, cluster.platform)
     return replace(cluster, sources={**cluster.sources, name: health}, platform=platform)
@@ -139,11 +154,13 @@ def _continue_check(old_state: CheckState, state: CheckState) -> CheckState:
     """Merge a new check state with the history accumulated from earlier states."""
     recorded = old_state.recorded
     if state.ticks:
-        recorded = (state.ticks[0].began if recorded is None else recorded[0], state.ticks[-1].ended)
+        began = state.ticks[0].began if recorded is None else recorded[0]
+        recorded = (began, state.ticks[-1].ended)
+    is_stale = state.stale_reads and old_state.analysis.verdict is not Verdict.VIOLATED
     return replace(
         state,
         ticks=(*old_state.ticks, *state.ticks)[-MAX_CHECK_TICKS:],
-        was_stale=old_state.was_stale or (state.stale_reads and old_state.analysis.verdict is not Verdict.VIOLATED),
+        was_stale=old_state.was_stale or is_stale,
         recorded=recorded,
     )
 
@@ -152,6 +169,7 @@ def _fold_platform(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, platform=obs.data) if isinstance(obs.data, str) else cluster
 
 
+# Handlers by observation kind. A key that ends in "/" matches every kind with that prefix.
 _FOLDERS_BY_KIND: dict[str, _Folder] = {
     "stores": pd_stores.fold_stores,
     "members": pd.fold_members,
@@ -208,12 +226,15 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
     """
     if obs.src == LAB:
         return cluster
-    family, slash, _ = obs.kind.partition("/")
-    handler = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS).get(family + slash)
+
+    prefix, slash, _ = obs.kind.partition("/")
+    handlers = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS)
+    handler = handlers.get(prefix + slash)
     is_replaced_by_tool = obs.src in (YCSB, OWN_LOAD) and cluster.load_tool is not None
     if handler is not None and not is_replaced_by_tool and not _is_from_non_member(cluster, obs):
         folded = handler(cluster, obs)
         cluster = folded if obs.src == APPLICATION else application.keep_application_count(cluster, folded)
+
     if cluster.workload.skips_empty_reports:
         cluster = workload.add_skipped_report(cluster, obs.t)
     return cluster if obs.t <= cluster.t else replace(cluster, t=obs.t)
@@ -221,7 +242,9 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
 
 def _is_from_non_member(cluster: Cluster, obs: Observation) -> bool:
     """Return whether the source uses PD's port but is not a member, such as etcd or another cluster's PD."""
-    instance = None if obs.src in cluster.members else cluster.instances.get(obs.src)
+    if obs.src in cluster.members:
+        return False
+    instance = cluster.instances.get(obs.src)
     return instance is not None and instance.role is Role.PD and is_stranger(cluster, obs.src)
 
 

@@ -23,6 +23,9 @@ from console.util.structs import replace
 from .servers import add_answer
 
 MAX_COMPARED_AGE_S = 12.0  # changes relative to an older list cannot be timestamped
+MAX_ERROR_LENGTH = 200
+MAX_OPERATOR_LENGTH = 500
+MAX_OPERATORS = 200
 
 
 def fold_region_list(cluster: Cluster, obs: Observation) -> Cluster:
@@ -32,17 +35,22 @@ def fold_region_list(cluster: Cluster, obs: Observation) -> Cluster:
     body = read_mapping(data.get("body"))
     rows = body.get("regions")
     if not isinstance(rows, list):
-        return replace(cluster, region_list=replace(before, error=str(data.get("msg") or "no list")[:200]))
-    is_recent = before.at is not None and obs.t - before.at <= MAX_COMPARED_AGE_S
-    known_regions = {region.id: region for region in before.regions} if is_recent else {}
+        error = str(data.get("msg") or "no list")[:MAX_ERROR_LENGTH]
+        return replace(cluster, region_list=replace(before, error=error))
+
+    known_regions = {}
+    if before.at is not None and obs.t - before.at <= MAX_COMPARED_AGE_S:
+        known_regions = {region.id: region for region in before.regions}
+
     listed_regions: dict[int, PdRegion] = {}
     for row in rows[: caps.MAX_LISTED_REGIONS]:
         region = _read_region(read_mapping(row))
         if region.id:
             listed_regions[region.id] = region
+
     regions = tuple(_add_change(known_regions.get(region.id), region, obs.t) for region in listed_regions.values())
     total = max(parse_int(body.get("count")) or 0, len(regions))
-    return replace(cluster, region_list=RegionList(obs.t, total, regions, total <= caps.MAX_LISTED_REGIONS))
+    return replace(cluster, region_list=RegionList(obs.t, total, regions, is_whole=total <= caps.MAX_LISTED_REGIONS))
 
 
 def _read_region(row: Mapping[str, Any]) -> PdRegion:
@@ -57,12 +65,15 @@ def _read_region(row: Mapping[str, Any]) -> PdRegion:
         down=_read_stores(row.get("down")),
         size_mb=parse_int(row.get("size_mb")) or 0,
         is_hot=row.get("hot") is True,
-        operator=str(row.get("operator", ""))[:500],
+        operator=str(row.get("operator", ""))[:MAX_OPERATOR_LENGTH],
     )
 
 
 def _read_stores(value: Any) -> tuple[int, ...]:
-    ids = map(parse_int, value[: caps.MAX_PEERS]) if isinstance(value, list) else ()
+    """Return the distinct, valid store IDs in a list, in order."""
+    if not isinstance(value, list):
+        return ()
+    ids = map(parse_int, value[: caps.MAX_PEERS])
     return tuple(dict.fromkeys(store for store in ids if store))
 
 
@@ -70,15 +81,15 @@ def _add_change(old_region: PdRegion | None, region: PdRegion, t: float) -> PdRe
     """Attach the latest change to a region. Unchanged regions reuse the old object, so replay frames share it."""
     if old_region is None:
         return region
-    had = {*old_region.voters, *old_region.learners}
-    has = {*region.voters, *region.learners}
+    old_stores = {*old_region.voters, *old_region.learners}
+    new_stores = {*region.voters, *region.learners}
     change = old_region.change
     if region.leader != old_region.leader and region.leader is not None:
         change = RegionChange(t, of_leader=True, left=old_region.leader, reached=region.leader)
-    elif had != has:
-        change = RegionChange(
-            t, of_leader=False, left=min(had - has, default=None), reached=min(has - had, default=None)
-        )
+    elif old_stores != new_stores:
+        left = min(old_stores - new_stores, default=None)
+        reached = min(new_stores - old_stores, default=None)
+        change = RegionChange(t, of_leader=False, left=left, reached=reached)
     region = replace(region, change=change)
     return old_region if region == old_region else region
 
@@ -131,13 +142,13 @@ def is_pd_leader_known(cluster: Cluster) -> bool:
         for endpoint in _LEADER_ENDPOINTS:
             if probe := cluster.get_probes(name).get(endpoint):
                 probes.append(probe)
-    good = [p.at for p in probes if p.reach is Reach.OK]
-    if not good:
+    success_times = [probe.at for probe in probes if probe.reach is Reach.OK]
+    if not success_times:
         return False
     if not cluster.sparse:
         return True
-    loss_times = [p.down_since or p.at for p in probes if p.reach in _LEADER_FAILURES]
-    return not loss_times or max(good) > max(loss_times)
+    failure_times = [probe.down_since or probe.at for probe in probes if probe.reach in _LEADER_FAILURES]
+    return not failure_times or max(success_times) > max(failure_times)
 
 
 def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
@@ -175,6 +186,7 @@ def _update_members(cluster: Cluster, body: Mapping[str, Any]) -> Cluster:
     client_urls = _read_member_urls(body.get("members"))
     peer_urls = _read_member_urls(body.get("unstarted"))
     names = _name_members(cluster, client_urls, peer_urls)
+
     # A member of the initial cluster has a name before it starts, but no client URL.
     unstarted = {names[name] for name, url in client_urls.items() if not url and names[name] not in cluster.probes}
     learner_names = map(str, read_list(body.get("learners"))[: caps.MAX_MEMBERS])
@@ -185,13 +197,15 @@ def _update_members(cluster: Cluster, body: Mapping[str, Any]) -> Cluster:
         unstarted_members=frozenset(unstarted | {names[name] for name in peer_urls}),
         learners=frozenset(names[name] for name in learner_names if name in names),
     )
-    added_members = {c: Member(c) for c in names.values() if c not in cluster.members}
+
+    added_members = {name: Member(name) for name in names.values() if name not in cluster.members}
     # An unpolled member is known only from PD's list, so drop it when PD removes or renames it.
     former_names = {*cluster.member_names.values(), *names} - set(names.values()) - cluster.probes.keys()
     members = {}
     for name, member in {**cluster.members, **added_members}.items():
         if name not in former_names and not is_stranger(named_cluster, name):
             members[name] = member
+
     dropped_names = cluster.members.keys() - members.keys()
     probes = {name: by_endpoint for name, by_endpoint in cluster.probes.items() if name not in dropped_names}
     return replace(named_cluster, members=members, probes=probes)
@@ -203,7 +217,7 @@ def _read_member_urls(value: Any) -> dict[str, str]:
 
 def _name_members(cluster: Cluster, client_urls: Mapping[str, str], peer_urls: Mapping[str, str]) -> dict[str, str]:
     """Map PD member names to component names, using client URLs for started members and peer URLs for the rest."""
-    instances = [c for c in cluster.instances.values() if c.role is Role.PD]
+    instances = [instance for instance in cluster.instances.values() if instance.role is Role.PD]
     names = {}
     for name, url in client_urls.items():
         component = find_component_at(url, instances)
@@ -211,7 +225,7 @@ def _name_members(cluster: Cluster, client_urls: Mapping[str, str], peer_urls: M
             component = name if name in cluster.instances else find_component_at(name, instances)
         names[name] = component or cluster.member_names.get(name, name)
     for name, url in peer_urls.items():
-        unclaimed = [c for c in instances if c.service not in names.values()]
+        unclaimed = [instance for instance in instances if instance.service not in names.values()]
         names[name] = find_component_at(url, unclaimed) or name
     return names
 
@@ -259,19 +273,24 @@ def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, response = fold_response(cluster, obs, "health")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    healthy = {str(k): v for k, v in response.body.items() if isinstance(v, bool)}
-    view = {find_member_component(cluster, k) or k: v for k, v in healthy.items()}
+    health = {}
+    for member_name, is_healthy in response.body.items():
+        if isinstance(is_healthy, bool):
+            component = find_member_component(cluster, str(member_name)) or str(member_name)
+            health[component] = is_healthy
+
     member = _get_member(cluster, obs.src)
     since = {}
-    for name, is_healthy in view.items():
+    for name, is_healthy in health.items():
         is_unchanged = member.health.get(name) == is_healthy
         since[name] = member.health_since.get(name, obs.t) if is_unchanged else obs.t
-    return _add_member(cluster, replace(member, health=view, health_since=since))
+    return _add_member(cluster, replace(member, health=health, health_since=since))
 
 
 def fold_ping(cluster: Cluster, obs: Observation) -> Cluster:
     """Record the result of a member's ping."""
-    return fold_response(cluster, obs, "ping")[0]
+    cluster, _ = fold_response(cluster, obs, "ping")
+    return cluster
 
 
 def fold_check(cluster: Cluster, obs: Observation) -> Cluster:
@@ -290,14 +309,16 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, response = fold_response(cluster, obs, "regions")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
+
     leaders = response.body.get("leaders")
     count_by_id = read_mapping(leaders)
-    by_id = {s.pd.id: name for name, s in cluster.stores.items() if s.pd}
+    name_by_id = {store.pd.id: name for name, store in cluster.stores.items() if store.pd}
     leaders_by_store = {}
     for listed_id, count in count_by_id.items():
         store_id = parse_int(listed_id)
-        if store_id in by_id and isinstance(count, int):
-            leaders_by_store[by_id[store_id]] = count
+        if store_id in name_by_id and isinstance(count, int):
+            leaders_by_store[name_by_id[store_id]] = count
+
     total = read_int(response.body.get("count"))
     counts = [read_int(count) or 0 for count in count_by_id.values()]
     # A new PD leader learns region leaders from region heartbeats, which idle regions send only once a minute.
@@ -306,6 +327,7 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
     leaderless = 0
     if isinstance(leaders, Mapping) and not is_learning:
         leaderless = max(0, (total or 0) - sum(counts))
+
     regions: Regions = replace(cluster.regions, total=total, leaders=leaders_by_store, leaderless=leaderless, at=obs.t)
     return replace(cluster, regions=regions)
 
@@ -315,7 +337,7 @@ def fold_operators(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, response = fold_response(cluster, obs, "operators")
     if response.reach is not Reach.OK or not isinstance(response.body, list):
         return cluster
-    running = tuple(str(x) for x in response.body[:200])
+    running = tuple(str(operator) for operator in response.body[:MAX_OPERATORS])
     since = cluster.operators_since if cluster.operators else obs.t
     return replace(cluster, operators=running, operators_since=since if running else None)
 
@@ -326,12 +348,11 @@ def fold_schedulers(cluster: Cluster, obs: Observation) -> Cluster:
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
     names = response.body.get("active")
+    schedulers = cluster.schedulers
+    if isinstance(names, list):
+        schedulers = tuple(sorted(map(str, names)))
     config = {**cluster.config, "paused": response.body.get("paused")}
-    return replace(
-        cluster,
-        schedulers=tuple(sorted(str(x) for x in names)) if isinstance(names, list) else cluster.schedulers,
-        config=config,
-    )
+    return replace(cluster, schedulers=schedulers, config=config)
 
 
 def fold_config(cluster: Cluster, obs: Observation) -> Cluster:
@@ -339,4 +360,5 @@ def fold_config(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, response = fold_response(cluster, obs, "config")
     if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    return replace(cluster, config={**cluster.config, obs.kind.split("/", 1)[1]: dict(response.body)})
+    section = obs.kind.split("/", 1)[1]
+    return replace(cluster, config={**cluster.config, section: dict(response.body)})

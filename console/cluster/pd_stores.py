@@ -33,17 +33,21 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     if not response.body and not was_leader_unknown:
         return cluster
+
     rows = [row for row in response.body[: caps.MAX_STORES] if _is_store_row(row)]
     stores_by_id = _map_stores_by_id(cluster)
-    ignores_older = cluster.pd_resumed is not None and obs.t - cluster.pd_resumed < OLD_HEARTBEATS_S
+
+    # After PD resumes, its leader serves old heartbeats for a while. These must not overwrite newer ones.
+    ignores_old_heartbeats = cluster.pd_resumed is not None and obs.t - cluster.pd_resumed < OLD_HEARTBEATS_S
     has_resumed = was_leader_unknown
-    if not has_resumed and not ignores_older:
+    if not has_resumed and not ignores_old_heartbeats:
         # A heartbeat older than the known one means that a new leader is serving stale data.
         has_resumed = any(_is_older_heartbeat(stores_by_id, row) for row in rows)
     if cluster.stores and has_resumed:
         cluster = replace(cluster, pd_resumed=obs.t)
-        ignores_older = True
+        ignores_old_heartbeats = True
     cluster = replace(cluster, pd_clock=_estimate_clock_offset(cluster.pd_clock, obs.t, rows, stores_by_id))
+
     stores = dict(cluster.stores)
     superseded_ids = find_superseded(rows)
     for row, name in zip(rows, name_stores(cluster, rows), strict=True):
@@ -52,7 +56,7 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
             stores = _rename_store(stores, int(row["id"]), name, cluster.probes)
         address = read_text(row.get("addr")) or name
         store = stores.get(name) or Store(name)
-        if ignores_older and store.pd is not None and _is_older_heartbeat(stores_by_id, row):
+        if ignores_old_heartbeats and store.pd is not None and _is_older_heartbeat(stores_by_id, row):
             continue  # the whole row is stale, because all its fields come from the heartbeat
         pd = _build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock)
         if pd.id in superseded_ids:
@@ -70,11 +74,11 @@ def _drop_departed(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Clust
 
     A store with a running instance is removed only if it was leaving. Partial store lists are ignored.
     """
-    is_whole = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
+    is_complete = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
     listed_ids = {row["id"] for row in rows}
     pd_stores = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
     unlisted_stores = {name: pd for name, pd in pd_stores.items() if pd.id not in listed_ids}
-    if not is_whole:
+    if not is_complete:
         return cluster
     if not unlisted_stores and not cluster.departed:
         return cluster
@@ -95,20 +99,23 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     """
     if not rows:
         return []
-    places = AddressBook(c for c in cluster.instances.values() if c.role not in (Role.PD, Role.LOAD))
-    before = {store_id: store.name for store_id, store in _map_stores_by_id(cluster).items()}
+    address_book = AddressBook(
+        instance for instance in cluster.instances.values() if instance.role not in (Role.PD, Role.LOAD)
+    )
+    previous_names = {store_id: store.name for store_id, store in _map_stores_by_id(cluster).items()}
     addresses = [read_text(row.get("addr")) or f"store-{row['id']}" for row in rows]
-    superseded_rows = find_superseded(rows)
+    superseded_ids = find_superseded(rows)
     id_names = [f"store-{row['id']}" for row in rows]
+
     names = []
     for row, address, id_name in zip(rows, addresses, id_names, strict=True):
-        default_name = places.find_component(address) or before.get(int(row["id"])) or name_by_address(address)
-        names.append(id_name if row["id"] in superseded_rows else default_name)
+        name = address_book.find_component(address) or previous_names.get(int(row["id"])) or name_by_address(address)
+        names.append(id_name if row["id"] in superseded_ids else name)
     return replace_shared_names(replace_shared_names(names, addresses), id_names)
 
 
 def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
-    return {s.pd.id: s for s in cluster.stores.values() if s.pd is not None}
+    return {store.pd.id: store for store in cluster.stores.values() if store.pd is not None}
 
 
 def _rename_store(
@@ -127,21 +134,23 @@ def _rename_store(
             del renamed_stores[other_name]
         else:
             renamed_stores[other_name] = without_pd
-        present = renamed_stores.get(name) or Store(name)
-        if present.pd is None:
-            renamed_stores[name] = replace(present, pd=store.pd)
+        target = renamed_stores.get(name) or Store(name)
+        if target.pd is None:
+            renamed_stores[name] = replace(target, pd=store.pd)
     return renamed_stores
 
 
 def _is_older_heartbeat(known_stores: Mapping[int, Store], row: Mapping[str, Any]) -> bool:
     beat = read_int(row.get("last_heartbeat"))
     store = known_stores.get(int(row["id"]))
-    before = store.pd.last_heartbeat_ns if store and store.pd else None
-    return beat is not None and before is not None and before - beat > _HEARTBEAT_TOLERANCE_NS
+    if beat is None or store is None or store.pd is None:
+        return False
+    known_beat = store.pd.last_heartbeat_ns
+    return known_beat is not None and known_beat - beat > _HEARTBEAT_TOLERANCE_NS
 
 
 def _estimate_clock_offset(
-    bound_before: float | None, t: float, rows: list[Mapping[str, Any]], known_stores: Mapping[int, Store]
+    previous_estimate: float | None, t: float, rows: list[Mapping[str, Any]], known_stores: Mapping[int, Store]
 ) -> float | None:
     """Estimate PD's wall clock minus the session clock.
 
@@ -152,14 +161,17 @@ def _estimate_clock_offset(
     A heartbeat that is new since the last poll gives an upper bound. If the estimate exceeds that bound, PD's clock was
     set back, and the estimate is reset.
     """
-    if bound_before is not None and bound_before > _find_max_clock_offset(rows, known_stores) + CLOCK_TOLERANCE_S:
-        bound_before = None
+    if (
+        previous_estimate is not None
+        and previous_estimate > _find_max_clock_offset(rows, known_stores) + CLOCK_TOLERANCE_S
+    ):
+        previous_estimate = None
     reported_beats = [read_int(row.get("last_heartbeat")) for row in rows]
     beats = [beat for beat in reported_beats if beat is not None]
     if not beats:
-        return bound_before
+        return previous_estimate
     bound = max(beats) / 1e9 - t
-    return bound if bound_before is None else max(bound_before, bound)
+    return bound if previous_estimate is None else max(previous_estimate, bound)
 
 
 def _find_max_clock_offset(rows: list[Mapping[str, Any]], known_stores: Mapping[int, Store]) -> float:
@@ -177,17 +189,21 @@ def _find_max_clock_offset(rows: list[Mapping[str, Any]], known_stores: Mapping[
 
 
 def _build_pd_store(
-    old_store: PdStore | None, row: Mapping[str, Any], address: str, t: float, clock: float | None
+    old_store: PdStore | None, row: Mapping[str, Any], address: str, t: float, clock_offset: float | None
 ) -> PdStore:
     beat = read_int(row.get("last_heartbeat"))
     state = read_text(row.get("state"))
-    state_since = t
-    if old_store is not None and old_store.state == state:
-        state_since = old_store.state_since
     start_s = read_int(row.get("start"))
-    restarts = old_store.restarted_at if old_store else ()
-    if old_store is not None and old_store.start_s and (start_s or 0) > old_store.start_s:
-        restarts = (*restarts, t)
+
+    state_since = t
+    restarts: tuple[float, ...] = ()
+    if old_store is not None:
+        if old_store.state == state:
+            state_since = old_store.state_since
+        restarts = old_store.restarted_at
+        if old_store.start_s and (start_s or 0) > old_store.start_s:
+            restarts = (*restarts, t)
+
     return PdStore(
         id=int(row["id"]),
         address=address,
@@ -197,7 +213,7 @@ def _build_pd_store(
         regions=read_int(row.get("regions")),
         slow_score=read_int(row.get("slow_score")),
         at=t,
-        beat_at=_date_heartbeat(old_store, beat, clock),
+        beat_at=_date_heartbeat(old_store, beat, clock_offset),
         state_since=state_since,
         capacity=_read_size(row, "capacity"),
         available=_read_size(row, "available"),
@@ -210,19 +226,21 @@ def _build_pd_store(
         status_address=read_text(row.get("status_addr")) or "",
         zone=read_text(row.get("zone")) or "",
         is_destroyed=row.get("destroyed") is True,
-        started_at=start_s - clock if start_s and clock is not None else None,
+        started_at=start_s - clock_offset if start_s and clock_offset is not None else None,
     )
 
 
-def _date_heartbeat(old_store: PdStore | None, beat_ns: int | None, clock: float | None) -> float | None:
+def _date_heartbeat(old_store: PdStore | None, beat_ns: int | None, clock_offset: float | None) -> float | None:
     """Convert a heartbeat time to the session clock.
 
     If PD's clock has jumped since, a known heartbeat keeps its time, and a new one gets the time of the previous poll.
     """
-    if beat_ns is None or clock is None:
+    if beat_ns is None or clock_offset is None:
         return None
-    beat_at = beat_ns / 1e9 - clock
-    if old_store is None or old_store.beat_at is None or beat_ns < (old_store.last_heartbeat_ns or 0):
+    beat_at = beat_ns / 1e9 - clock_offset
+    if old_store is None or old_store.beat_at is None:
+        return beat_at
+    if beat_ns < (old_store.last_heartbeat_ns or 0):
         return beat_at
     earliest = old_store.beat_at if beat_ns == old_store.last_heartbeat_ns else old_store.at
     return earliest if earliest - beat_at > CLOCK_JUMP_S else beat_at
@@ -236,5 +254,5 @@ def _read_network_scores(value: Any) -> dict[int, int]:
 
 def _read_size(row: Mapping[str, Any], name: str) -> str | None:
     """Return a disk size, or None if the capacity is 0, which means that the store has not reported it yet."""
-    unknown = str(row.get("capacity")).lower() in ("0", "0b", "0ib")
-    return None if unknown else read_text(row.get(name))
+    is_unreported = str(row.get("capacity")).lower() in ("0", "0b", "0ib")
+    return None if is_unreported else read_text(row.get(name))

@@ -56,12 +56,15 @@ def fold_pause(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def _is_possible(latest_round: ReadRound) -> bool:
+    regions = latest_round.regions
+    if not 0 < latest_round.seconds <= MAX_ROUND_S:
+        return False
+    if not 0 < regions <= MAX_SAMPLED_REGIONS:
+        return False
+    if len(latest_round.stalled) > regions or len(latest_round.served) > regions:
+        return False
     return (
-        0 < latest_round.seconds <= MAX_ROUND_S
-        and 0 < latest_round.regions <= MAX_SAMPLED_REGIONS
-        and len(latest_round.stalled) <= latest_round.regions
-        and len(latest_round.served) <= latest_round.regions
-        and 0 <= latest_round.waited_s < math.inf
+        0 <= latest_round.waited_s < math.inf
         and 0 <= (latest_round.timestamp_waited_s or 0.0) < math.inf
         and all(0 <= read.ms < math.inf for read in latest_round.served)
     )

@@ -71,18 +71,23 @@ def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
         row = read_mapping(listed_server)
         if row.get("addr"):
             rows[str(row["addr"])] = row
-    is_served = any(row.get("alive") is True for row in rows.values())
-    counts = Counter(map(name_by_address, rows))
-    known = {s.address: name for name, s in cluster.sql_servers.items()}
+
+    is_any_alive = any(row.get("alive") is True for row in rows.values())
+    short_name_counts = Counter(map(name_by_address, rows))
+    known_names = {server.address: name for name, server in cluster.sql_servers.items()}
     servers = {}
     for address, row in rows.items():
         has_lease = row.get("alive") is True
-        name = known.get(address) or _name_sql_server(address, counts)
-        before = cluster.sql_servers.get(name) or SqlServer(is_former=is_served)
-        status_address = str(row.get("status_addr") or "")
+        name = known_names.get(address) or _name_sql_server(address, short_name_counts)
+        before = cluster.sql_servers.get(name) or SqlServer(is_former=is_any_alive)
         servers[name] = SqlServer(
-            before.metrics, address, status_address, has_lease, before.is_former and not has_lease
+            metrics=before.metrics,
+            address=address,
+            status_address=str(row.get("status_addr") or ""),
+            has_lease=has_lease,
+            is_former=before.is_former and not has_lease,
         )
+
     # A server that has been probed stays listed for the rest of the session, like its probes.
     kept_servers = {}
     for name, server in cluster.sql_servers.items():
@@ -139,7 +144,7 @@ def add_sql_intervals(cluster: Cluster, t: float) -> Cluster:
         if not load.by_sql:
             if counts.statements < MIN_SERVED * seconds:
                 continue
-            if not load.by_stores and _is_client_heard(cluster, t):
+            if not load.by_stores and _is_client_reporting(cluster, t):
                 continue
             load = start_anew(load, by_stores=True, by_sql=True)
         mean_us = 1e6 * counts.spent_s / counts.timed if counts.timed else None
@@ -155,25 +160,34 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
         t: The scrape time.
     """
     load = cluster.workload
-    if not load.by_stores and _is_client_heard(cluster, t):
+    if not load.by_stores and _is_client_reporting(cluster, t):
         return cluster
     has_lost_client = not load.by_stores and not load.finished and bool(load.intervals)
-    if load.by_sql or (has_lost_client and has_tidb(cluster)):
+    if load.by_sql:
+        return cluster
+    if has_lost_client and has_tidb(cluster):
         return cluster  # TiDB's background requests must not replace traffic that has stopped
-    latest = load.intervals[-1].t if load.by_stores and load.intervals else None
-    if latest is not None and t - latest < MIN_INTERVAL_S:
+
+    previous_end = None
+    if load.by_stores and load.intervals:
+        previous_end = load.intervals[-1].t
+        if t - previous_end < MIN_INTERVAL_S:
+            return cluster
+
+    store_metrics = _list_current_metrics(cluster, t)
+    if not store_metrics:
         return cluster
-    counted_metrics = _list_counted(cluster, t)
-    if not counted_metrics:
-        return cluster
-    if t < SCRAPED_S and len(counted_metrics) < len(cluster.stores):
+    if t < SCRAPED_S and len(store_metrics) < len(cluster.stores):
         return cluster  # wait until every store has been scraped twice
-    if latest is None:
-        interval = _sum_up(counted_metrics, t, max(metrics.seconds for metrics in counted_metrics))
+
+    if previous_end is None:
+        interval = _sum_store_metrics(store_metrics, t, max(metrics.seconds for metrics in store_metrics))
     else:
-        interval = _sum_up(counted_metrics, t, t - latest)
-    if len(counted_metrics) == sum(store.metrics is not None for store in cluster.stores.values()):
-        interval = replace(interval, scraped_at=fmean(metrics.at for metrics in counted_metrics))
+        interval = _sum_store_metrics(store_metrics, t, t - previous_end)
+    scraped_store_count = sum(store.metrics is not None for store in cluster.stores.values())
+    if len(store_metrics) == scraped_store_count:
+        interval = replace(interval, scraped_at=fmean(metrics.at for metrics in store_metrics))
+
     if not load.by_stores:
         if load.last_summary is not None and interval.ops < MIN_SERVED:
             return cluster
@@ -195,15 +209,17 @@ def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster
         if load.by_check:
             return replace(cluster, workload=replace(load, finished=True))
         return cluster
+
     if not check.ticks:
         return cluster
     tick = check.ticks[-1]
     seconds = tick.ended - tick.began
     if tick.served is None or not MIN_TICK_S <= seconds < math.inf:
         return cluster
-    is_generator_heard = not (load.by_stores or load.by_check or load.finished) and _is_client_heard(cluster, t)
-    if is_generator_heard:
+    has_no_generator = load.by_stores or load.by_check or load.finished
+    if not has_no_generator and _is_client_reporting(cluster, t):
         return cluster
+
     if not load.by_check or load.finished:
         load = replace(start_anew(load, by_stores=False), by_check=True)
     mean_us = 1e6 * tick.served_s / tick.served if tick.served else None
@@ -221,7 +237,7 @@ def _has_sql_client(cluster: Cluster) -> bool:
     return is_steady_traffic(cluster.workload.intervals)
 
 
-def _is_client_heard(cluster: Cluster, t: float) -> bool:
+def _is_client_reporting(cluster: Cluster, t: float) -> bool:
     """Return whether a client has reported recently, or may be about to start reporting."""
     load = cluster.workload
     source = cluster.sources.get("ycsb")
@@ -231,16 +247,19 @@ def _is_client_heard(cluster: Cluster, t: float) -> bool:
         return False
     if load.last_summary is not None and t - load.last_summary <= CLIENT_SILENT_S:
         return True
-    if not is_load_running(cluster) or (source is not None and not source.ok):
+    if not is_load_running(cluster):
+        return False
+    if source is not None and not source.ok:
         return False
     if load.last_summary is not None:
         return True
     return load.not_understood < MAX_UNREAD_LINES and t < CLIENT_SILENT_S
 
 
-def _list_counted(cluster: Cluster, t: float) -> list[StoreMetrics]:
+def _list_current_metrics(cluster: Cluster, t: float) -> list[StoreMetrics]:
     """Return the current metrics of the stores that are not down."""
-    lost_stores = {h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST}
+    store_health = evaluate_components(cluster, Role.STORE)
+    lost_stores = {health.name for health in store_health if health.condition is Condition.LOST}
     current_metrics = []
     for store in cluster.stores.values():
         if store.name in lost_stores or store.metrics is None:
@@ -254,10 +273,12 @@ def _is_current(metrics: StoreMetrics, t: float) -> bool:
     return "grpc_n" in metrics.rates and t - metrics.at <= 2 * metrics.seconds
 
 
-def _sum_up(counted_metrics: list[StoreMetrics], t: float, seconds: float) -> Interval:
-    rates = {name: sum(m.rates.get(name, 0.0) for m in counted_metrics) for name in ("grpc_n", "grpc_s", "errors")}
-    mean_us = 1e6 * rates["grpc_s"] / rates["grpc_n"] if rates["grpc_n"] > 0 else None
-    return _build_interval(t, seconds, rates["grpc_n"], rates["errors"], mean_us)
+def _sum_store_metrics(store_metrics: list[StoreMetrics], t: float, seconds: float) -> Interval:
+    request_rate = sum(metrics.rates.get("grpc_n", 0.0) for metrics in store_metrics)
+    spent_rate = sum(metrics.rates.get("grpc_s", 0.0) for metrics in store_metrics)
+    error_rate = sum(metrics.rates.get("errors", 0.0) for metrics in store_metrics)
+    mean_us = 1e6 * spent_rate / request_rate if request_rate > 0 else None
+    return _build_interval(t, seconds, request_rate, error_rate, mean_us)
 
 
 def _build_interval(
@@ -281,6 +302,7 @@ def _build_interval(
 # Assumed duration of a timed-out request if the recording has none (docs/flight-record.md).
 SILENCE_S = 2.0
 NEW_RTT_WEIGHT = 0.05  # weight of a new sample in the round-trip time moving average
+MAX_DETAIL_LENGTH = 200
 _TIMED_OUT = (Reach.SILENT, Reach.UNREACHABLE)
 
 
@@ -306,6 +328,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
     """Return the probe state updated with a new response."""
     if response.reach is Reach.UNKNOWN:  # no information, so keep the previous state
         return replace(probe, at=t if probe.reach is Reach.UNKNOWN else probe.at, detail=response.detail)
+
     start = find_request_start(t, response)
     if response.reach is probe.reach:
         since = probe.since
@@ -313,6 +336,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
         since = start
     else:
         since = max(start, probe.since)  # a slow request may have started before the previous state began
+
     resent = probe.resent + response.resent
     path_ms = probe.path_ms if response.path_ms is None else response.path_ms
     if response.reach is Reach.OK:
@@ -337,7 +361,7 @@ def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
         last_ok=probe.last_ok,
         rtt_ms=probe.rtt_ms,
         baseline_rtt_ms=probe.baseline_rtt_ms,
-        detail=response.detail[:200],
+        detail=response.detail[:MAX_DETAIL_LENGTH],
         misses=probe.misses + 1,
         down_since=start if probe.down_since is None else probe.down_since,
         missed_at=t,

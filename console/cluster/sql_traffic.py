@@ -30,7 +30,8 @@ def add_scrape(traffic: SqlTraffic, name: str, before: StoreMetrics | None, afte
         counts = _read_counts(after)
         start_time = "process_start_time_seconds"
         if after.values.get(start_time) == before.values.get(start_time):  # otherwise the counters were reset
-            counts = counts.add(_read_counts(before), -1).add(history.estimated, -1)
+            counts = counts.add(_read_counts(before), factor=-1)
+            counts = counts.add(history.estimated, factor=-1)  # already counted by `_add_downtime`
         spans = (*history.spans, SqlSpan(history.spans[-1].ended, after.at, counts))
     return replace(traffic, servers={**traffic.servers, name: SqlHistory(spans)})
 
@@ -39,8 +40,7 @@ def take_totals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[SqlSpan]
     """Sum the intervals that are now complete. Return the remaining traffic and those totals."""
     traffic = cluster.sql_traffic
     servers = dict[str, SqlHistory]()
-    for name in traffic.servers:
-        history = traffic.servers[name]
+    for name, history in traffic.servers.items():
         probe = cluster.get_port_probe(name)
         if probe.lost or is_down(cluster, name):
             history = _add_downtime(history, probe.down_since or now, now)
@@ -53,8 +53,12 @@ def take_totals(cluster: Cluster, now: float) -> tuple[SqlTraffic, list[SqlSpan]
     ended = min(history.spans[-1].ended for history in servers.values())
     if ended - began < MIN_INTERVAL_S:
         return replace(traffic, servers=servers), []
-    spans = [span for history in servers.values() for span in history.spans]
-    totals = [_sum_spans(spans, *limits) for limits in pairwise(_list_edges(spans, began, ended))]
+
+    spans: list[SqlSpan] = []
+    for history in servers.values():
+        spans.extend(history.spans)
+    edges = _list_edges(spans, began, ended)
+    totals = [_sum_spans(spans, start, end) for start, end in pairwise(edges)]
     return SqlTraffic(_drop_spans(servers, until=ended), summed_until=ended), totals
 
 
@@ -79,8 +83,13 @@ def _add_downtime(history: SqlHistory, down_since: float, now: float) -> SqlHist
 
 def _list_edges(spans: Iterable[SqlSpan], began: float, ended: float) -> list[float]:
     """Split an interval at the times when a server failed or recovered."""
+    change_times: list[float] = []
+    for span in spans:
+        if span.is_down:
+            change_times += (span.began, span.ended)
+
     edges = [began]
-    for t in sorted(t for span in spans if span.is_down for t in (span.began, span.ended)):
+    for t in sorted(change_times):
         if edges[-1] + MIN_INTERVAL_S <= t <= ended - MIN_INTERVAL_S:
             edges.append(t)
     return [*edges, ended]
@@ -96,6 +105,7 @@ def _sum_spans(spans: Iterable[SqlSpan], began: float, ended: float) -> SqlSpan:
 
 
 def _drop_spans(servers: Mapping[str, SqlHistory], until: float) -> dict[str, SqlHistory]:
+    """Drop the spans that have been summed. Each server keeps at least one, which marks where the next begins."""
     remaining = dict[str, SqlHistory]()
     for name, history in servers.items():
         spans = tuple(span for span in history.spans if span.ended > until)

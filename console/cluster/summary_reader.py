@@ -58,15 +58,12 @@ class SummaryReader:
         rows = self.counters.rows
         if not rows:
             return
-        count = sum(r.count for r in rows.values())
-        spent_us = sum(r.count * r.avg_us for r in rows.values())
-        total = SummaryRow(
-            TOTAL_OPERATION,
-            takes_s=max(r.takes_s for r in rows.values()),
-            count=count,
-            avg_us=round(spent_us / count) if count else 0,
-            p99_us=max((r.p99_us for r in rows.values() if r.p99_us is not None), default=None),
-        )
+        count = sum(row.count for row in rows.values())
+        spent_us = sum(row.count * row.avg_us for row in rows.values())
+        takes_s = max(row.takes_s for row in rows.values())
+        avg_us = round(spent_us / count) if count else 0
+        p99_us = max((row.p99_us for row in rows.values() if row.p99_us is not None), default=None)
+        total = SummaryRow(TOTAL_OPERATION, takes_s=takes_s, count=count, avg_us=avg_us, p99_us=p99_us)
         self.counters = replace(self.counters, rows={}, operations=frozenset(rows))
         self._complete(total, t)
 

@@ -37,6 +37,7 @@ RECENT_INTERVALS = 3
 MAX_REPORT_DELAY_S = 2.0
 MIN_REPORTS_FOR_PERIOD = 2  # the first report is shorter than the others
 MAX_COMPLAINTS = 200
+MAX_PROPERTIES = 100
 _STORE_ADDRESS = re.compile(r"\[(?:target|store|addr)=([\w.-]+:\d+)\]")
 _PROPERTY_LINE = re.compile(r'^"([\w.-]+)"="(.*)"$')
 _PD_ADDRESS = re.compile(r"(?:address|stream-addr|url)=https?://([\w.-]+)")
@@ -56,11 +57,10 @@ _COMPLAINT_BY_TEXT: tuple[tuple[str, ClientErrorKind], ...] = (
 )
 _STORE_MESSAGES = ("[health check]", "need be refill", "no available connections", "sending batch commands")
 # Non-summary lines that go-ycsb and Java YCSB are known to print.
-_KNOWN_PREFIXES = (
-    *("***", "Using request distribution", "Run finished", "INSERT", "[", "20"),
-    *("YCSB Client", "Command line:", "Loading workload", "Starting test", "DBWrapper:"),
-)
-_OTHER_FIGURES = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # from other load tools
+_GO_YCSB_PREFIXES = ("***", "Using request distribution", "Run finished", "INSERT", "[", "20")
+_JAVA_YCSB_PREFIXES = ("YCSB Client", "Command line:", "Loading workload", "Starting test", "DBWrapper:")
+_KNOWN_PREFIXES = _GO_YCSB_PREFIXES + _JAVA_YCSB_PREFIXES
+_THROUGHPUT_PATTERN = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # from other load tools
 _SAME_INTERVAL_S = 0.5  # a client prints one line per operation type, in quick succession
 _MAX_INTERVAL_S = 300.0
 _BURST_S = 5.0  # the same error starts a new burst after a gap this long
@@ -79,7 +79,7 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
         load = _add_interval(load, obs.t, row)
     elif code := parse_error_code(line):
         load = _add_errors(load, ((code, 1),))
-    elif line.startswith("[20"):
+    elif line.startswith("[20"):  # a log line starts with its date
         load = _add_log_line(load, obs.t, line, cluster.instances.values())
     elif line.startswith('"'):
         load = _add_property(load, line)
@@ -101,7 +101,7 @@ def _add_unknown_line(load: Workload, line: str) -> Workload:
     """Count an unrecognized line, such as a truncated summary. Known boilerplate is ignored."""
     if load.finished or not line.strip():
         return load
-    if line.startswith(_KNOWN_PREFIXES) and not _OTHER_FIGURES.search(line):
+    if line.startswith(_KNOWN_PREFIXES) and not _THROUGHPUT_PATTERN.search(line):
         return load
     return replace(load, not_understood=load.not_understood + 1)
 
@@ -132,7 +132,7 @@ def _set_intervals(load: Workload, intervals: Sequence[Interval]) -> Workload:
 
 def _add_property(load: Workload, line: str) -> Workload:
     match = _PROPERTY_LINE.match(line)
-    if not match or len(load.properties) > 100:
+    if not match or len(load.properties) > MAX_PROPERTIES:
         return load
     return replace(load, properties={**load.properties, match[1]: match[2]}, finished=False)
 
@@ -196,19 +196,20 @@ def _start_interval(load: Workload, previous: Interval | None, t: float, row: In
 
     For the first report of a process, the duration comes from the report itself.
     """
-    own_s = row.active_s or row.elapsed_s or 0.0
+    reported_s = row.active_s or row.elapsed_s or 0.0
     is_first = previous is None or load.finished or load.last_summary is None
     if is_first and row.active_s is not None:
         # go-tpc counts from its first completion, which can be just before the report.
-        seconds = max(own_s, _estimate_report_period(load))
+        seconds = max(reported_s, _estimate_report_period(load))
         return Interval(
             t=t, seconds=min(_MAX_INTERVAL_S, seconds), count=0, ops=0.0, mean_us=None, errors=0, p99_us=None
         )
-    seconds = own_s if previous is None or is_first else t - previous.t
+
+    seconds = reported_s if previous is None or is_first else t - previous.t
     if row.elapsed_s is not None:
         seconds = min(seconds, row.elapsed_s)
-    elif previous is not None and seconds > own_s + previous.seconds + MAX_REPORT_DELAY_S:
-        seconds = own_s  # the tool was not running, or empty intervals would have been added
+    elif previous is not None and seconds > reported_s + previous.seconds + MAX_REPORT_DELAY_S:
+        seconds = reported_s  # the tool was not running, or empty intervals would have been added
     seconds = min(_MAX_INTERVAL_S, max(seconds, row.active_s or 0.0))
     idle_s = 0.0 if row.active_s is None else seconds
     return Interval(t=t, seconds=seconds, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None, idle_s=idle_s)
@@ -226,6 +227,9 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
     spent_us = interval.spent_us + round(count * 1000 * (row.mean_ms or 0.0))
     # The length of go-tpc's first interval is unknown, so use that of its longest row.
     seconds = min(_MAX_INTERVAL_S, max(interval.seconds, active_s))
+    idle_s = interval.idle_s
+    if count:
+        idle_s = min(idle_s, seconds - active_s)
     return replace(
         interval,
         seconds=seconds,
@@ -235,7 +239,7 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
         mean_us=spent_us / total if total and spent_us else None,
         errors=interval.errors + round(row.errors * active_s),
         spent_us=spent_us,
-        idle_s=min(interval.idle_s, seconds - active_s) if count else interval.idle_s,
+        idle_s=idle_s,
     )
 
 
@@ -285,26 +289,35 @@ def compare_throughput(load: Workload, since: float) -> tuple[float, float] | No
 
 
 def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Instance]) -> Workload:
-    place = _STORE_ADDRESS.search(line)
-    if place and "store became reachable" not in line:
-        if not any(s in line for s in _STORE_MESSAGES):
-            return load
-        service = resolve_component(place[1], instances)
-        if _HEALTHY_ANSWER in line:
-            return _remove_complaints(load, service)
-        for text, kind in _COMPLAINT_BY_TEXT:
-            if text in line:
-                return _add_complaint(load, t, service, kind, place[1])
+    """Record the error in a client log line that names a store or a PD member. Other lines are ignored."""
+    store_match = _STORE_ADDRESS.search(line)
+    if store_match and "store became reachable" not in line:
+        return _add_store_log_line(load, t, line, store_match[1], instances)
+
+    pd_match = _PD_ADDRESS.search(line)
+    if pd_match is None or "[pd]" not in line:
         return load
-    pd = _PD_ADDRESS.search(line)
-    if pd and "[pd]" in line and ("error" in line or "cannot" in line):
-        return _add_complaint(load, t, resolve_component(pd[1], instances), ClientErrorKind.PD_ERROR, pd[1])
+    if "error" in line or "cannot" in line:
+        address = pd_match[1]
+        return _add_complaint(load, t, resolve_component(address, instances), ClientErrorKind.PD_ERROR, address)
+    return load
+
+
+def _add_store_log_line(load: Workload, t: float, line: str, address: str, instances: Iterable[Instance]) -> Workload:
+    if not any(message in line for message in _STORE_MESSAGES):
+        return load
+    service = resolve_component(address, instances)
+    if _HEALTHY_ANSWER in line:
+        return _remove_complaints(load, service)
+    for text, kind in _COMPLAINT_BY_TEXT:
+        if text in line:
+            return _add_complaint(load, t, service, kind, address)
     return load
 
 
 def _remove_complaints(load: Workload, service: str) -> Workload:
     """Clear the client errors for a component that has responded."""
-    kept_complaints = {k: v for k, v in load.complaints.items() if k[0] != service}
+    kept_complaints = {(name, kind): burst for (name, kind), burst in load.complaints.items() if name != service}
     if len(kept_complaints) == len(load.complaints):
         return load
     return replace(load, complaints=kept_complaints)
