@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, Instance
 from console.model.platform import DEFAULT_PLATFORM, load_traits
 
 from .signatures import Signature
@@ -34,22 +34,26 @@ def find_component(name: str, cluster: Cluster) -> KnownComponent:
     """Look up a component's identifiers. The network comes from its peers, because it may be disconnected."""
     own_instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
-    peers = (
-        c
-        for c in cluster.instances.values()
-        if own_instance and (c.role, c.host) == (own_instance.role, own_instance.host)
-    )
     store_id = str(store.pd.id) if store and store.pd else ""
-    network = next((c.networks[0] for c in peers if c.networks), "")
-    namespace = next((c.namespace for c in cluster.instances.values()), "")
+    first_instance = next(iter(cluster.instances.values()), None)
     return KnownComponent(
         name=name,
         container=own_instance.name if own_instance else name,
         platform=cluster.platform,
         store_id=store_id,
-        network=network,
-        namespace=namespace,
+        network=_find_network(own_instance, cluster),
+        namespace=first_instance.namespace if first_instance else "",
     )
+
+
+def _find_network(instance: Instance | None, cluster: Cluster) -> str:
+    """Return the first network of any instance with the same role and host, or an empty string."""
+    if instance is None:
+        return ""
+    for peer in cluster.instances.values():
+        if peer.role == instance.role and peer.host == instance.host and peer.networks:
+            return peer.networks[0]
+    return ""
 
 
 def fill_commands(signature: Signature, component: KnownComponent) -> Iterator[str]:
@@ -59,15 +63,22 @@ def fill_commands(signature: Signature, component: KnownComponent) -> Iterator[s
     """
     match = _NAME_ON_HOST.fullmatch(component.container)
     host, instance = match.groups() if match else ("", component.container)
-    blanks = {"c": component.name, "container": instance, "store_id": component.store_id, "network": component.network}
-    places = {"host": host, "namespace": component.namespace}
-    place = _fill_blanks(load_traits(component.platform).place, places) or ""
+    values = {"c": component.name, "container": instance, "store_id": component.store_id, "network": component.network}
+    # `{place}` stands for a suffix that says where to run the command. It is omitted if the location is unknown.
+    location = {"host": host, "namespace": component.namespace}
+    place = _fill_template(load_traits(component.platform).place, location) or ""
     for command in signature.commands:
-        if line := _fill_blanks(command.replace("{place}", ""), blanks):
-            yield line + (place if "{place}" in command else "")
+        line = _fill_template(command.replace("{place}", ""), values)
+        if not line:
+            continue
+        if "{place}" in command:
+            line += place
+        yield line
 
 
-def _fill_blanks(text: str, blanks: Mapping[str, str]) -> str | None:
-    if any(not value and f"{{{blank}}}" in text for blank, value in blanks.items()):
-        return None
-    return text.format(**{blank: shlex.quote(value) for blank, value in blanks.items()})
+def _fill_template(template: str, values: Mapping[str, str]) -> str | None:
+    """Fill in shell-quoted values, or return None if the template needs one that is empty."""
+    for name, value in values.items():
+        if not value and "{" + name + "}" in template:
+            return None
+    return template.format(**{name: shlex.quote(value) for name, value in values.items()})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from statistics import fmean, median, pstdev
 
@@ -64,8 +65,9 @@ def format_evidence(finding: Finding, began: float, text: str = "", *, platform:
     Args:
         platform: The display name of the platform source.
     """
-    after = round(finding.seen - began, 1) or 0.0  # avoid printing -0.0
-    return f"{platform if finding.vantage == DOCKER else finding.vantage} {after:+.1f}s: {text or finding.text}"
+    offset_s = round(finding.seen - began, 1) or 0.0  # avoid printing -0.0
+    source = platform if finding.vantage == DOCKER else finding.vantage
+    return f"{source} {offset_s:+.1f}s: {text or finding.text}"
 
 
 def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
@@ -75,7 +77,7 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
     """
     if incident.components:
         return incident.components
-    hot_stores = [f.other for f in incident.findings if f.symptom is Symptom.CARRIES_ALL]
+    hot_stores = [finding.other for finding in incident.findings if finding.symptom is Symptom.CARRIES_ALL]
     slow_components = []
     for finding in incident.findings:
         if finding.component and SYMPTOMS[finding.symptom].strength < EvidenceStrength.HINT:
@@ -101,7 +103,8 @@ def list_findings(incident: Incident, component: str) -> list[Finding]:
         if finding.is_aftermath:
             continue
         is_cluster_wide = finding.component is None
-        if is_cluster_wide or (finding.component == component and not finding.is_left_over):
+        is_own = finding.component == component and not finding.is_left_over
+        if is_cluster_wide or is_own:
             findings.append(finding)
     return findings
 
@@ -131,9 +134,11 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     """
     evidence = read_findings(incident, cluster, component)
     _add_signals(evidence, cluster, blind)
-    _weaken_rough_cap(evidence, incident)
+    _weaken_approximate_cap(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
-    _add_shape(evidence, incident, cluster, incident.began + evidence.elapsed)
+    _add_throughput_pattern(evidence, incident, cluster, incident.began + evidence.elapsed)
+
+    # Some clues make others meaningless, so those count neither as present nor as missing.
     for clue, outranked_clues in load_tables()["outranks"].items():
         if clue in evidence.clues:
             for other_clue in outranked_clues:
@@ -160,37 +165,47 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
 
 
 def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
+    """Record which signals are available for the component."""
     name = evidence.component
+    signals = evidence.signals
     store = cluster.stores.get(name)
     port = cluster.get_port_probe(name)
     is_member = name in cluster.members
-    is_probed = bool(port.at or (is_member and name in cluster.probes))
-    has_metrics = bool(store and store.metrics and "append_n" in store.metrics.rates)  # not just CPU time
-    for signals, is_present in (
-        ((Signal.ENGINE,), name in cluster.instances and not blind),
-        ((Signal.PORT, Signal.TIMEOUT), is_probed),
-        ((Signal.DELAY,), not is_member and port.baseline_rtt_ms is not None),
-        ((Signal.PATH,), cluster.get_probe(name, "direct").path_ms is not None),
-        ((Signal.METRICS, Signal.WAITS), has_metrics),
-        ((Signal.PD, Signal.MEMBERS), bool(cluster.members)),
-        ((Signal.HEARTBEATS,), bool(cluster.members) and store is not None),
-        ((Signal.READS,), cluster.reads.find_present_round(cluster.t) is not None),
-        ((Signal.CLIENT,), len(cluster.workload.intervals) >= MIN_BASELINE_INTERVALS),
-    ):
-        if is_present:
-            evidence.signals.update(signals)
+
+    if name in cluster.instances and not blind:
+        signals.add(Signal.ENGINE)
     if not cluster.traits.shows_networks:
         evidence.impossible.add(Symptom.NO_NETWORK)
 
+    is_polled_member = is_member and name in cluster.probes
+    if port.at or is_polled_member:
+        signals.update((Signal.PORT, Signal.TIMEOUT))
+    if not is_member and port.baseline_rtt_ms is not None:
+        signals.add(Signal.DELAY)
+    if cluster.get_probe(name, "direct").path_ms is not None:
+        signals.add(Signal.PATH)
+    if store and store.metrics and "append_n" in store.metrics.rates:  # not just CPU time
+        signals.update((Signal.METRICS, Signal.WAITS))
 
-def _weaken_rough_cap(evidence: Evidence, incident: Incident) -> None:
+    if cluster.members:
+        signals.update((Signal.PD, Signal.MEMBERS))
+        if store is not None:
+            signals.add(Signal.HEARTBEATS)
+
+    if cluster.reads.find_present_round(cluster.t) is not None:
+        signals.add(Signal.READS)
+    if len(cluster.workload.intervals) >= MIN_BASELINE_INTERVALS:
+        signals.add(Signal.CLIENT)
+
+
+def _weaken_approximate_cap(evidence: Evidence, incident: Incident) -> None:
     """Mark a nearly constant send rate as weak evidence of a bandwidth cap if TCP statistics are unavailable.
 
     Without them, packet loss cannot be ruled out.
     """
     findings = list_findings(incident, evidence.component)
-    is_rough = any(f.symptom is Symptom.CAPPED and f.other == NEARLY_CONSTANT for f in findings)
-    if is_rough and Signal.PATH not in evidence.signals:
+    is_approximate = any(f.symptom is Symptom.CAPPED and f.other == NEARLY_CONSTANT for f in findings)
+    if is_approximate and Signal.PATH not in evidence.signals:
         evidence.weak.add(Symptom.CAPPED)
 
 
@@ -201,24 +216,39 @@ def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> No
         evidence.add_clue(Clue.RUNNING, "its process is running")
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
             evidence.add_clue(Clue.ALIVE_BUT_REFUSED, "its process is running but unreachable")
-    comparison = compare_throughput(cluster.workload, began) if evidence.elapsed > MOMENT_S else None
-    is_felt = any(symptom in clues for symptom in list_symptoms(Trait.CLIENT_IMPACT))
-    if comparison is not None and not is_felt and comparison[1] >= HEALTHY_THROUGHPUT * comparison[0]:
+
+    if _is_throughput_unchanged(evidence, cluster, began):
         if cluster.workload.by_stores:
             evidence.add_clue(Clue.CLIENTS_FINE, "server request rates are unchanged")
         else:
             evidence.add_clue(Clue.CLIENTS_FINE, "client throughput is unchanged")
+
     store = cluster.stores.get(name)
     if store is None:
         return
-    is_missed = any(symptom in clues for symptom in (*_OUTAGE_SYMPTOMS, Symptom.PATCHY))
-    if not is_missed and _is_answering(store, cluster) and evidence.elapsed >= MOMENT_S:
+    has_failed_probes = any(symptom in clues for symptom in (*_OUTAGE_SYMPTOMS, Symptom.PATCHY))
+    if not has_failed_probes and _is_answering(store, cluster) and evidence.elapsed >= MOMENT_S:
         evidence.add_clue(Clue.ANSWERING, "its status port responds")
-    is_late = Symptom.HEARTBEAT_LATE in clues or Symptom.DISCONNECTED in clues
-    if store.pd and store.pd.state == "Up" and not is_late and evidence.elapsed >= MIN_FRESH_S:
+
+    if store.pd is None:
+        return
+    is_heartbeat_late = Symptom.HEARTBEAT_LATE in clues or Symptom.DISCONNECTED in clues
+    if store.pd.state == "Up" and not is_heartbeat_late and evidence.elapsed >= MIN_FRESH_S:
         evidence.add_clue(Clue.HEARTBEATS_FRESH, "PD gets its heartbeats on time")
-    if store.pd and store.pd.leaders and Symptom.LEADERS_LEFT not in clues and evidence.elapsed >= MIN_STAYED_S:
+    if store.pd.leaders and Symptom.LEADERS_LEFT not in clues and evidence.elapsed >= MIN_STAYED_S:
         evidence.add_clue(Clue.LEADERS_STAYED, "it keeps its leaders")
+
+
+def _is_throughput_unchanged(evidence: Evidence, cluster: Cluster, began: float) -> bool:
+    if evidence.elapsed <= MOMENT_S:
+        return False
+    if any(symptom in evidence.clues for symptom in list_symptoms(Trait.CLIENT_IMPACT)):
+        return False
+    comparison = compare_throughput(cluster.workload, began)
+    if comparison is None:
+        return False
+    baseline_ops, latest_ops = comparison
+    return latest_ops >= HEALTHY_THROUGHPUT * baseline_ops
 
 
 def _is_answering(store: Store, cluster: Cluster) -> bool:
@@ -241,39 +271,59 @@ TRICKLE_OPS = 10.0
 EVEN_SPREAD = 0.04
 MIN_PAIRS = 3
 MAX_OBSERVED_S = 30.0
+# Intervals this close to the start or end of the drop may include normal throughput.
+START_MARGIN_S = 0.5
+END_MARGIN_S = 1.0
 
 
-def _add_shape(evidence: Evidence, incident: Incident, cluster: Cluster, end: float) -> None:
+def _add_throughput_pattern(evidence: Evidence, incident: Incident, cluster: Cluster, end: float) -> None:
     """Add clues for the level and variability of the reduced throughput."""
-    falls = [f for f in incident.findings if f.symptom in (Symptom.FALLEN, Symptom.STALLED) and not f.is_aftermath]
-    if not falls:
+    drops = [
+        finding
+        for finding in incident.findings
+        if finding.symptom in (Symptom.FALLEN, Symptom.STALLED) and not finding.is_aftermath
+    ]
+    if not drops:
         return
     comparison = compare_throughput(cluster.workload, incident.began)
     if comparison is None:
         return
     baseline_ops, _ = comparison
-    onset = min(f.onset for f in falls)
-    until = min(end, onset + MAX_OBSERVED_S, max(f.cleared or math.inf for f in falls) - 1.0)
-    fault_intervals = [i for i in cluster.workload.intervals if onset + 0.5 < i.t - i.seconds and i.t < until]
-    # go-ycsb rounds times to 0.1s, which adds 5% noise to a single interval, so use pairs of intervals.
-    pairs = zip(fault_intervals[::2], fault_intervals[1::2], strict=False)
-    rates = [(a.count + b.count) / (a.seconds + b.seconds) for a, b in pairs]
+    rates = _list_reduced_rates(drops, cluster, end)
     if len(rates) < MIN_PAIRS or not any(rates) or not baseline_ops:
         return
+
+    for clue, text in _classify_rates(rates, baseline_ops):
+        evidence.add_clue(clue, format_evidence(drops[0], incident.began, text))
+
+
+def _list_reduced_rates(drops: list[Finding], cluster: Cluster, end: float) -> list[float]:
+    """Return the ops/s during a throughput drop, one value per pair of intervals.
+
+    go-ycsb rounds times to 0.1s, which adds 5% noise to a single interval.
+    """
+    onset = min(drop.onset for drop in drops)
+    cleared = max(drop.cleared or math.inf for drop in drops)
+    since = onset + START_MARGIN_S
+    until = min(end, onset + MAX_OBSERVED_S, cleared - END_MARGIN_S)
+    intervals = [i for i in cluster.workload.intervals if since < i.t - i.seconds and i.t < until]
+    pairs = zip(intervals[::2], intervals[1::2], strict=False)
+    return [(first.count + second.count) / (first.seconds + second.seconds) for first, second in pairs]
+
+
+def _classify_rates(rates: list[float], baseline_ops: float) -> Iterator[tuple[Clue, str]]:
+    """Yield each clue that the rates match, with its description."""
     share = fmean(rates) / baseline_ops
     spread = pstdev(rates) / fmean(rates)
-    is_trickle = share < NEXT_TO_NOTHING and median(rates) >= TRICKLE_OPS
-    for clue, is_present, text in (
-        (Clue.NEXT_TO_NOTHING, share < NEXT_TO_NOTHING, "throughput is near zero"),
-        (Clue.TRICKLE, is_trickle, "some requests still succeed"),
-        (Clue.EVEN, is_trickle and spread < EVEN_SPREAD, "throughput is very low but steady"),
-        (Clue.PLATEAU, share >= NEXT_TO_NOTHING and spread < FLAT_SPREAD, "throughput is lower but flat"),
-        (Clue.RAGGED, share >= NEXT_TO_NOTHING and spread > RAGGED_SPREAD, "throughput is erratic"),
-        (
-            Clue.PART,
-            NEXT_TO_NOTHING <= share < MAX_PART and FLAT_SPREAD <= spread <= RAGGED_SPREAD,
-            "some throughput remains",
-        ),
-    ):
-        if is_present:
-            evidence.add_clue(clue, format_evidence(falls[0], incident.began, text))
+    if share < NEXT_TO_NOTHING:
+        yield Clue.NEXT_TO_NOTHING, "throughput is near zero"
+        if median(rates) >= TRICKLE_OPS:
+            yield Clue.TRICKLE, "some requests still succeed"
+            if spread < EVEN_SPREAD:
+                yield Clue.EVEN, "throughput is very low but steady"
+    elif spread < FLAT_SPREAD:
+        yield Clue.PLATEAU, "throughput is lower but flat"
+    elif spread > RAGGED_SPREAD:
+        yield Clue.RAGGED, "throughput is erratic"
+    elif share < MAX_PART:
+        yield Clue.PART, "some throughput remains"

@@ -29,6 +29,7 @@ class DiagnosedIncident(Struct, frozen=True):
 
 
 IMPACT_LOG_PERIOD_S = 300.0  # measurement interval with no incident; samples are kept three times as long
+EVALUATION_PERIOD_S = 1.0  # maximum time between evaluations while a diagnosis can still change
 CROWD_SIZE = 50  # above this many open incidents, unchanged ones are rediagnosed less often
 
 
@@ -36,9 +37,17 @@ def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bo
     """Return a priority sort key: open, confirmed, cause active, client impact, severity, confidence."""
     incident = diagnosed_incident.incident
     diagnosis = diagnosed_incident.diagnosis
-    felt = any(f.active and f.symptom.has(Trait.CLIENT_IMPACT) for f in incident.findings)
-    grave = SEVERITIES.index(diagnosis.severity)
-    return incident.ended is None, incident.sure, incident.cause_ended is None, felt, grave, diagnosis.confidence
+    has_client_impact = any(
+        finding.active and finding.symptom.has(Trait.CLIENT_IMPACT) for finding in incident.findings
+    )
+    return (
+        incident.ended is None,
+        incident.sure,
+        incident.cause_ended is None,
+        has_client_impact,
+        SEVERITIES.index(diagnosis.severity),
+        diagnosis.confidence,
+    )
 
 
 def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: DiagnosedIncident | None) -> bool:
@@ -53,10 +62,10 @@ def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: Diagnose
 
 def _is_suspicion(diagnosed_incident: DiagnosedIncident) -> bool:
     """Return whether an incident is unconfirmed, or is both undiagnosed and harmless."""
+    if not diagnosed_incident.incident.sure:
+        return True
     diagnosis = diagnosed_incident.diagnosis
-    return not diagnosed_incident.incident.sure or (
-        diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info"
-    )
+    return diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info"
 
 
 class DiagnosisPipeline:
@@ -74,13 +83,14 @@ class DiagnosisPipeline:
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
         self.detection = Detection(blind=blind, sparse=sparse)
         self._diagnosed_incidents: dict[str, DiagnosedIncident] = {}
-        self._open_incidents = 0  # as of the last evaluation
+        self._open_count = 0  # as of the last evaluation
         self._unsettled = set[str]()  # incidents that have ended, but whose client impact can still change
         self._periods: tuple[ImpactPeriod, ...] = ()
         self._measured_at = 0.0
-        self._evaluated_at = self._all_evaluated_at = -1.0
+        self._evaluated_at = -1.0
+        self._all_evaluated_at = -1.0  # when unchanged open incidents were last rediagnosed
         self._known_starts: dict[str, float] = {}
-        self._last_counts: tuple[object, ...] = ()
+        self._last_samples: tuple[object, ...] = ()  # identifies the client samples of the last evaluation
 
     @property
     def cluster(self) -> Cluster:
@@ -113,40 +123,56 @@ class DiagnosisPipeline:
         self._evaluate_incidents(changed=True)
 
     def _evaluate_incidents(self, changed: bool) -> bool:
-        open_ones = self._open_incidents
+        """Update the diagnoses if an incident changed or an update is due. Return whether anything changed."""
+        now = self.cluster.t
         # Reevaluate on each new interval or read round, so that open incidents match the header.
-        counts = (self.cluster.workload.last_summary, *self.cluster.reads.rounds[-1:])
-        is_due = self.cluster.t - self._evaluated_at >= 1.0 or counts != self._last_counts
-        if not changed and not (is_due and (open_ones or self._unsettled)):
-            if self.cluster.t - self._measured_at >= IMPACT_LOG_PERIOD_S:
+        samples = (self.cluster.workload.last_summary, *self.cluster.reads.rounds[-1:])
+        is_due = now - self._evaluated_at >= EVALUATION_PERIOD_S or samples != self._last_samples
+        needs_refresh = is_due and bool(self._open_count or self._unsettled)
+        if not changed and not needs_refresh:
+            if now - self._measured_at >= IMPACT_LOG_PERIOD_S:
                 self._measure_impact()
             return False
-        self._evaluated_at = self.cluster.t
-        self._last_counts = counts
-        present = {i.id for i in self.detection.incidents}
-        # Drop incidents that were merged into another one.
-        merged_ids = [i for i in self._diagnosed_incidents if i not in present]
+
+        self._evaluated_at = now
+        self._last_samples = samples
+        has_changed = self._drop_merged_incidents()
+        has_changed |= self._update_diagnoses()
+        self._open_count = sum(each.incident.ended is None for each in self._diagnosed_incidents.values())
+        return has_changed
+
+    def _drop_merged_incidents(self) -> bool:
+        """Drop the incidents that were merged into another one, and return whether there were any."""
+        current_ids = {incident.id for incident in self.detection.incidents}
+        merged_ids = [incident_id for incident_id in self._diagnosed_incidents if incident_id not in current_ids]
         for merged_id in merged_ids:
             del self._diagnosed_incidents[merged_id]
-        has_changed = bool(merged_ids)
+        return bool(merged_ids)
+
+    def _update_diagnoses(self) -> bool:
+        """Diagnose new, changed and open incidents, and return whether an incident or its diagnosis changed."""
         # With many open incidents, rediagnose unchanged ones less often to save CPU time.
-        everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
-        self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
+        elapsed_s = self.cluster.t - self._all_evaluated_at
+        is_full_pass = elapsed_s >= self._open_count / CROWD_SIZE or self._open_count <= CROWD_SIZE
+        if is_full_pass:
+            self._all_evaluated_at = self.cluster.t
+
+        has_changed = False
         impacts = self._summarize_impacts()
         for incident in self.detection.incidents:
             previous = self._diagnosed_incidents.get(incident.id)
             impact = impacts[incident.id]
-            if previous is None or previous.incident is not incident or (incident.ended is None and everyone):
+            is_open_and_due = incident.ended is None and is_full_pass
+            if previous is None or previous.incident is not incident or is_open_and_due:
                 hypotheses = self._rank_hypotheses(incident, previous)
             elif incident.ended is not None and impact != previous.impact:
-                hypotheses = previous.diagnosis.hypotheses
+                hypotheses = previous.diagnosis.hypotheses  # only the client impact needs rewording
             else:
                 continue
             start = self._known_starts.get(incident.id)
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, impact=impact)
             has_changed |= previous is None or (incident, diagnosis) != (previous.incident, previous.diagnosis)
             self._diagnosed_incidents[incident.id] = DiagnosedIncident(incident, diagnosis, impact)
-        self._open_incidents = sum(j.incident.ended is None for j in self._diagnosed_incidents.values())
         return has_changed
 
     def _measure_impact(self) -> ClientImpact:
@@ -175,22 +201,21 @@ class DiagnosisPipeline:
         An inferred diagnosis is kept once it has high confidence, or once its cause has ended and there is no new
         evidence. Later cluster state reflects other causes.
         """
-        is_same = (
-            previous_result is not None
-            and not incident.facts
-            and previous_result.incident.components == incident.components
-        )
-        if previous_result is None or not is_same:
+        if previous_result is None or incident.facts or previous_result.incident.components != incident.components:
             return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
+
         before = previous_result.diagnosis
         is_over = previous_result.incident.cause_ended is not None and incident.cause_ended is not None
         if is_over and _list_evidence(incident) == _list_evidence(previous_result.incident):
             return before.hypotheses
+
         hypotheses = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
-        is_weaker = (hypotheses[0].fault, hypotheses[0].component) != (before.fault, before.component) or hypotheses[
-            0
-        ].confidence < SURE_CONFIDENCE
-        return before.hypotheses if before.confidence >= SURE_CONFIDENCE and is_weaker else hypotheses
+        best = hypotheses[0]
+        has_other_cause = (best.fault, best.component) != (before.fault, before.component)
+        is_weaker = has_other_cause or best.confidence < SURE_CONFIDENCE
+        if before.confidence >= SURE_CONFIDENCE and is_weaker:
+            return before.hypotheses
+        return hypotheses
 
 
 def affects_clients(incident: Incident) -> bool:
@@ -204,4 +229,6 @@ def _build_span(incident: Incident) -> FaultSpan:
 
 
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:
-    return incident.sure, {(f.key, f.times, f.alone) for f in incident.findings if not f.is_aftermath}
+    """Return what the ranking depends on, in a form that can be compared between two versions of an incident."""
+    findings = (finding for finding in incident.findings if not finding.is_aftermath)
+    return incident.sure, {(finding.key, finding.times, finding.alone) for finding in findings}

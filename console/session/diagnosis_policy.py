@@ -7,11 +7,11 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
+from console.diagnose.ambiguity import compare_diagnoses
 from console.diagnose.llm.bundle import BaselineHistory, build_bundle
 from console.diagnose.llm.message import Chunk, ToolCall
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
-from console.diagnose.narrative import compare_diagnoses
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_incident
 from console.model.diagnosis import Ambiguity
 from console.model.fault_catalogue import FAULTS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.diagnose.narrative import compare_diagnoses, find_ambiguity
+from console.diagnose.ambiguity import compare_diagnoses, find_ambiguity
 from console.diagnose.signatures import Signature, load_signatures
 from console.model.cluster import Cluster
 from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis

@@ -148,6 +148,9 @@ def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
     hypotheses = tuple(build_hypothesis(raw) for raw in ranked[:4])
     fault = _read_fault(raw_answer.fault)
     component = _join_components(raw_answer.component, bundle)
+    suggested_commands = tuple(clean_line(command, 200) for command in raw_answer.action_commands[:6])
+    severity = raw_answer.severity if raw_answer.severity in SEVERITIES else "warning"
+    risks = tuple(clean_line(risk, 300) for risk in raw_answer.risks[:4])
     return Diagnosis(
         fault=fault,
         component=component,
@@ -156,9 +159,9 @@ def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
         hypotheses=hypotheses,
         action=clean_line(raw_answer.recommended_action, 600),
         commands=_list_commands(fault, raw_answer.component.strip(), bundle),
-        suggested=tuple(clean_line(c, 200) for c in raw_answer.action_commands[:6]),
-        severity=raw_answer.severity if raw_answer.severity in SEVERITIES else "warning",
-        risks=tuple(clean_line(r, 300) for r in raw_answer.risks[:4]),
+        suggested=suggested_commands,
+        severity=severity,
+        risks=risks,
         affected=_find_components(dict.fromkeys(raw_answer.affected_components[:10]), bundle),
     )
 

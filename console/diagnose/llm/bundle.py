@@ -222,7 +222,8 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
         lines.add_evidence("; ".join(parts))
     for name in members:
         instance = cluster.instances.get(name)
-        lines.add_evidence(f"PD member {name}: container {instance.state if instance else 'unknown'}")
+        state = instance.state if instance else "unknown"
+        lines.add_evidence(f"PD member {name}: container {state}")
 
 
 def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from enum import Enum, auto
 from typing import Any, TypeVar
 
 import msgspec
@@ -19,6 +20,8 @@ from console.util.safe_output import clean_block, clean_line, clean_structure
 
 MAX_TEXT_LENGTH = 64_000  # characters per message; about four times the 4,000-token limit
 MAX_BLOCKS = 50
+MAX_TOOL_NAME_LENGTH = 40
+MAX_PREAMBLE_LENGTH = 60  # JSON that has not opened the narrative within this many characters is not streamed
 _STOP_BY_FINISH_REASON = {"length": "max_tokens", "content_filter": "refusal"}
 
 
@@ -51,7 +54,8 @@ class ToolCall(Struct, frozen=True):
     @property
     def line(self) -> str:
         """A one-line description of the call, for display."""
-        return f"[tool call: {self.tool} {' '.join(str(v) for v in self.asked.values())}]".replace(" ]", "]")
+        arguments = " ".join(str(value) for value in self.asked.values())
+        return f"[tool call: {self.tool} {arguments}]".replace(" ]", "]")
 
 
 class DiagnosisAnswer(Struct, frozen=True):
@@ -66,6 +70,9 @@ class DiagnosisError(Exception):
 
 
 Chunk = NarrativeText | Thinking | TokenUsage | ToolCall | DiagnosisAnswer
+
+
+# Wire format of Messages API events. Errors and usage are shared with Chat Completions.
 
 
 class _Block(msgspec.Struct):
@@ -114,6 +121,9 @@ class _Event(_AnyEvent):
     usage: _Usage | None = None
 
 
+# Wire format of Chat Completions events.
+
+
 class _ChatDelta(msgspec.Struct):
     content: str | None = None
     reasoning_content: str | None = None  # llama.cpp's name for thinking
@@ -138,9 +148,9 @@ class _ChatEvent(_AnyEvent):
 _EventT = TypeVar("_EventT", bound=_AnyEvent)
 
 
-def _decode_event(data: str, form: type[_EventT]) -> _EventT:
+def _decode_event(data: str, event_type: type[_EventT]) -> _EventT:
     try:
-        event = msgspec.json.decode(data, type=form)
+        event = msgspec.json.decode(data, type=event_type)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         raise DiagnosisError(f"the API sent an invalid event: {clean_line(error, 120)}") from error
     if event.error is not None:
@@ -156,7 +166,9 @@ def read_error_text(body: bytes) -> str:
         error = msgspec.json.decode(body, type=_AnyEvent).error
     except (msgspec.DecodeError, ValueError, RecursionError):
         return ""
-    return error.message if isinstance(error, _Error) else error or ""
+    if isinstance(error, _Error):
+        return error.message
+    return error or ""
 
 
 class Block(Struct):
@@ -196,20 +208,24 @@ class Message:
     def __init__(self) -> None:
         self.blocks: dict[int, Block] = {}
         self.stop_reason: str | None = None  # None until the message is complete
-        self.tokens_in = self.tokens_out = self.cache_written = self.cache_read = 0  # `tokens_in` excludes cache
+        self.tokens_in = 0  # excludes cached tokens
+        self.tokens_out = 0
+        self.cache_written = 0
+        self.cache_read = 0
         self._narrative = Narrative()
         self._written_length = 0
-        self._is_thinking = self._has_text = False
+        self._has_reported_thinking = False
+        self._has_text = False
 
     @property
     def text(self) -> str:
         """The text without thinking and tool calls."""
-        return "".join("".join(b.parts) for b in self.blocks.values() if b.kind == "text")
+        return "".join("".join(block.parts) for block in self.blocks.values() if block.kind == "text")
 
     @property
     def calls(self) -> list[Block]:
         """The tool call blocks."""
-        return [b for b in self.blocks.values() if b.kind == "tool_use"]
+        return [block for block in self.blocks.values() if block.kind == "tool_use"]
 
     @property
     def has_output(self) -> bool:
@@ -219,7 +235,10 @@ class Message:
     @property
     def is_thinking(self) -> bool:
         """Whether the latest block is a thinking block, which the API may send without any text."""
-        return bool(self.blocks) and next(reversed(self.blocks.values())).kind.endswith("thinking")
+        if not self.blocks:
+            return False
+        latest_block = next(reversed(self.blocks.values()))
+        return latest_block.kind.endswith("thinking")
 
     def add_event(self, data: str) -> list[Chunk]:
         """Apply one Messages API event and return the chunks to display. Raises DiagnosisError."""
@@ -235,16 +254,20 @@ class Message:
     def add_chat_event(self, data: str) -> list[Chunk]:
         """Apply one Chat Completions event and return the chunks to display. Raises DiagnosisError."""
         event = _decode_event(data, _ChatEvent)
-        chunks = []
         self._add_usage(event.usage)
-        for choice in event.choices[:1]:
-            if choice.finish_reason:
-                self.stop_reason = _STOP_BY_FINISH_REASON.get(choice.finish_reason, "end_turn")
-            parts = {"thinking": choice.delta.reasoning_content or choice.delta.reasoning, "text": choice.delta.content}
-            for index, (kind, piece) in enumerate(parts.items()):
-                if piece:
-                    self.blocks.setdefault(index, Block(kind))
-                    chunks += self._add_delta(index, _Delta(text=piece))
+        if not event.choices:
+            return []
+        choice = event.choices[0]
+        if choice.finish_reason:
+            self.stop_reason = _STOP_BY_FINISH_REASON.get(choice.finish_reason, "end_turn")
+
+        # This API has no content blocks, so thinking goes into block 0 and text into block 1.
+        chunks = []
+        thinking = choice.delta.reasoning_content or choice.delta.reasoning
+        for index, kind, fragment in ((0, "thinking", thinking), (1, "text", choice.delta.content)):
+            if fragment:
+                self.blocks.setdefault(index, Block(kind))
+                chunks += self._add_delta(index, _Delta(text=fragment))
         return chunks
 
     def _add_usage(self, usage: _Usage | None) -> None:
@@ -257,9 +280,9 @@ class Message:
     def _begin_block(self, index: int, new_block: _Block) -> None:
         if len(self.blocks) >= MAX_BLOCKS:
             raise DiagnosisError("the response has too many content blocks")
-        parts = [p for p in (new_block.text, new_block.thinking) if p]
+        parts = [part for part in (new_block.text, new_block.thinking) if part]
         self.blocks[index] = Block(
-            new_block.type, new_block.id, clean_line(new_block.name, 40), parts, data=new_block.data
+            new_block.type, new_block.id, clean_line(new_block.name, MAX_TOOL_NAME_LENGTH), parts, data=new_block.data
         )
 
     def _add_delta(self, index: int, delta: _Delta) -> list[Chunk]:
@@ -281,58 +304,67 @@ class Message:
         return [NarrativeText(narrative)] if narrative else []
 
     def _report_thinking(self) -> list[Chunk]:
-        if self._is_thinking or self._has_text:
+        """Return a `Thinking` chunk at most once, and only before the narrative starts."""
+        if self._has_reported_thinking or self._has_text:
             return []
-        self._is_thinking = True
+        self._has_reported_thinking = True
         return [Thinking()]
+
+
+class _NarrativeState(Enum):
+    SEARCHING = auto()  # waiting for the start of the field
+    IN_FIELD = auto()
+    DONE = auto()  # the field has ended, or the JSON does not start with it
+    PLAIN_TEXT = auto()  # the answer is not JSON
 
 
 class Narrative:
     """Incrementally extracts the `narrative` field from a streamed JSON answer. Plain text is passed through."""
 
-    _begin = re.compile(r'\s*+\{\s*+"narrative"\s*+:\s*+"')
+    _FIELD_START = re.compile(r'\s*+\{\s*+"narrative"\s*+:\s*+"')
     # Matches only complete characters of a JSON string, because escapes and surrogate pairs can span fragments.
-    _whole = re.compile(
+    _COMPLETE_CHARACTERS = re.compile(
         r'(?>[^"\\]|\\[^u]|\\u(?![dD][89abAB])[0-9a-fA-F]{4}|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})*+'
     )
 
     def __init__(self) -> None:
         self._pending_text = ""
-        self._state = "before"
+        self._state = _NarrativeState.SEARCHING
 
     def add_text(self, text: str) -> str:
         """Add a fragment of the answer and return any new narrative text."""
-        if self._state == "plain":
+        if self._state is _NarrativeState.PLAIN_TEXT:
             return text
-        if self._state == "after":
+        if self._state is _NarrativeState.DONE:
             return ""
         self._pending_text += text
-        if self._state == "before" and not self._find_beginning():
+        if self._state is _NarrativeState.SEARCHING and not self._skip_field_start():
             return self._read_plain_text()
-        match = self._whole.match(self._pending_text)
+        match = self._COMPLETE_CHARACTERS.match(self._pending_text)
         raw = match[0] if match else ""
         self._pending_text = self._pending_text[len(raw) :]
         if self._pending_text.startswith('"'):
-            self._state = "after"
+            self._state = _NarrativeState.DONE
         try:
             return str(json.loads(f'"{raw}"', strict=False))
         except ValueError:
             return ""
 
-    def _find_beginning(self) -> bool:
-        match = self._begin.match(self._pending_text)
+    def _skip_field_start(self) -> bool:
+        match = self._FIELD_START.match(self._pending_text)
         if match is not None:
-            self._state = "within"
+            self._state = _NarrativeState.IN_FIELD
             self._pending_text = self._pending_text[match.end() :]
         return match is not None
 
     def _read_plain_text(self) -> str:
         """Return the buffered text if it is not JSON. Returns an empty string if it is JSON or still undetermined."""
-        begun = self._pending_text.lstrip()
-        if not begun:
+        stripped = self._pending_text.lstrip()
+        if not stripped:
             return ""
-        if begun.startswith("{"):
-            self._state = "before" if len(begun) < 60 else "after"
+        if stripped.startswith("{"):
+            if len(stripped) >= MAX_PREAMBLE_LENGTH:
+                self._state = _NarrativeState.DONE
             return ""
-        self._state = "plain"
+        self._state = _NarrativeState.PLAIN_TEXT
         return self._pending_text

@@ -1,7 +1,8 @@
 """The language model client, which streams a structured answer that starts with the narrative.
 
 It supports Anthropic's Messages API through the SDK, and Chat Completions for servers such as llama.cpp, Ollama and
-vLLM (docs/facts/diagnosis.md 2). The SDK is imported on first use, because it costs 0.8s and 66 MB.
+vLLM (docs/facts/diagnosis.md 2). Their differences are in `model_apis.py`. The SDK is imported on first use, because it
+costs 0.8s and 66 MB.
 """
 
 from __future__ import annotations
@@ -10,7 +11,6 @@ import asyncio
 import contextlib
 import importlib
 import os
-import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
 
@@ -19,12 +19,12 @@ from msgspec import Struct
 from console.boundary import caps, http_body
 from console.model.fault import Fault
 from console.settings import DiagnoseSettings
-from console.util.safe_output import clean_line
 from console.util.secrets import register_credentials, register_environment_secrets, register_secret
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
 from .bundle import Bundle
-from .message import Chunk, DiagnosisError, Message, TokenUsage, ToolCall, read_error_text
+from .message import Chunk, DiagnosisError, Message, TokenUsage, ToolCall
+from .model_apis import ChatCompletionsApi, MessagesApi, describe_lost_connection, describe_unreachable
 from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
 
 DEFAULT_MODEL = DiagnoseSettings().model
@@ -37,12 +37,6 @@ MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
 MAX_LOCAL_EVENT_GAP_S = 60.0
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
-LOCAL_TEMPERATURE = 0.2  # server defaults are tuned for chat
-_GATEWAY_REMEDY = "a gateway to Claude needs ANTHROPIC_API_KEY"
-_LOCAL_REMEDY_BY_STATUS = {
-    401: f"set its API key in diagnose.headers; {_GATEWAY_REMEDY}",
-    404: f"check diagnose.model and diagnose.base_url; {_GATEWAY_REMEDY}",
-}
 # USD per million (input, output) tokens. Used only for cost estimates.
 PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
     "claude-haiku-5-5": (0.10, 0.50),
@@ -52,8 +46,7 @@ PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
 HIGHEST_PRICE = (10.0, 50.0)  # across all Anthropic models
 CACHE_WRITE_FACTOR = 1.25  # relative to the input price
 CACHE_READ_FACTOR = 0.1  # relative to the input price
-_MODEL_WITHOUT_EFFORT = re.compile(r"claude-(3|haiku-4|sonnet-4-(0|5|2025)|opus-4-(0|1|2025))")  # these reject `effort`
-MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}
+MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}  # for example, "haiku"
 
 
 class ModelSettings(Struct, frozen=True):
@@ -92,18 +85,32 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
     register_secret(*headers.values())
     model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
     has_key = bool(environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN"))
-    is_anthropic = url.removesuffix("/v1") == ANTHROPIC_URL
-    is_local = settings.api == "openai"
+
     if settings.api == "auto":
+        is_anthropic = url.removesuffix("/v1") == ANTHROPIC_URL
         is_local = not is_anthropic and not has_key
+    else:
+        is_local = settings.api == "openai"
+
+    if is_local:
+        return ModelSettings(
+            model=UNNAMED_LOCAL_MODEL if model == DEFAULT_MODEL else model,
+            base_url=url,
+            whole_s=settings.timeout or MAX_LOCAL_ANSWER_S,
+            gap_s=settings.silence or MAX_LOCAL_EVENT_GAP_S,
+            headers=headers or None,
+            looks=0,
+            is_local=True,
+            has_key=has_key,
+        )
     return ModelSettings(
-        model=UNNAMED_LOCAL_MODEL if is_local and model == DEFAULT_MODEL else model,
+        model=model,
         base_url=url,
-        whole_s=settings.timeout or (MAX_LOCAL_ANSWER_S if is_local else MAX_ANSWER_S),
-        gap_s=settings.silence or (MAX_LOCAL_EVENT_GAP_S if is_local else MAX_EVENT_GAP_S),
+        whole_s=settings.timeout or MAX_ANSWER_S,
+        gap_s=settings.silence or MAX_EVENT_GAP_S,
         headers=headers or None,
-        looks=0 if is_local else settings.looks,
-        is_local=is_local,
+        looks=settings.looks,
+        is_local=False,
         has_key=has_key,
     )
 
@@ -134,7 +141,11 @@ class ModelClient:
     def __init__(self, settings: ModelSettings) -> None:
         self.settings = settings
         self._http: Any = None
-        self._sdk_client: Any = None
+        self._api: MessagesApi | ChatCompletionsApi
+        if settings.is_local:
+            self._api = ChatCompletionsApi(settings.root_url, settings.headers)
+        else:
+            self._api = MessagesApi(settings.base_url, settings.root_url, settings.headers)
 
     def build_request(self, bundle: Bundle, faults: Mapping[str, Fault]) -> dict[str, Any]:
         """Build the request for a diagnosis.
@@ -143,14 +154,14 @@ class ModelClient:
             faults: The fault catalog, which defines the fault names in the answer.
         """
         schema = build_answer_schema(bundle if self.settings.is_local else None)
-        request = self._build_question(build_system_prompt(faults), build_user_text(bundle), schema)
+        request = self._build_base_request(build_system_prompt(faults), build_user_text(bundle), schema)
         if self.settings.looks:
             request["tools"] = list(MODEL_TOOLS)
         elif "haiku" in self.settings.model:  # with a JSON format and no thinking, Haiku may skip tool calls
             request["thinking"] = {"type": "disabled"}  # faster first token; larger models do not allow this
         return request
 
-    def _build_question(self, system: str, text: str, schema: Mapping[str, Any]) -> dict[str, Any]:
+    def _build_base_request(self, system: str, text: str, schema: Mapping[str, Any]) -> dict[str, Any]:
         return {
             "model": self.settings.model,
             "max_tokens": MAX_TOKENS,
@@ -161,26 +172,7 @@ class ModelClient:
 
     def to_wire_format(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Convert a request to the exact payload that is sent."""
-        if not self.settings.is_local:
-            payload = {**request, "stream": True}
-            if _MODEL_WITHOUT_EFFORT.search(request["model"]):
-                output_format = payload.pop("output_config").get("format")
-                if output_format:
-                    payload |= {"output_config": {"format": output_format}}
-            return payload
-        payload = {
-            "model": request["model"],
-            "max_tokens": request["max_tokens"],
-            "temperature": LOCAL_TEMPERATURE,
-            "messages": [{"role": "system", "content": request["system"][0]["text"]}, *request["messages"]],
-            "stream": True,
-            "stream_options": {"include_usage": True},
-        }
-        wanted = request["output_config"].get("format")
-        if wanted:
-            schema = {"name": "answer", "strict": True, "schema": wanted["schema"]}
-            payload["response_format"] = {"type": "json_schema", "json_schema": schema}
-        return payload
+        return self._api.build_payload(request)
 
     async def stream_diagnosis(
         self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None
@@ -197,7 +189,7 @@ class ModelClient:
 
     async def answer(self, system: str, text: str, schema: Mapping[str, Any]) -> str:
         """Ask a general question and return the answer as JSON text. Raises DiagnosisError."""
-        stream = self.stream_conversation(self._build_question(system, text, schema), "")
+        stream = self.stream_conversation(self._build_base_request(system, text, schema), "")
         return "".join([part.text async for part in stream if isinstance(part, Message)])
 
     async def stream_conversation(
@@ -221,9 +213,9 @@ class ModelClient:
             reason = f"the response timed out after {self.settings.whole_s:g}s; raise diagnose.timeout"
             raise DiagnosisError(reason) from error
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
-            raise DiagnosisError(self._describe_unreachable(error)) from error
+            raise DiagnosisError(describe_unreachable(self.settings.base_url, error)) from error
         except httpx.HTTPError as error:
-            raise DiagnosisError(_describe_lost_connection(error)) from error
+            raise DiagnosisError(describe_lost_connection(error)) from error
         except (TypeError, ValueError) as error:
             raise DiagnosisError(f"failed to send the request: {format_error(error)}") from error
 
@@ -239,15 +231,11 @@ class ModelClient:
             message = Message()
             async for chunk in self._stream_request(self.to_wire_format(request), message):
                 yield chunk
-            usage = TokenUsage(
-                usage.tokens_in + message.tokens_in + message.cache_written + message.cache_read,
-                usage.tokens_out + message.tokens_out,
-                usage.cache_written + message.cache_written,
-                usage.cache_read + message.cache_read,
-            )
+            usage = _add_usage(usage, message)
             yield usage
             if look is None or message.stop_reason != "tool_use":
                 break
+
             results = []
             for call in message.calls:
                 tool_call_count += 1
@@ -258,8 +246,9 @@ class ModelClient:
                 yield ToolCall(call.name, call.arguments, line)
                 fenced_line = fence_text(fence, line)
                 results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced_line})
-            said_so_far = [block.build_request_block() for block in message.blocks.values()]
-            turns = [{"role": "assistant", "content": said_so_far}, {"role": "user", "content": results}]
+
+            assistant_blocks = [block.build_request_block() for block in message.blocks.values()]
+            turns = [{"role": "assistant", "content": assistant_blocks}, {"role": "user", "content": results}]
             request["messages"] = [*request["messages"], *turns]
             if tool_call_count >= self.settings.looks:
                 request["tool_choice"] = {"type": "none"}
@@ -268,119 +257,54 @@ class ModelClient:
 
     async def _stream_request(self, wire_request: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
         """Yield the chunks of one request, and add them to `message`."""
-        is_local = self.settings.is_local
         gap_s = self.settings.gap_s
-        add_event = message.add_chat_event if is_local else message.add_event
-        read_events = self._read_chat if is_local else self._read_messages
-        # A local server is silent while it processes the prompt, as is Anthropic's API while it compiles a schema.
-        may_start_late = is_local or "format" in wire_request.get("output_config", {})
-        async with contextlib.aclosing(read_events(wire_request)) as events:
+        async with contextlib.aclosing(self._read_messages(wire_request)) as events:
             while True:
+                timeout_s = None if self._api.may_be_silent(wire_request, message) else gap_s
                 try:
-                    is_starting = may_start_late and not message.has_output
-                    may_be_silent = is_starting or (message.is_thinking and not is_local)
-                    async with asyncio.timeout(None if may_be_silent else gap_s):
+                    async with asyncio.timeout(timeout_s):
                         event = await anext(events)
                 except StopAsyncIteration:
                     return
                 except TimeoutError as error:
                     raise DiagnosisError(f"no data for {gap_s:g}s; raise diagnose.silence") from error
-                for chunk in add_event(event):
+                for chunk in self._api.add_event(message, event):
                     yield chunk
 
-    async def _read_chat(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
-        """Yield Chat Completions events as JSON. This bypasses the SDK, so the Anthropic key is never sent."""
-        url = f"{self.settings.root_url}/v1/chat/completions"
-        headers = {**http_body.PLAIN_ONLY, **(self.settings.headers or {})}
-        async with self._http.stream("POST", url, json=wire_request, headers=headers) as response:
-            status = response.status_code
-            if status != 200:
-                reason = read_error_text(await response.aread()) or response.reason_phrase
-                remedy = _LOCAL_REMEDY_BY_STATUS.get(status, "see the server's log")
-                raise DiagnosisError(f"the model server returned {status}: {clean_line(reason, 140)}; {remedy}")
-            async for line in response.aiter_lines():
-                field, _, data = line.partition(":")
-                if data.strip() == "[DONE]":
-                    return
-                if field == "data":
-                    yield data
-
-    async def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
-        """Yield Messages API events as JSON, skipping pings."""
-        import anthropic
-
-        create = self._sdk_client.messages.with_streaming_response.create
-        has_responded = False
-        try:
-            async with create(**wire_request, extra_headers=self.settings.headers) as response:
-                has_responded = True
-                async for event in anthropic.AsyncStream.raw_events(response.http_response):
-                    if event.event == "message_stop":
-                        return
-                    if event.event not in (None, "ping"):
-                        yield event.data
-        except anthropic.AuthenticationError as error:
-            raise DiagnosisError("the API key was rejected (401); check ANTHROPIC_API_KEY") from error
-        except anthropic.RateLimitError as error:
-            # A spending cap is a 429 too, and only the API's message says whether waiting helps.
-            raise DiagnosisError(f"rate limited (429): {clean_line(_get_api_message(error), 400)}") from error
-        except anthropic.APIStatusError as error:
-            raise DiagnosisError(f"the API failed: {_describe_status_error(error)}") from error
-        except anthropic.APIConnectionError as error:
-            if has_responded:  # Newer SDK versions wrap errors in the body too.
-                raise DiagnosisError(_describe_lost_connection(error.__cause__ or error)) from error
-            raise DiagnosisError(self._describe_unreachable(error)) from error
-        except anthropic.APIError as error:
-            raise DiagnosisError(f"the API failed: {format_error(error)}") from error
-
-    def _describe_unreachable(self, error: Exception) -> str:
-        address = clean_line(self.settings.base_url, 100)
-        reason = format_error(error).rstrip(".")
-        return f"the model is unreachable at {address} ({reason}); check its server and diagnose.base_url"
+    def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
+        """Send one request and return its events as JSON. This is the only network call, so tests replace it."""
+        return self._api.read_events(wire_request)
 
     async def _open(self, httpx: Any) -> None:
         """Open the connection pool. Redirects are not followed, because they could send evidence to another server."""
         settings = self.settings
         if self._http is None:
+            is_in_lab = settings.is_local and settings.base_url.startswith("http:")
             self._http = httpx.AsyncClient(
                 timeout=httpx.Timeout(None, connect=CONNECT_TIMEOUT_S),  # the settings provide the other timeouts
                 event_hooks={"response": [_build_size_hook(httpx)]},
-                trust_env=not (settings.is_local and settings.base_url.startswith("http:")),  # no proxy within a lab
+                trust_env=not is_in_lab,  # no proxy within a lab
             )
-        if self._sdk_client is None and not settings.is_local:
-            sdk = await asyncio.to_thread(importlib.import_module, "anthropic")
-            self._sdk_client = sdk.AsyncAnthropic(
-                base_url=settings.root_url,
-                max_retries=0,  # one request per key press; the user decides whether to retry
-                timeout=self._http.timeout,
-                http_client=self._http,
-                default_headers=http_body.PLAIN_ONLY,
-            )
+        await self._api.attach(self._http)
 
     async def close(self) -> None:
         """Close the connection pool, giving up after `CLOSE_TIMEOUT_S`."""
         http = self._http
         self._http = None
-        self._sdk_client = None
+        self._api.detach()
         if http is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_TIMEOUT_S):
                     await http.aclose()
 
 
-def _describe_lost_connection(error: BaseException) -> str:
-    return f"connection lost mid-response ({type(error).__name__})"
-
-
-def _get_api_message(error: Any) -> str:
-    return getattr(error, "api_message", None) or getattr(error, "message", None) or str(error)
-
-
-def _describe_status_error(error: Any) -> str:
-    """Describe an API error. An error that occurs mid-stream has status 200."""
-    kind = getattr(error, "type", None) or "error"
-    detail = "mid-response" if error.status_code == 200 else f"status {error.status_code}"
-    return clean_line(f"{kind}, {detail}: {_get_api_message(error)}", 200)
+def _add_usage(usage: TokenUsage, message: Message) -> TokenUsage:
+    return TokenUsage(
+        tokens_in=usage.tokens_in + message.tokens_in + message.cache_written + message.cache_read,
+        tokens_out=usage.tokens_out + message.tokens_out,
+        cache_written=usage.cache_written + message.cache_written,
+        cache_read=usage.cache_read + message.cache_read,
+    )
 
 
 def _build_size_hook(httpx: Any) -> Callable[[Any], Awaitable[None]]:
@@ -391,10 +315,10 @@ def _build_size_hook(httpx: Any) -> Callable[[Any], Awaitable[None]]:
             self._stream = stream
 
         async def __aiter__(self) -> AsyncIterator[bytes]:
-            read = 0
+            size = 0
             async for part in self._stream:
-                read += len(part)
-                if read > caps.MODEL_ANSWER.most_bytes:
+                size += len(part)
+                if size > caps.MODEL_ANSWER.most_bytes:
                     raise httpx.ReadError(f"more than {caps.MODEL_ANSWER.size_text}")
                 yield part
 

@@ -92,18 +92,30 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def holds_for(self, role: Role) -> bool:
         """Return whether the fault applies to a role. A fault for both stores and PD applies to all servers."""
-        return role in self.roles or (role in PLAIN_ROLES and Role.STORE in self.roles and Role.PD in self.roles)
+        if role in self.roles:
+            return True
+        return role in PLAIN_ROLES and Role.STORE in self.roles and Role.PD in self.roles
 
     def adapt_to(self, clues: Container[str], traits: Traits | None = None) -> Signature:
         """Return a copy with the text and commands for these clues and a platform, by default Docker."""
-        changes = {k: v for clue, fields in self.when.items() if clue in clues for k, v in fields.items()}
-        adapted_signature = msgspec.convert({**msgspec.structs.asdict(self), **changes}, Signature) if changes else self
+        overrides: dict[str, Any] = {}
+        for clue, fields in self.when.items():
+            if clue in clues:
+                overrides.update(fields)
+        adapted = self
+        if overrides:
+            adapted = msgspec.convert({**msgspec.structs.asdict(self), **overrides}, Signature)
+
         traits = traits or load_traits()
-        lines = (
-            c if c.startswith("pd-ctl ") else traits.commands.get(Action(c), "") for c in adapted_signature.commands
-        )
-        wording: Mapping[str, Any] = traits.wording.get(adapted_signature.topic, {})
-        return replace(adapted_signature, commands=tuple(filter(None, lines)), **wording)
+        commands = []
+        for command in adapted.commands:
+            if command.startswith("pd-ctl "):
+                commands.append(command)
+            elif platform_command := traits.commands.get(Action(command)):
+                commands.append(platform_command)
+
+        wording: Mapping[str, Any] = traits.wording.get(adapted.topic, {})
+        return replace(adapted, commands=tuple(commands), **wording)
 
 
 def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, Any]) -> Signature:
@@ -114,11 +126,12 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
     """
     fields = {name: value for name, value in table.items() if name != "like"}
     try:
-        shared_weights = {clue: weight for group in table.get("like", ()) for clue, weight in groups[group].items()}
-        signature = msgspec.convert(
-            {**fields, "fault": fault, "weights": shared_weights | fields.get("weights", {})}, Signature
-        )
-        signature.adapt_to(signature.when)
+        shared_weights: dict[str, float] = {}
+        for group in table.get("like", ()):
+            shared_weights.update(groups[group])
+        weights = shared_weights | fields.get("weights", {})
+        signature = msgspec.convert({**fields, "fault": fault, "weights": weights}, Signature)
+        signature.adapt_to(signature.when)  # raises if an override or a command is invalid
     except (KeyError, ValueError) as error:
         raise ValueError(f"signature {fault}: {error}") from error
     if unknown := {*signature.weights, *signature.missing, *signature.when} - CLUE_WORDS:
@@ -129,12 +142,19 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
 @cache
 def load_tables() -> dict[str, Any]:
     """Load and merge the top-level tables of all signature files."""
-    paths = sorted((p for p in files(__package__).iterdir() if p.name.endswith(".toml")), key=lambda p: p.name)
-    return {name: table for path in paths for name, table in tomllib.loads(path.read_text("utf-8")).items()}
+    paths = [path for path in files(__package__).iterdir() if path.name.endswith(".toml")]
+    tables: dict[str, Any] = {}
+    for path in sorted(paths, key=lambda path: path.name):
+        tables.update(tomllib.loads(path.read_text("utf-8")))
+    return tables
 
 
 @cache
 def load_signatures() -> Mapping[str, Signature]:
     """Return all signatures, keyed by fault name."""
     tables = load_tables()
-    return {n: parse_signature(n, t, tables["groups"]) for n, t in tables.items() if n not in ("groups", "outranks")}
+    signatures = {}
+    for name, table in tables.items():
+        if name not in ("groups", "outranks"):  # every other table is a fault
+            signatures[name] = parse_signature(name, table, tables["groups"])
+    return signatures
