@@ -1,4 +1,12 @@
-"""The mutable state used by `fusion.py`: episodes, and the causes that group them."""
+"""The mutable state used by `fusion.py`: episodes, and the causes that group them.
+
+An episode is one continuous occurrence of a finding. A cause has three types of episodes: its own, which are direct
+evidence and determine how long it lasts; effects, which begin while it is active; and aftermath, which begins after it
+ends. An episode that outlasts its cause is split, and the remainder is marked `is_rest`.
+
+A finding is strong (`Finding.alone`) if it can open an incident without other evidence. An end time of infinity means
+that the episode or cause is still active.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +38,7 @@ class Episode:
     is_rest: bool = False  # the remainder of a finding that outlasted its cause
     cause: Cause | None = None
     is_own: bool = False  # True if it determines the cause's duration, False for an effect
-    is_aftermath: bool = False
+    is_aftermath: bool = False  # an aftereffect of a cause that has ended
     domains: tuple[Domain, ...] = ()  # the zone and host of its component
 
     @property
@@ -64,10 +72,10 @@ class Identity:
     """The incident fields that are preserved when episodes are reassigned."""
 
     id: str
-    opened: float
-    sure: bool = False
+    opened: float  # when the incident was first reported
+    sure: bool = False  # confirmed; never reset
     ended: float | None = None
-    restarted_before: tuple[str, ...] = ()
+    restarted_before: tuple[str, ...] = ()  # earlier components of the same rolling restart
 
 
 @dataclass(eq=False)
@@ -79,7 +87,7 @@ class Cause:
     episodes: list[Episode] = field(default_factory=list)
     components: set[str] = field(default_factory=set)
     roles: set[Role | None] = field(default_factory=set)  # roles of the `own` episodes
-    kinds: Kind = field(default_factory=lambda: Kind(0))
+    kinds: Kind = field(default_factory=lambda: Kind(0))  # the kinds that the `own` episodes show
     until: float = -math.inf  # latest end of the `own` episodes
 
     @property
@@ -90,7 +98,7 @@ class Cause:
     @property
     def own(self) -> list[Episode]:
         """The episodes that determine the cause's duration. Excludes its effects."""
-        return [e for e in self.episodes if e.is_own]
+        return [episode for episode in self.episodes if episode.is_own]
 
     def add_episode(self, episode: Episode) -> None:
         """Add an episode, and update the cause's end time, kinds and components."""
@@ -98,10 +106,10 @@ class Cause:
         episode.cause = self
         if episode.is_own:
             self.until = max(self.until, episode.end)
-            self.kinds = self.kinds | episode.row.shows
+            self.kinds |= episode.row.shows
             self.roles.add(episode.role)
             if episode.finding.component:
-                self.components |= {episode.finding.component}
+                self.components.add(episode.finding.component)
 
     def keep_episodes(self, kept_episodes: list[Episode], merged_until: float) -> None:
         """Replace the episodes. To limit their number, repeats that ended before `merged_until` are merged."""
@@ -110,13 +118,18 @@ class Cause:
         self.roles = set()
         self.kinds = Kind(0)
         self.until = -math.inf
-        first: dict[object, Episode] = {}
+
+        remaining_episodes = []
+        first_by_key: dict[object, Episode] = {}
         for episode in kept_episodes:
-            key = (episode.finding.key, episode.is_own) if episode.end < merged_until else episode
-            earlier_episode = first.setdefault(key, episode)
-            if earlier_episode is not episode:
-                earlier_episode.finding = _merge_episode(earlier_episode.finding, episode)
-        for episode in first.values():
+            if episode.end < merged_until:
+                first = first_by_key.setdefault((episode.finding.key, episode.is_own), episode)
+                if first is not episode:
+                    first.finding = _merge_episode(first.finding, episode)
+                    continue
+            remaining_episodes.append(episode)
+
+        for episode in remaining_episodes:
             self.add_episode(episode)
 
     def find_beginning(self) -> float:
@@ -127,21 +140,29 @@ class Cause:
         """
         if self.is_stated:
             return self.root.finding.onset
-        is_logged = self.root.row.signal is Signal.CLIENT  # clients log errors long after they stall
-        dating_episodes = [self.root]
+
+        # Clients log errors long after they stall, so in that case a remainder can also date the cause.
+        includes_remainders = self.root.row.signal is Signal.CLIENT
+        candidates = [self.root]
         for episode in self.episodes:
-            if episode.finding.alone and (is_logged or not episode.is_rest):
-                dating_episodes.append(episode)
-        first = min(e.finding.onset for e in dating_episodes if e.is_own)
-        # A leader without quorum serves reads until its lease expires, so reads can stall long after the cause.
-        exact_ones = [e for e in dating_episodes if e.row.timing.is_exact and e.row.signal is not Signal.READS]
-        exact = min((e.finding.onset for e in exact_ones), default=math.inf)
-        return exact if exact - first <= SHORT_S else first
+            if episode.is_rest and not includes_remainders:
+                continue
+            if episode.finding.alone:
+                candidates.append(episode)
+        earliest_onset = min(episode.finding.onset for episode in candidates if episode.is_own)
+
+        exact_onset = math.inf
+        for episode in candidates:
+            # A leader without quorum serves reads until its lease expires, so reads can stall long after the cause.
+            if episode.row.timing.is_exact and episode.row.signal is not Signal.READS:
+                exact_onset = min(exact_onset, episode.finding.onset)
+
+        return exact_onset if exact_onset - earliest_onset <= SHORT_S else earliest_onset
 
     def find_end(self) -> float:
         """Return when the cause ended, or infinity while it is active."""
         if self.is_stated:
-            return max(e.end for e in self.own if e.strength is EvidenceStrength.FACT)
+            return max(episode.end for episode in self.own if episode.strength is EvidenceStrength.FACT)
         return self.until
 
     def is_between_turns(self, t: float) -> bool:
@@ -162,10 +183,17 @@ class Cause:
 
         PD reports a recovery up to one heartbeat late. That delays the confirmation but does not change the time.
         """
-        strong = [e for e in self.episodes if e.finding.alone]
-        if t - self.until < MOMENT_S or self.is_between_turns(t) or any(e.finding.active for e in strong):
+        if t - self.until < MOMENT_S or self.is_between_turns(t):
             return None
-        return max([self.until, *(e.end for e in strong if e.row.timing.is_exact)])
+        recovered_at = self.until
+        for episode in self.episodes:
+            if not episode.finding.alone:
+                continue
+            if episode.finding.active:
+                return None
+            if episode.row.timing.is_exact:
+                recovered_at = max(recovered_at, episode.end)
+        return recovered_at
 
     def is_certain(self, t: float) -> bool:
         """Return whether the evidence confirms an incident.
@@ -178,30 +206,22 @@ class Cause:
                 continue
             if episode.is_rest and episode is not self.root:
                 continue
-            seconds = min(episode.end, t) - episode.finding.seen
-            if episode.is_own and max(seconds, 0.0) >= episode.row.timing.needs_s:
+            observed_s = min(episode.end, t) - episode.finding.seen
+            if episode.is_own and max(observed_s, 0.0) >= episode.row.timing.needs_s:
                 return True
-            if seconds >= MIN_CONFIRMED_S:
+            if observed_s >= MIN_CONFIRMED_S:
                 confirming_sources.add(episode.finding.vantage)
         return len(confirming_sources) > 1
 
     def build_incident(self, identity: Identity, t: float) -> Incident:
         """Build the current incident, with one merged finding per symptom and component."""
-        findings: dict[object, Finding] = {}
-        for episode in sorted(self.episodes, key=lambda e: e.finding.onset):
-            finding = episode.finding
-            earlier_finding = findings.get(finding.key)
-            if earlier_finding is not None:
-                finding = _merge_episode(earlier_finding, episode)
-            elif episode is not self.root:
-                finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_rest)
-            findings[finding.key] = finding
-        end = math.inf if identity.ended is None and self.is_between_turns(t) else self.find_end()
+        may_recur = identity.ended is None and self.is_between_turns(t)
+        end = math.inf if may_recur else self.find_end()
         return Incident(
             id=identity.id,
             began=self.find_beginning(),
             opened=identity.opened,
-            findings=tuple(sorted(findings.values(), key=lambda f: (f.seen, f.vantage, f.symptom))),
+            findings=self._merge_findings(),
             components=tuple(sorted(self.components)),
             ended=identity.ended,
             sure=identity.sure,
@@ -210,16 +230,30 @@ class Cause:
             domain=find_failed_domain(self.root.domains, self.components),
         )
 
+    def _merge_findings(self) -> tuple[Finding, ...]:
+        """Merge the episodes of each finding, and return the findings in the order in which they were first seen."""
+        findings: dict[object, Finding] = {}
+        for episode in sorted(self.episodes, key=lambda episode: episode.finding.onset):
+            finding = episode.finding
+            earlier_finding = findings.get(finding.key)
+            if earlier_finding is not None:
+                finding = _merge_episode(earlier_finding, episode)
+            elif episode is not self.root:
+                finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_rest)
+            findings[finding.key] = finding
+        return tuple(sorted(findings.values(), key=lambda finding: (finding.seen, finding.vantage, finding.symptom)))
+
 
 def _merge_episode(earlier_finding: Finding, episode: Episode) -> Finding:
     """Merge two occurrences of a finding, keeping the earlier onset and the later end and values."""
     later_finding = episode.finding
-    came_again = not episode.is_rest and not episode.is_aftermath
-    if earlier_finding.is_left_over and came_again:
-        return later_finding
+    is_recurrence = not episode.is_rest and not episode.is_aftermath
+    if earlier_finding.is_left_over and is_recurrence:
+        return later_finding  # the earlier occurrence belonged to a previous cause
+
     times = earlier_finding.times
     again = earlier_finding.again
-    if came_again:
+    if is_recurrence:
         times += later_finding.times
         again = later_finding.again or later_finding.seen
     return replace(

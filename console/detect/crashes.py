@@ -60,35 +60,39 @@ def list_crashes(
     Args:
         allows_kills: Treat a SIGKILL of unknown origin as a manually injected fault instead of a crash.
     """
-    self_ends = [end for end in ordered_ends if end.expected_crashes]
-    ordered_ends = [end for end in ordered_ends if not end.expected_crashes]
-    crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected(crash, self_ends)]
+    crash_windows = [window for window in ordered_ends if window.expected_crashes]
+    exit_windows = [window for window in ordered_ends if not window.expected_crashes]
+
+    crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected_crash(crash, crash_windows)]
     for component, t, end in list_wordless_ends(cluster, incidents):
-        if t < since or end.fault in ORDERLY_ENDS or (allows_kills and end.fault is FaultWord.KILL):
+        if t < since or end.fault in ORDERLY_ENDS:
             continue
-        if end.value in CRASH_SIGNALS or not _is_ordered(component, t, ordered_ends, cluster):
+        if allows_kills and end.fault is FaultWord.KILL:
+            continue
+        if end.value in CRASH_SIGNALS or not _is_expected_exit(component, t, exit_windows, cluster):
             crashes.append(Crash(component, t, CrashLog(_describe_exit_without_log(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 
 
-def _is_expected(crash: Crash, self_ends: Sequence[OrderedEnd]) -> bool:
-    return any(
-        end.component == crash.component
-        and end.since <= crash.t <= end.until + MOMENT_S
-        and any(message in crash.log.message for message in end.expected_crashes)
-        for end in self_ends
-    )
+def _is_expected_crash(crash: Crash, windows: Sequence[OrderedEnd]) -> bool:
+    for window in windows:
+        is_in_window = window.component == crash.component and window.since <= crash.t <= window.until + MOMENT_S
+        if is_in_window and any(message in crash.log.message for message in window.expected_crashes):
+            return True
+    return False
 
 
-def _is_ordered(component: str, t: float, ordered_ends: Sequence[OrderedEnd], cluster: Cluster) -> bool:
-    starts = (e.t for e in cluster.events if e.service == component and e.action == "start" and e.t < t)
-    started = max(starts, default=-math.inf)
-    return any(
-        end.component in (component, ALL_SERVERS)
-        and end.since - MOMENT_S <= t <= end.until
-        and started < end.revert_began
-        for end in ordered_ends
-    )
+def _is_expected_exit(component: str, t: float, windows: Sequence[OrderedEnd], cluster: Cluster) -> bool:
+    started_at = -math.inf
+    for event in cluster.events:
+        if event.service == component and event.action == "start" and event.t < t:
+            started_at = max(started_at, event.t)
+
+    for window in windows:
+        is_in_window = window.component in (component, ALL_SERVERS) and window.since - MOMENT_S <= t <= window.until
+        if is_in_window and started_at < window.revert_began:
+            return True
+    return False
 
 
 def _describe_exit_without_log(end: Finding) -> str:
@@ -101,9 +105,10 @@ def list_incident_crashes(incident: Incident, cluster: Cluster) -> list[Crash]:
     """Return the crashes with a crash log that belong to an incident."""
     crashes = []
     for finding in incident.findings:
-        if finding.symptom is Symptom.CRASHED:
-            latest = finding.again or finding.seen
-            crashes += [
-                c for c in cluster.crashes if c.component == finding.component and finding.onset <= c.t <= latest
-            ]
+        if finding.symptom is not Symptom.CRASHED:
+            continue
+        last_seen = finding.again or finding.seen
+        for crash in cluster.crashes:
+            if crash.component == finding.component and finding.onset <= crash.t <= last_seen:
+                crashes.append(crash)
     return crashes

@@ -206,8 +206,10 @@ class Detection:
     def _remove_detector(self, detector: Detector, error: Exception) -> None:
         """Remove a failed detector, and clear its findings, because no other detector would."""
         self._detectors.remove(detector)
-        other_symptoms = {symptom for d in self._detectors for symptom in d.raises}
-        self._ledger.clear_all(set(detector.raises) - other_symptoms)
+        orphaned_symptoms = set(detector.raises)
+        for other_detector in self._detectors:
+            orphaned_symptoms.difference_update(other_detector.raises)
+        self._ledger.clear_all(orphaned_symptoms)
         self._report_failure(type(detector).__name__, self.cluster.t, error)
 
     def _report_failure(self, name: str, t: float, error: Exception) -> None:

@@ -53,9 +53,9 @@ class Fusion:
         self._causes: list[Cause] = []  # causes that can still change
         self._recent: list[Episode] = []
         self._active: dict[FindingKey, Episode] = {}
-        self._count = 0
-        self._placed_at = -math.inf
-        self._has_news = False
+        self._last_incident_number = 0
+        self._assigned_at = -math.inf
+        self._has_pending_changes = False
 
     @property
     def incidents(self) -> tuple[Incident, ...]:
@@ -67,9 +67,9 @@ class Fusion:
 
         Each step establishes an invariant:
 
-        1. `_take_finding`: each active finding has exactly one open episode.
-        2. `_place_episodes`: each recent episode belongs to one cause, or to none if it is too weak to be a root.
-        3. `_pass_on_identities`: each cause has a unique identity, and causes are sorted by onset.
+        1. `_record_finding`: each active finding has exactly one open episode.
+        2. `_assign_episodes`: each recent episode belongs to one cause, or to none if it is too weak to be a root.
+        3. `_transfer_identities`: each cause has a unique identity, and causes are sorted by onset.
         4. `_update_causes`: no episode outlasts the onset of its cause's successor, and each cause has an incident.
         5. `_retire_old`: only episodes from the last `REVIEW_S` seconds can still move to another cause.
 
@@ -77,74 +77,81 @@ class Fusion:
             role: Returns a component's currently known role.
         """
         for finding in changed_findings:
-            self._take_finding(finding, role)
-        self._has_news = self._has_news or bool(changed_findings)
-        if not self._is_placing_due(t):
+            self._record_finding(finding, role)
+        self._has_pending_changes = self._has_pending_changes or bool(changed_findings)
+        if not self._is_assignment_due(t):
             return False
-        self._placed_at = t
-        self._has_news = False
-        before = self._causes
-        self._place_episodes(t)
-        has_changed = self._pass_on_identities(before, t)
+
+        self._assigned_at = t
+        self._has_pending_changes = False
+        old_causes = self._causes
+        self._assign_episodes(t)
+        has_changed = self._transfer_identities(old_causes, t)
         has_changed |= self._update_causes(t, role)
         self._retire_old(t)
         return has_changed
 
-    def _is_placing_due(self, t: float) -> bool:
+    def _is_assignment_due(self, t: float) -> bool:
         """Return whether to reassign episodes now. Changes trigger this immediately, subject to a rate limit."""
-        work_s = (len(self._recent) + len(self._causes)) / EPISODES_PER_S
-        if not work_s:
+        item_count = len(self._recent) + len(self._causes)
+        if not item_count:
             return False
-        pause_s = t - self._placed_at
-        if work_s > MAX_PAUSE_S:
-            return pause_s >= work_s
-        return self._has_news or pause_s >= MAX_PAUSE_S
+        min_pause_s = item_count / EPISODES_PER_S
+        pause_s = t - self._assigned_at
+        if min_pause_s > MAX_PAUSE_S:
+            return pause_s >= min_pause_s
+        return self._has_pending_changes or pause_s >= MAX_PAUSE_S
 
-    def _take_finding(self, finding: Finding, role: RoleOf) -> None:
+    def _record_finding(self, finding: Finding, role: RoleOf) -> None:
+        """Start an episode for a new finding, or update the open episode of a known one."""
         episode = self._active.pop(finding.key, None)
         if episode is None:
             component_role = None if finding.component is None else role(finding.component)
             episode = Episode(finding, component_role)
             episode.domains = tuple(domain for domain in self.domains if finding.component in domain.servers)
             self._recent.append(episode)
-        elif episode.is_rest:
+        elif episode.is_rest:  # a remainder keeps the time at which it was split off
             finding = replace(finding, onset=episode.finding.onset, seen=episode.finding.seen)
         episode.finding = finding
         if finding.active:
             self._active[finding.key] = episode
 
-    def _place_episodes(self, t: float) -> None:
+    def _assign_episodes(self, t: float) -> None:
         """Assign each recent episode to the cause that best explains it, or start a new cause."""
+        # Undo the previous assignment. A cause with a recent root is dissolved, and the others keep their old episodes.
         recent = set(self._recent)
         self._recent = [episode for episode in self._recent if not episode.is_withdrawn]
         self._causes = [cause for cause in self._causes if cause.root not in recent]
         by_component: dict[str | None, list[Cause]] = defaultdict(list)
         for cause in self._causes:
-            cause.keep_episodes([e for e in cause.episodes if e not in recent], t - 2 * REVIEW_S)
+            old_episodes = [episode for episode in cause.episodes if episode not in recent]
+            cause.keep_episodes(old_episodes, merged_until=t - 2 * REVIEW_S)
             for component in cause.components:
                 by_component[component].append(cause)
+
         for episode in sorted(self._recent, key=_rank_episode):
             name = episode.finding.component
             candidates = (*by_component[name], *self._causes[-MAX_RIVALS:])
-            matched_rule, new_cause = _choose_cause(episode, candidates, t)
-            if new_cause is None and _can_be_root(episode, t):
+            matched_rule, chosen_cause = _choose_cause(episode, candidates, t)
+            if chosen_cause is None and _can_be_root(episode, t):
                 matched_rule = MatchRule.OWN
-                new_cause = Cause(episode)
-                self._causes.append(new_cause)
+                chosen_cause = Cause(episode)
+                self._causes.append(chosen_cause)
+
             episode.cause = None
             episode.is_own = matched_rule is MatchRule.OWN
             episode.is_aftermath = matched_rule is MatchRule.AFTERMATH
-            if new_cause is not None:
-                if episode.is_own and name is not None and name not in new_cause.components:
-                    by_component[name].append(new_cause)
-                new_cause.add_episode(episode)
+            if chosen_cause is not None:
+                if episode.is_own and name is not None and name not in chosen_cause.components:
+                    by_component[name].append(chosen_cause)
+                chosen_cause.add_episode(episode)
 
-    def _pass_on_identities(self, old_causes: list[Cause], t: float) -> bool:
+    def _transfer_identities(self, old_causes: list[Cause], t: float) -> bool:
         """Transfer each old cause's incident ID to the cause that now contains its root episode.
 
         Returns whether any incident was removed, because it was merged into another or withdrawn.
         """
-        has_merged = False
+        has_removed = False
         # Causes with an unchanged root come first, so that they keep their ID in a merge.
         for old_cause in sorted(old_causes, key=_has_lost_root):
             successor = None if old_cause.root.is_withdrawn else old_cause.root.cause
@@ -153,58 +160,62 @@ class Fusion:
             elif old_cause.identity is not None:
                 removed_incident = self._incidents.pop(old_cause.identity.id, None)
                 if removed_incident is not None:
-                    has_merged = True
+                    has_removed = True
+
         self._causes.sort(key=lambda cause: cause.root.finding.onset)
         for cause in self._causes:
             if cause.identity is None:
-                self._count += 1
-                cause.identity = Identity(f"i{self._count}", t)
-        return has_merged
+                self._last_incident_number += 1
+                cause.identity = Identity(f"i{self._last_incident_number}", t)
+        return has_removed
 
     def _update_causes(self, t: float, role: RoleOf) -> bool:
         """Update each cause's times and incident, and return whether an incident changed."""
         has_changed = False
-        successors = self._find_successors()
+        next_onsets = self._find_next_onsets()
         for cause in self._causes:
             identity = cause.identity
             assert identity is not None
-            # The first cut separates the cause from its aftermath. The second handles episodes that began in the
+            next_onset = next_onsets[cause]
+
+            # The first split separates the cause from its aftermath. The second handles episodes that began in the
             # aftermath, ending them where the next cause begins.
-            self._cut_episodes(cause, min(cause.until, successors[cause]), t)
-            self._cut_episodes(cause, successors[cause], t)
+            self._split_episodes(cause, min(cause.until, next_onset), t)
+            self._split_episodes(cause, next_onset, t)
+
             identity.sure = identity.sure or cause.is_certain(t)
             if identity.ended is None or cause.find_end() > identity.ended:
-                ended_at = min(cause.find_recovery(t) or math.inf, successors[cause])
+                ended_at = min(cause.find_recovery(t) or math.inf, next_onset)
                 identity.ended = None if ended_at == math.inf else ended_at
             if cause.is_stated and not identity.restarted_before and cause.root.finding.fault in ORDERLY_ENDS:
                 identity.restarted_before = self._find_restarts_before(identity.id, cause, role)
+
             incident = cause.build_incident(identity, t)
             if incident != self._incidents.get(identity.id):
                 self._incidents[identity.id] = incident
                 has_changed = True
         return has_changed
 
-    def _find_successors(self) -> dict[Cause, float]:
+    def _find_next_onsets(self) -> dict[Cause, float]:
         """Map each cause to the onset of the next cause on its components, or to infinity if they overlap."""
         next_onset_by_component: dict[str | None, float] = {}
-        successors: dict[Cause, float] = {}
+        next_onsets: dict[Cause, float] = {}
         for cause in reversed(self._causes):
             onsets = (next_onset_by_component.get(name, math.inf) for name in cause.components)
             next_onset = min(onsets, default=math.inf)
-            successors[cause] = next_onset if cause.find_end() <= next_onset else math.inf
+            next_onsets[cause] = next_onset if cause.find_end() <= next_onset else math.inf
             next_onset_by_component.update(dict.fromkeys(cause.components, cause.root.finding.onset))
-        return successors
+        return next_onsets
 
-    def _cut_episodes(self, cause: Cause, end: float, t: float) -> None:
+    def _split_episodes(self, cause: Cause, end: float, t: float) -> None:
         """Split the episodes that continue past `end`. Each remainder is later assigned to a cause as a new episode."""
         for episode in cause.episodes:
             finding = episode.finding
             if finding.onset < end < min(episode.end, t):
-                remainder = Episode(
-                    replace(finding, onset=end, seen=max(end, finding.seen)), episode.role, is_rest=True
-                )
+                remaining_finding = replace(finding, onset=end, seen=max(end, finding.seen))
+                remainder = Episode(remaining_finding, episode.role, is_rest=True)
                 episode.finding = replace(finding, cleared=end)
-                self._has_news = True
+                self._has_pending_changes = True
                 self._recent.append(remainder)
                 if finding.active:
                     self._active[finding.key] = remainder
@@ -216,13 +227,13 @@ class Fusion:
         restarted.
         """
         onset = cause.root.finding.onset
-        last = self._find_previous_incident(own_id, onset)
-        if last is None or last.cause_ended is None:
+        previous = self._find_previous_incident(own_id, onset)
+        if previous is None or previous.cause_ended is None:
             return ()
-        if not 0 <= onset - last.cause_ended <= ROLLING_PAUSE_S:
+        if not 0 <= onset - previous.cause_ended <= ROLLING_PAUSE_S:
             return ()
-        restarted_components = (*last.restarted_before, *last.components)
-        was_graceful = bool(last.facts) and all(f.fault in ORDERLY_ENDS for f in last.facts)
+        restarted_components = (*previous.restarted_before, *previous.components)
+        was_graceful = bool(previous.facts) and all(fact.fault in ORDERLY_ENDS for fact in previous.facts)
         if not was_graceful or not cause.components.isdisjoint(restarted_components):
             return ()
         if all(role(name) is cause.root.role for name in restarted_components):
@@ -249,7 +260,7 @@ class _EpisodeRank(NamedTuple):
     strength: EvidenceStrength
     is_component_blip: bool  # slowness too brief to confirm sorts after client symptoms
     has_no_component: bool  # every cause affects clients, so cluster-wide symptoms sort later
-    is_of_workload: bool
+    is_from_workload: bool
     is_ambiguous: bool  # a symptom with only one kind of cause comes first
     onset: float
 
@@ -258,10 +269,10 @@ class _CauseRank(NamedTuple):
     """The sort key for choosing among the causes that match an episode."""
 
     is_later: bool  # prefer causes that began before the episode
-    ruling: MatchRule
+    rule: MatchRule
     is_elsewhere: bool  # the cause is on another component
     is_apart: bool  # the onsets are too far apart to be simultaneous
-    is_of_pd: bool  # among simultaneous causes, prefer a store over PD
+    is_on_pd: bool  # among simultaneous causes, prefer a store over PD
     distance_s: float  # time between the two onsets
 
 
@@ -287,7 +298,7 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
         strength=episode.strength,
         is_component_blip=is_blip and finding.component is not None,
         has_no_component=finding.component is None,
-        is_of_workload=finding.vantage is Vantage.WORKLOAD,
+        is_from_workload=finding.vantage is Vantage.WORKLOAD,
         is_ambiguous=bool(episode.row.follows),
         onset=onset,
     )
@@ -307,12 +318,12 @@ def _can_be_root(episode: Episode, t: float) -> bool:
 
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[MatchRule, Cause | None]:
     """Return the match result and the cause that best explains an episode."""
-    rulings = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
-    candidates = [cause for cause, rule in rulings.items() if rule is not MatchRule.SPLIT]
+    rule_by_cause = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
+    candidates = [cause for cause, rule in rule_by_cause.items() if rule is not MatchRule.SPLIT]
     if not candidates:
         return MatchRule.SPLIT, None
-    best = min(candidates, key=lambda cause: _rank_cause(cause, episode, rulings[cause]))
-    return rulings[best], best
+    best = min(candidates, key=lambda cause: _rank_cause(cause, episode, rule_by_cause[cause]))
+    return rule_by_cause[best], best
 
 
 def _rank_cause(cause: Cause, episode: Episode, rule: MatchRule) -> _CauseRank:
@@ -323,9 +334,9 @@ def _rank_cause(cause: Cause, episode: Episode, rule: MatchRule) -> _CauseRank:
     is_vague = not cause.components and root.strength is EvidenceStrength.SPREAD
     return _CauseRank(
         is_later=later_s > MOMENT_S and not episode.is_rest,
-        ruling=max(rule, MatchRule.EFFECT) if is_vague else rule,
+        rule=max(rule, MatchRule.EFFECT) if is_vague else rule,
         is_elsewhere=episode.finding.component not in cause.components,
         is_apart=is_apart,
-        is_of_pd=not is_apart and root.role is Role.PD,
+        is_on_pd=not is_apart and root.role is Role.PD,
         distance_s=abs(later_s),
     )

@@ -1,4 +1,7 @@
-"""Rules that decide whether an episode belongs to a cause. The first rule that does not return None wins."""
+"""Rules that decide whether an episode belongs to a cause. The first rule that does not return None wins.
+
+`EvidenceStrength` is ordered from strongest to weakest, so a lower value is stronger evidence.
+"""
 
 from __future__ import annotations
 
@@ -31,12 +34,13 @@ class MatchRule(IntEnum):
 def join_same_moment(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """Join components of one role that fail at the same time and in the same way."""
     finding = episode.finding
-    first = cause.root.finding
-    is_outage = episode.strength <= EvidenceStrength.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
-    is_alike = finding.symptom is first.symptom and episode.role is cause.root.role
-    is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
-    is_lasting = cause.until > finding.onset
-    return MatchRule.OWN if is_outage and is_alike and is_together and is_lasting else None
+    root = cause.root
+    is_outage = episode.strength <= EvidenceStrength.SIGN and episode.row.shows is Kind.OUTAGE
+    if not is_outage or episode.is_rest or finding.component in cause.components:
+        return None
+    is_alike = finding.symptom is root.finding.symptom and episode.role is root.role
+    is_simultaneous = abs(finding.onset - root.finding.onset) <= MOMENT_S and cause.until > finding.onset
+    return MatchRule.OWN if is_alike and is_simultaneous else None
 
 
 def join_same_domain(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -45,10 +49,12 @@ def join_same_domain(episode: Episode, cause: Cause, _t: float) -> MatchRule | N
     root = cause.root
     if finding.component in cause.components or episode.is_rest or episode.strength > EvidenceStrength.SIGN:
         return None
+    if not cause.components:
+        return None
     is_alike = finding.fault is root.finding.fault and bool(episode.row.shows & root.row.shows)
-    is_together = abs(finding.onset - root.finding.onset) <= DOMAIN_SPREAD_S and cause.until > finding.onset
+    is_simultaneous = abs(finding.onset - root.finding.onset) <= DOMAIN_SPREAD_S and cause.until > finding.onset
     is_colocated = any(domain.servers >= cause.components for domain in episode.domains)
-    return MatchRule.OWN if cause.components and is_alike and is_together and is_colocated else None
+    return MatchRule.OWN if is_alike and is_simultaneous and is_colocated else None
 
 
 def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -71,18 +77,23 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
     finding = episode.finding
     if finding.symptom is not Symptom.EXITED or finding.fault in ORDERLY_ENDS:
         return None
-    deaths = [
-        e for e in cause.own if e.finding.symptom.has(Trait.PROCESS_END) and e.finding.component == finding.component
+    exits = [
+        own
+        for own in cause.own
+        if own.finding.symptom.has(Trait.PROCESS_END) and own.finding.component == finding.component
     ]
-    if not deaths:
+    if not exits:
         return None
-    last_death = deaths[-1]
-    if last_death.finding.fault in ORDERLY_ENDS or finding.onset - last_death.end > DEATH_GAP_S:
+
+    last_exit = exits[-1]
+    if last_exit.finding.fault in ORDERLY_ENDS or finding.onset - last_exit.end > DEATH_GAP_S:
         return None
-    if (finding.fault is FaultWord.CRASH) != (last_death.finding.fault is FaultWord.CRASH):
+    is_crash = finding.fault is FaultWord.CRASH
+    was_crash = last_exit.finding.fault is FaultWord.CRASH
+    if is_crash != was_crash:
         return None  # a kill and a crash are separate causes
-    is_automatic = last_death.is_short or any(e.finding.symptom is Symptom.RESTARTING for e in deaths)
-    return MatchRule.OWN if is_automatic or is_own_exit(finding) else None
+    was_auto_restarted = last_exit.is_short or any(each.finding.symptom is Symptom.RESTARTING for each in exits)
+    return MatchRule.OWN if was_auto_restarted or is_own_exit(finding) else None
 
 
 def split_stronger(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
@@ -94,7 +105,7 @@ def split_stronger(episode: Episode, cause: Cause, _t: float) -> MatchRule | Non
 def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """Split off symptoms that this kind of cause cannot produce, or that are on components it cannot affect."""
     row = episode.row
-    if _can_affect(cause, episode) and (row.shows | row.follows) & cause.kinds:
+    if _can_affect(cause, episode) and cause.kinds & (row.shows | row.follows):
         return None
     return MatchRule.SPLIT
 
@@ -111,30 +122,32 @@ def _can_affect(cause: Cause, episode: Episode) -> bool:
         return episode.role in cause.roles
     if strength < EvidenceStrength.ECHO:
         return False
-    return any(e.finding.component == name for e in _list_strong(cause))
+    return any(each.finding.alone and each.finding.component == name for each in cause.episodes)
 
 
 def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """Split off episodes that began before the cause. The remainder of an earlier cause's episode may still join."""
     finding = episode.finding
-    first = cause.root
-    early_s = first.finding.onset - finding.onset
-    slack_s = first.row.timing.slack_s
+    root = cause.root
+    early_s = root.finding.onset - finding.onset
+    slack_s = root.row.timing.slack_s
     if episode.is_rest:
-        return MatchRule.SPLIT if early_s > AFTERMATH_S or episode.end <= first.finding.onset else None
-    is_same_outage = (
-        finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED) and episode.end > first.finding.onset
-    )
+        return MatchRule.SPLIT if early_s > AFTERMATH_S or episode.end <= root.finding.onset else None
+
+    is_refusal = finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED)
+    is_same_outage = is_refusal and episode.end > root.finding.onset
     seen_slack_s = slack_s if finding.alone else 0.0
-    was_seen_before = finding.seen < first.finding.onset - seen_slack_s and not is_same_outage
+    was_seen_before = finding.seen < root.finding.onset - seen_slack_s and not is_same_outage
+
     # A short episode may be the first cycle of an inferred cause. A long one that ends now had another cause.
-    if first.row.timing.is_exact:
+    if root.row.timing.is_exact:
         gap_s = MOMENT_S
     elif episode.is_short:
         gap_s = SHORT_S
     else:
         gap_s = -MOMENT_S
-    was_over = episode.end < first.finding.onset - gap_s - first.row.timing.unseen_s
+    was_over = episode.end < root.finding.onset - gap_s - root.row.timing.unseen_s
+
     began_too_early = early_s > max(slack_s, episode.row.timing.slack_s)
     if was_seen_before or was_over or began_too_early:
         return MatchRule.SPLIT
@@ -147,8 +160,9 @@ def join_lasting(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
         return None
     finding = episode.finding
     timing = episode.row.timing
-    is_together = timing.is_exact and finding.onset - cause.root.finding.onset <= timing.slack_s
-    is_sign = _is_sign_of(episode, cause) and (is_together or episode.row.shows & cause.kinds)
+    is_simultaneous = timing.is_exact and finding.onset - cause.root.finding.onset <= timing.slack_s
+    fits_cause = is_simultaneous or bool(episode.row.shows & cause.kinds)
+    is_sign = fits_cause and _is_sign_of(episode, cause)
     is_starting = finding.symptom in STARTING_SYMPTOMS and finding.alone
     if is_sign or is_starting:
         return MatchRule.OWN
@@ -160,20 +174,22 @@ def join_next_turn(episode: Episode, cause: Cause, _t: float) -> MatchRule | Non
     finding = episode.finding
     if not _is_sign_of(episode, cause):
         return None
-    is_repeated = any(
-        e.finding.key == finding.key and e.is_short and finding.onset - e.end <= LOOP_GAP_S for e in cause.own
-    )
+    for earlier in cause.own:
+        if earlier.finding.key == finding.key and earlier.is_short and finding.onset - earlier.end <= LOOP_GAP_S:
+            return MatchRule.OWN
+
     is_brief = cause.until - cause.root.finding.onset <= SHORT_S
-    own_pause_s = _PAUSE_S_BY_SIGNALS.get((cause.root.row.signal, episode.row.signal), 0.0)
-    is_soon = finding.onset - cause.until < (SHORT_S if is_brief else own_pause_s)
-    return MatchRule.OWN if is_repeated or is_soon else None
+    signals = (cause.root.row.signal, episode.row.signal)
+    max_pause_s = SHORT_S if is_brief else _PAUSE_S_BY_SIGNALS.get(signals, 0.0)
+    return MatchRule.OWN if finding.onset - cause.until < max_pause_s else None
 
 
 def join_aftermath(episode: Episode, cause: Cause, t: float) -> MatchRule | None:
     """Join a brief symptom that begins shortly after the cause has ended, as aftermath."""
-    latest = cause.until + episode.row.timing.late_s
-    is_brief = min(episode.end, t) <= latest + (AFTERMATH_S if episode.is_rest else NEW_AFTERMATH_S)
-    return MatchRule.AFTERMATH if episode.finding.onset <= latest and is_brief else None
+    latest_onset = cause.until + episode.row.timing.late_s
+    max_duration_s = AFTERMATH_S if episode.is_rest else NEW_AFTERMATH_S
+    is_brief = min(episode.end, t) <= latest_onset + max_duration_s
+    return MatchRule.AFTERMATH if episode.finding.onset <= latest_onset and is_brief else None
 
 
 FUSION_RULES: tuple[Callable[[Episode, Cause, float], MatchRule | None], ...] = (
@@ -199,17 +215,13 @@ def evaluate_episode(episode: Episode, cause: Cause, t: float) -> MatchRule:
     return MatchRule.SPLIT
 
 
-def _list_strong(cause: Cause) -> list[Episode]:
-    return [e for e in cause.episodes if e.finding.alone]
-
-
 def _is_sign_of(episode: Episode, cause: Cause) -> bool:
     """Return whether an episode is direct evidence of an inferred cause, comparable to its root."""
     if cause.is_stated or episode.is_rest or episode.strength is EvidenceStrength.HINT:
         return False
-    first = cause.root
-    is_peer = episode.strength is first.strength or first.strength >= EvidenceStrength.ECHO
-    if not is_peer:
+    root = cause.root
+    is_comparable = episode.strength is root.strength or root.strength >= EvidenceStrength.ECHO
+    if not is_comparable:
         return False
     if cause.components:
         return episode.finding.component in cause.components

@@ -66,7 +66,7 @@ class Ledger:
         self._noun = "container"
         self._departed_components: frozenset[str] = frozenset()
         self._updated_at: dict[FindingKey, float] = {}
-        self._highest: dict[FindingKey, float] = {}
+        self._peak_values: dict[FindingKey, float] = {}
         self._changed_findings: list[Finding] = []
 
     def begin_tick(self, cluster: Cluster) -> None:
@@ -77,9 +77,11 @@ class Ledger:
         if cluster.departed != self._departed_components:
             self._departed_components = cluster.departed
             # A removed store's exit may have been detected just before PD's list showed the removal.
-            for finding in [f for f in self.active.values() if f.component in self._departed_components]:
-                is_its_end = cluster.t - finding.onset <= DEPARTURE_S
-                self._end_finding(finding, WITHDRAWN if is_its_end else cluster.t)
+            for finding in list(self.active.values()):
+                if finding.component not in self._departed_components:
+                    continue
+                is_due_to_removal = cluster.t - finding.onset <= DEPARTURE_S
+                self._end_finding(finding, WITHDRAWN if is_due_to_removal else cluster.t)
 
     def report(
         self,
@@ -106,32 +108,39 @@ class Ledger:
             return
         row = SYMPTOMS[symptom]
         signal = signal or row.signal
-        doubt = None if row.strength is EvidenceStrength.FACT else self.noise.find_noise_reason(signal, component)
-        if doubt not in (None, NoiseReason.BUSY_HOST):
+        is_fact = row.strength is EvidenceStrength.FACT
+        noise_reason = None if is_fact else self.noise.find_noise_reason(signal, component)
+        if noise_reason not in (None, NoiseReason.BUSY_HOST):
             return
-        alone = alone and row.strength is not EvidenceStrength.HINT and (doubt is None or is_extreme)
+        is_host_suspect = noise_reason is NoiseReason.BUSY_HOST and not is_extreme
+        if row.strength is EvidenceStrength.HINT or is_host_suspect:
+            alone = False
+
         key = signal.vantage, symptom, component
-        known_finding = self.active.get(key) or Finding(*key, min(onset, self._t), self._t, "", alone=False)
-        has_grown_strong = alone and not known_finding.alone
-        is_news = (
-            key not in self.active or has_grown_strong or (other, fault) != (known_finding.other, known_finding.fault)
-        )
-        if has_grown_strong:  # discard the weak phase, which may have been noise
+        onset = min(onset, self._t)
+        is_new = key not in self.active
+        known_finding = Finding(*key, onset=onset, seen=self._t, text="", alone=False) if is_new else self.active[key]
+        has_become_strong = alone and not known_finding.alone
+        if has_become_strong:  # discard the weak phase, which may have been noise
             seen_at = known_finding.seen if self._t - known_finding.seen <= MOMENT_S else self._t
-            known_finding = replace(known_finding, onset=max(known_finding.onset, min(onset, self._t)), seen=seen_at)
-        if is_news or (value != known_finding.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):
-            finding = replace(
-                known_finding,
-                alone=alone or known_finding.alone,
-                value=value,
-                baseline=baseline,
-                other=other,
-                fault=fault,
-            )
-            self.active[key] = self._note_change(finding)
-            self._updated_at[key] = self._t
-            if value is not None and row.strength is not EvidenceStrength.FACT and value > (baseline or 0.0):
-                self._highest[key] = max(value, self._highest.get(key, value))
+            known_finding = replace(known_finding, onset=max(known_finding.onset, onset), seen=seen_at)
+
+        # Updates that change only the value are rate-limited.
+        has_changed = is_new or has_become_strong or (other, fault) != (known_finding.other, known_finding.fault)
+        if not has_changed:
+            is_value_due = value != known_finding.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S
+            if not is_value_due:
+                return
+
+        finding = replace(
+            known_finding, alone=alone or known_finding.alone, value=value, baseline=baseline, other=other, fault=fault
+        )
+        self.active[key] = self._record_change(finding)
+        self._updated_at[key] = self._t
+        if value is None or is_fact:
+            return
+        if value > (baseline or 0.0):
+            self._peak_values[key] = max(value, self._peak_values.get(key, value))
 
     def report_series(self, symptom: Symptom, component: str | None, series: Baseline, *, alone: bool = True) -> None:
         """Report a finding while a series is anomalous, and clear it otherwise."""
@@ -147,36 +156,46 @@ class Ledger:
 
     def clear(self, symptom: Symptom, component: str | None, t: float, signal: Signal | None = None) -> None:
         """End a finding at `t`, which may be in the past. Clearing one that is not active does nothing."""
-        if self.active and (finding := self.find(symptom, component, signal)) is not None:
-            self._end_finding(finding, t if t == WITHDRAWN else max(t, finding.onset))
+        if not self.active:  # fast path for a healthy cluster
+            return
+        finding = self.find(symptom, component, signal)
+        if finding is not None:
+            ended_at = WITHDRAWN if t == WITHDRAWN else max(t, finding.onset)
+            self._end_finding(finding, ended_at)
 
     def clear_all(self, symptoms: Container[Symptom], but: Container[str | None] = ()) -> None:
         """Clear all findings with these symptoms, except on the components in `but`."""
-        for finding in [f for f in self.active.values() if f.symptom in symptoms and f.component not in but]:
-            self._end_finding(finding, self._t)
+        for finding in list(self.active.values()):
+            if finding.symptom in symptoms and finding.component not in but:
+                self._end_finding(finding, self._t)
 
     def clear_component(self, component: str) -> None:
         """Clear all findings on a component."""
-        for finding in [f for f in self.active.values() if f.component == component]:
-            self._end_finding(finding, self._t)
+        for finding in list(self.active.values()):
+            if finding.component == component:
+                self._end_finding(finding, self._t)
 
     def find(self, symptom: Symptom, component: str | None, signal: Signal | None = None) -> Finding | None:
         """Return the active finding for a symptom and component, if any."""
-        return self.active.get(((signal or SYMPTOMS[symptom].signal).vantage, symptom, component))
+        signal = signal or SYMPTOMS[symptom].signal
+        return self.active.get((signal.vantage, symptom, component))
 
     def take_changes(self) -> list[Finding]:
         """Return the changes since the last call, in order."""
-        has_changed = self._changed_findings
+        changes = self._changed_findings
         self._changed_findings = []
-        return has_changed
+        return changes
 
     def _end_finding(self, finding: Finding, t: float) -> None:
         """End a finding, keeping its peak value, because the last value reflects the recovery."""
-        del self.active[finding.key], self._updated_at[finding.key]
-        self._note_change(replace(finding, cleared=t, value=self._highest.pop(finding.key, finding.value)))
+        del self.active[finding.key]
+        del self._updated_at[finding.key]
+        peak_value = self._peak_values.pop(finding.key, finding.value)
+        self._record_change(replace(finding, cleared=t, value=peak_value))
 
-    def _note_change(self, finding: Finding) -> Finding:
-        self._changed_findings.append(
-            replace(finding, text=describe_finding(finding, is_past=not finding.active, noun=self._noun))
-        )
-        return self._changed_findings[-1]
+    def _record_change(self, finding: Finding) -> Finding:
+        """Update a finding's text, queue it for `take_changes`, and return it."""
+        text = describe_finding(finding, is_past=not finding.active, noun=self._noun)
+        finding = replace(finding, text=text)
+        self._changed_findings.append(finding)
+        return finding

@@ -37,7 +37,7 @@ class NoiseReason(Enum):
 
 _TIMED_SIGNALS = (Signal.TIMEOUT, Signal.DELAY, Signal.PD, Signal.HEARTBEATS, Signal.PACE, Signal.READS)
 _SLOWED_BY_HOST = (Signal.WAITS, Signal.SCORES, Signal.HEARTBEATS, Signal.PACE)
-_OF_NETWORK = (Signal.DELAY, Signal.LINKS)
+_NETWORK_SIGNALS = (Signal.DELAY, Signal.LINKS)
 
 
 class Noise:
@@ -50,22 +50,26 @@ class Noise:
 
     def __init__(self, cluster: Cluster, active: Collection[Finding], old_noise: Noise | None = None) -> None:
         self._cluster = cluster
-        strong = [f for f in active if f.alone]
-        rows = [SYMPTOMS[f.symptom] for f in strong if f.component in cluster.stores]
-        is_out = any(
-            row.strength <= EvidenceStrength.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows
-        )
-        is_stalled = any(f.symptom.has(Trait.STALL) for f in strong)
+        self._is_busy = is_host_busy(cluster) or any(finding.symptom is Symptom.ALL_LATE for finding in active)
+        self._suspects: set[str | None] = set()  # a pause or packet loss explains their timeouts better than a scrape
+        self._peers_lost_at: dict[str | None, float] = {}
+
+        # The times of the latest stall and outage carry over from tick to tick. Initially, both have just expired.
         self._stalled_at: float = old_noise._stalled_at if old_noise else -RETRYING_S
-        self._out_at: float = old_noise._out_at if old_noise else -CATCH_UP_S
-        if is_stalled:
-            self._stalled_at = cluster.t
-        if is_out or is_stalled:
-            self._out_at = cluster.t
-        # A pause or packet loss explains a timeout better than a slow scrape does.
-        self._suspects = {f.component for f in strong if f.symptom in (Symptom.PAUSED, Symptom.RESENDS)}
-        self._unlinked_at = {f.component: f.seen for f in strong if f.symptom is Symptom.PEERS_LOST}
-        self._is_busy = is_host_busy(cluster) or any(f.symptom is Symptom.ALL_LATE for f in active)
+        self._outage_at: float = old_noise._outage_at if old_noise else -CATCH_UP_S
+
+        for finding in active:
+            if not finding.alone:
+                continue
+            if finding.symptom.has(Trait.STALL):
+                self._stalled_at = cluster.t
+                self._outage_at = cluster.t
+            if finding.component in cluster.stores and _shows_outage(finding.symptom):
+                self._outage_at = cluster.t
+            if finding.symptom in (Symptom.PAUSED, Symptom.RESENDS):
+                self._suspects.add(finding.component)
+            if finding.symptom is Symptom.PEERS_LOST:
+                self._peers_lost_at[finding.component] = finding.seen
 
     def find_noise_reason(self, signal: Signal, component: str | None = None) -> NoiseReason | None:
         """Return the most serious reason to distrust a component's signal, or None."""
@@ -76,55 +80,72 @@ class Noise:
         return self.find_noise_reason(signal, component) not in (None, NoiseReason.BUSY_HOST)
 
     def _list_noise_reasons(self, signal: Signal, name: str) -> Iterator[NoiseReason]:
+        """Yield the reasons that apply, most serious first."""
         cluster = self._cluster
         if signal in _TIMED_SIGNALS and is_console_delayed(cluster):
             yield NoiseReason.CONSOLE_DELAYED
         if signal is Signal.TIMEOUT and self._is_silence_common:
             yield NoiseReason.ALL_SILENT
-        if signal is Signal.TIMEOUT and name not in self._suspects and self._is_scraped(name):
+        if signal is Signal.TIMEOUT and name not in self._suspects and self._may_be_busy_with_scrape(name):
             yield NoiseReason.SCRAPE
         if signal in (Signal.PD, Signal.HEARTBEATS) and not self._is_pd_answering:
             yield NoiseReason.PD_UNREACHABLE
-        changes = (cluster.leader_changed, cluster.pd_resumed)
-        if signal is Signal.HEARTBEATS and any(t is not None and cluster.t - t < OLD_HEARTBEATS_S for t in changes):
+        if signal is Signal.HEARTBEATS and self._is_pd_leader_new():
             yield NoiseReason.PD_NEW
         if signal is Signal.REQUESTS and cluster.t - self._stalled_at < RETRYING_S:
             yield NoiseReason.RETRIES
-        if signal is Signal.TRAFFIC and cluster.t - self._out_at < CATCH_UP_S:
+        if signal is Signal.TRAFFIC and cluster.t - self._outage_at < CATCH_UP_S:
             yield NoiseReason.RETRIES
-        # Without TCP path statistics, delays are the only network signal, so they must still be used.
-        if self._is_busy and (signal in _SLOWED_BY_HOST or (signal in _OF_NETWORK and self._has_path(name))):
+        if self._is_busy and self._is_distorted_by_host(signal, name):
             yield NoiseReason.BUSY_HOST
 
-    def _is_scraped(self, name: str) -> bool:
+    def _is_pd_leader_new(self) -> bool:
+        cluster = self._cluster
+        change_times = (cluster.leader_changed, cluster.pd_resumed)
+        return any(t is not None and cluster.t - t < OLD_HEARTBEATS_S for t in change_times)
+
+    def _may_be_busy_with_scrape(self, name: str) -> bool:
         if not may_wait_for_scrape(name, self._cluster):
             return False
         status = self._cluster.get_port_probe(name)
         if status.reach is not Reach.SILENT or status.down_since is None:
             return True
-        is_missed_by_peers = status.down_since < min(self._unlinked_at.get(name, 0.0), status.at - MOMENT_S)
+        is_missed_by_peers = status.down_since < min(self._peers_lost_at.get(name, 0.0), status.at - MOMENT_S)
         return not is_missed_by_peers and is_waiting_for_scrape(name, status, self._cluster)
 
-    def _has_path(self, name: str) -> bool:
-        return self._cluster.get_probe(name, "direct").path_ms is not None
+    def _is_distorted_by_host(self, signal: Signal, name: str) -> bool:
+        if signal in _NETWORK_SIGNALS:
+            # Without TCP path statistics, delays are the only network signal, so they must still be used.
+            return self._cluster.get_probe(name, "direct").path_ms is not None
+        return signal in _SLOWED_BY_HOST
 
     @cached_property
     def _is_silence_common(self) -> bool:
         probes = [probe for _, probe in list_published_probes(self._cluster)]
-        missing = sum(p.missed_at is not None and self._cluster.t - p.missed_at <= RECENT_MISS_S for p in probes)
+        now = self._cluster.t
+        missing = sum(probe.missed_at is not None and now - probe.missed_at <= RECENT_MISS_S for probe in probes)
         return len(probes) >= MIN_PROBED and missing > MAX_MISSING_SHARE * len(probes)
 
     @cached_property
     def _is_pd_answering(self) -> bool:
+        cluster = self._cluster
         is_served = any(
-            self._cluster.get_probe(m.name, "stores").reach.answered and m.error_code is None
-            for m in self._cluster.members.values()
+            cluster.get_probe(member.name, "stores").reach.answered and member.error_code is None
+            for member in cluster.members.values()
         )
-        return is_served and (not self._cluster.sparse or is_pd_leader_known(self._cluster))
+        if not is_served:
+            return False
+        return not cluster.sparse or is_pd_leader_known(cluster)
+
+
+def _shows_outage(symptom: Symptom) -> bool:
+    row = SYMPTOMS[symptom]
+    return row.strength <= EvidenceStrength.ECHO and bool(row.shows & (Kind.OUTAGE | Kind.PEER_LINK))
 
 
 def list_published_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
     """Yield each probed process with the probe of its published port."""
     for name, probes in cluster.probes.items():
-        if "status" in probes or "ping" in probes or ("tcp" in probes and name not in cluster.members):
+        has_http_probe = "status" in probes or "ping" in probes
+        if has_http_probe or ("tcp" in probes and name not in cluster.members):
             yield name, cluster.get_port_probe(name)

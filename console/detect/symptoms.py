@@ -90,28 +90,28 @@ class Timing(Struct, frozen=True):
 
 
 MOMENT_S = 3.0  # two signals report the same event within this time
-_AS_STATED = Timing(MOMENT_S, needs_s=0.0)
-_BY_REFUSAL = Timing(15.0, MOMENT_S, needs_s=1.0)
-_BY_ANSWERS = Timing(10.0, 1.0)
-_BY_COUNT = Timing(10.0, 1.0, needs_s=0.0)  # kernel counters need no confirmation
-_BY_SAMPLE = Timing(15.0, MOMENT_S, is_exact=False)
+_BY_FACT = Timing(slack_s=MOMENT_S, needs_s=0.0)
+_BY_REFUSAL = Timing(slack_s=15.0, late_s=MOMENT_S, needs_s=1.0)
+_BY_RESPONSE = Timing(slack_s=10.0, late_s=1.0)
+_BY_COUNT = Timing(slack_s=10.0, late_s=1.0, needs_s=0.0)  # kernel counters need no confirmation
+_BY_SAMPLE = Timing(slack_s=15.0, late_s=MOMENT_S, is_exact=False)
 _TWO_SCRAPES = replace(_BY_SAMPLE, needs_s=8.0)  # any process on the host can distort a single scrape
-_BY_STANDSTILL = replace(_BY_SAMPLE, needs_s=0.0)  # the detector has already waited
-_DRAWN_OUT = replace(_TWO_SCRAPES, late_s=15.0)
+_BY_HANG = replace(_BY_SAMPLE, needs_s=0.0)  # the detector has already waited
+_LATE_ONSET = replace(_TWO_SCRAPES, late_s=15.0)
 _CATCHING_UP = replace(_TWO_SCRAPES, late_s=45.0)  # a recovered store is getting its leaders back
 _AFTER_RETRIES = replace(_BY_SAMPLE, slack_s=25.0)  # extra load is detectable only after client retries end
-_BY_GAUGE = Timing(30.0, 15.0, is_exact=False)  # a store reads its quota every ten seconds
-_BY_ELECTION = Timing(15.0, 15.0, needs_s=0.0)
-_BY_COMPLAINT = Timing(15.0, MOMENT_S)
-_AS_FELT = Timing(MOMENT_S, MOMENT_S)
-_BY_TREND = Timing(10.0, MOMENT_S, needs_s=15.0, is_exact=False)
-_BY_THE_MINUTE = Timing(70.0, is_exact=False, unseen_s=60.0)  # a store checks its disk space once a minute
+_BY_GAUGE = Timing(slack_s=30.0, late_s=15.0, is_exact=False)  # a store reads its quota every ten seconds
+_BY_ELECTION = Timing(slack_s=15.0, late_s=15.0, needs_s=0.0)
+_BY_ERROR = Timing(slack_s=15.0, late_s=MOMENT_S)
+_BY_CLIENT_IMPACT = Timing(slack_s=MOMENT_S, late_s=MOMENT_S)
+_BY_TREND = Timing(slack_s=10.0, late_s=MOMENT_S, needs_s=15.0, is_exact=False)
+_BY_DISK_CHECK = Timing(slack_s=70.0, is_exact=False, unseen_s=60.0)  # a store checks its disk space once a minute
 
 _NO_KIND = Kind(0)
 _PROCESS_KINDS = Kind.OUTAGE | Kind.PATH | Kind.CPU | Kind.MEMORY  # these affect everything a process does
 _WORK_KINDS = _PROCESS_KINDS | Kind.DISK | Kind.LOAD
 _RAFT_KINDS = _PROCESS_KINDS | Kind.DISK | Kind.PEER_LINK
-_HARM_KINDS = ~Kind.SETTING
+_HARMFUL_KINDS = ~Kind.SETTING
 
 
 class SymptomRow(Struct, frozen=True):
@@ -133,7 +133,7 @@ def _fact(signal: Signal, shows: Kind, template: str) -> SymptomRow:
     return SymptomRow(
         strength=EvidenceStrength.FACT,
         signal=signal,
-        timing=_AS_STATED,
+        timing=_BY_FACT,
         shows=shows,
         follows=_NO_KIND,
         template=template,
@@ -146,20 +146,22 @@ def _hint(signal: Signal, follows: Kind, template: str, timing: Timing = _BY_SAM
     )
 
 
-def _complaint(template: str, strength: EvidenceStrength = EvidenceStrength.ECHO) -> SymptomRow:
+def _client_error(template: str, strength: EvidenceStrength = EvidenceStrength.ECHO) -> SymptomRow:
     return SymptomRow(
         strength=strength,
         signal=Signal.CLIENT,
-        timing=_BY_COMPLAINT,
+        timing=_BY_ERROR,
         shows=Kind.CLIENT_LINK,
         follows=_RAFT_KINDS | Kind.LOAD,
         template=f"the client {template}",
     )
 
 
-_sign, _echo, _spread = (
-    partial(SymptomRow, s) for s in (EvidenceStrength.SIGN, EvidenceStrength.ECHO, EvidenceStrength.SPREAD)
-)
+# These take the remaining `SymptomRow` fields in order: signal, timing, shows, follows, template.
+_sign = partial(SymptomRow, EvidenceStrength.SIGN)
+_echo = partial(SymptomRow, EvidenceStrength.ECHO)
+_spread = partial(SymptomRow, EvidenceStrength.SPREAD)
+
 # fmt: off
 SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CRASHED: _fact(Signal.STATE, Kind.OUTAGE, '{it} crashed with "{other}"'),
@@ -193,14 +195,14 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.REFUSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
     Symptom.CLOSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} closed an open connection"),
     Symptom.SILENT: _sign(
-        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{its} port [does|did] not respond"),
+        Signal.TIMEOUT, _BY_RESPONSE, Kind.OUTAGE, _PROCESS_KINDS, "{its} port [does|did] not respond"),
     Symptom.UNREACHABLE: _sign(
-        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{it} [is|was] unreachable"),
-    Symptom.NO_LINES: _sign(Signal.CLIENT, _BY_ANSWERS, Kind.OUTAGE, _NO_KIND, "{it} [produces|produced] no output"),
+        Signal.TIMEOUT, _BY_RESPONSE, Kind.OUTAGE, _PROCESS_KINDS, "{it} [is|was] unreachable"),
+    Symptom.NO_LINES: _sign(Signal.CLIENT, _BY_RESPONSE, Kind.OUTAGE, _NO_KIND, "{it} [produces|produced] no output"),
     Symptom.PATCHY: _sign(
-        Signal.TIMEOUT, _BY_ANSWERS, Kind.PATH, _WORK_KINDS, "{value}% of requests to {it} [time|timed] out"),
+        Signal.TIMEOUT, _BY_RESPONSE, Kind.PATH, _WORK_KINDS, "{value}% of requests to {it} [time|timed] out"),
     Symptom.DELAYED: _sign(
-        Signal.DELAY, _BY_ANSWERS, Kind.PATH, _WORK_KINDS,
+        Signal.DELAY, _BY_RESPONSE, Kind.PATH, _WORK_KINDS,
         "{it} [responds|responded] in {value}ms (baseline {baseline}ms)"),
     Symptom.RESENDS: _sign(
         Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "packets to {it} [are|were] retransmitted"),
@@ -219,13 +221,13 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         Signal.WAITS, _TWO_SCRAPES, Kind.DISK, _WORK_KINDS & ~Kind.PATH,
         "{its} Raft log writes [take|took] {value}ms (baseline {baseline}ms)"),
     Symptom.DISK_HANGS: _sign(
-        Signal.METRICS, _BY_STANDSTILL, Kind.DISK, _NO_KIND,
+        Signal.METRICS, _BY_HANG, Kind.DISK, _NO_KIND,
         "{it} [responds|responded] but [completes|completed] no writes"),
     Symptom.DISK_FULL: _sign(
-        Signal.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] a full disk"),
-    Symptom.NO_SPACE: _sign(Signal.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [reports|reported] no space on {it}"),
+        Signal.METRICS, _BY_DISK_CHECK, Kind.DISK, _NO_KIND, "{it} [reports|reported] a full disk"),
+    Symptom.NO_SPACE: _sign(Signal.PD, _BY_DISK_CHECK, Kind.DISK, _NO_KIND, "PD [reports|reported] no space on {it}"),
     Symptom.LEADER_UNSTABLE: _sign(
-        Signal.MEMBERS, _BY_ANSWERS, Kind.SETTING, _NO_KIND, "the PD leader changed {value} times, to {other}"),
+        Signal.MEMBERS, _BY_RESPONSE, Kind.SETTING, _NO_KIND, "the PD leader changed {value} times, to {other}"),
 
     Symptom.HEARTBEAT_LATE: _echo(
         Signal.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
@@ -235,18 +237,18 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         "PD [reports|reported] {it} as {other}"),
     Symptom.LEADER_MOVED: _echo(
         Signal.MEMBERS, _BY_ELECTION, Kind.SETTING, _RAFT_KINDS, "PD leadership moved from {it} to {other}"),
-    Symptom.CLIENT_REFUSED: _complaint("had its connection refused by {it}"),
-    Symptom.CLIENT_RESET: _complaint("had its connection reset by {it}"),
-    Symptom.CLIENT_NO_SUCH_HOST: _complaint("[cannot|could not] resolve {it}"),
-    Symptom.CLIENT_TIMED_OUT: _complaint("[times|timed] out connecting to {it}"),
-    Symptom.CLIENT_KEEPALIVE: _complaint("[gets|got] no keepalive response from {it}"),
+    Symptom.CLIENT_REFUSED: _client_error("had its connection refused by {it}"),
+    Symptom.CLIENT_RESET: _client_error("had its connection reset by {it}"),
+    Symptom.CLIENT_NO_SUCH_HOST: _client_error("[cannot|could not] resolve {it}"),
+    Symptom.CLIENT_TIMED_OUT: _client_error("[times|timed] out connecting to {it}"),
+    Symptom.CLIENT_KEEPALIVE: _client_error("[gets|got] no keepalive response from {it}"),
 
-    Symptom.CLIENT_DEADLINE: _complaint("[times|timed] out waiting for {it}", EvidenceStrength.SPREAD),
+    Symptom.CLIENT_DEADLINE: _client_error("[times|timed] out waiting for {it}", EvidenceStrength.SPREAD),
     Symptom.SLOW: _spread(
         Signal.DELAY, _BY_TREND, Kind.PATH | Kind.CPU, _WORK_KINDS,
         "{it} often [responds|responded] in {value}ms (baseline {baseline}ms)"),
     Symptom.CPU_WAITS: _spread(
-        Signal.WAITS, _DRAWN_OUT, Kind.CPU, _WORK_KINDS | _RAFT_KINDS,
+        Signal.WAITS, _LATE_ONSET, Kind.CPU, _WORK_KINDS | _RAFT_KINDS,
         "{its} requests [wait|waited] {value}ms for a thread (baseline {baseline}ms)"),
     Symptom.COMMIT_WAITS: _spread(
         Signal.WAITS, _CATCHING_UP, Kind.PATH | Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
@@ -255,29 +257,30 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         Signal.SCORES, _BY_SAMPLE, Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
         "{its} slow score [is|was] {value} (1 is healthy)"),
     Symptom.NETWORK_SCORE: _spread(
-        Signal.PD, _DRAWN_OUT, Kind.PEER_LINK | Kind.PATH, _PROCESS_KINDS,
+        Signal.PD, _LATE_ONSET, Kind.PEER_LINK | Kind.PATH, _PROCESS_KINDS,
         "the other stores [report|reported] slow links to {it}"),
     Symptom.PEERS_PENDING: _spread(
         Signal.PD, Timing(20.0, 25.0, is_exact=False), Kind.PEER_LINK, _RAFT_KINDS,
         "{it} lost leaders despite normal heartbeats, and replicas [are|were] lagging"),
     Symptom.UNHEALTHY: _spread(
-        Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "{other} [cannot|could not] reach {it}"),
+        Signal.MEMBERS, _BY_ERROR, Kind.OUTAGE, _RAFT_KINDS, "{other} [cannot|could not] reach {it}"),
     Symptom.LEADER_LOST: _spread(
-        Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "no PD member [can|could] reach the leader"),
+        Signal.MEMBERS, _BY_ERROR, Kind.OUTAGE, _RAFT_KINDS, "no PD member [can|could] reach the leader"),
     Symptom.HOST_WAITS: _spread(
-        Signal.METRICS, _DRAWN_OUT, Kind.LOAD, _HARM_KINDS,
+        Signal.METRICS, _LATE_ONSET, Kind.LOAD, _HARMFUL_KINDS,
         "latency on all stores [is|was] at least {value} times baseline"),
-    Symptom.STALLED: _spread(Signal.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "{other} [are|were] stalled"),
+    Symptom.STALLED: _spread(Signal.CLIENT, _BY_CLIENT_IMPACT, _HARMFUL_KINDS, _NO_KIND, "{other} [are|were] stalled"),
     Symptom.UNSERVED: _spread(
-        Signal.READS, _AS_FELT, _HARM_KINDS, _NO_KIND,
+        Signal.READS, _BY_CLIENT_IMPACT, _HARMFUL_KINDS, _NO_KIND,
         "{value} of {other} sampled regions [are|were] unavailable, most led by {it}"),
     Symptom.READS_SLOW: _spread(
-        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND,
+        Signal.PACE, _BY_TREND, _HARMFUL_KINDS, _NO_KIND,
         "a read from {it} [takes|took] {value}ms (baseline {baseline}ms)"),
     Symptom.FALLEN: _spread(
-        Signal.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (baseline {baseline})"),
+        Signal.PACE, _BY_CLIENT_IMPACT, _HARMFUL_KINDS, _NO_KIND,
+        "throughput [is|was] {value} ops/s (baseline {baseline})"),
     Symptom.CLIENT_SLOW: _spread(
-        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "client latency [is|was] {value}ms (baseline {baseline}ms)"),
+        Signal.PACE, _BY_TREND, _HARMFUL_KINDS, _NO_KIND, "client latency [is|was] {value}ms (baseline {baseline}ms)"),
 
     Symptom.HANGS: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "{it} still [accepts|accepted] direct connections"),
     Symptom.OUT_OF_REACH: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "packets sent to {its} direct address [are|were] lost"),
@@ -294,18 +297,18 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CLOSING: _hint(Signal.MEMBERS, Kind.OUTAGE, "{it} reported a shutdown"),
     Symptom.ALL_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "the extra load [goes|went] to all stores with leaders"),
     Symptom.ONE_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
-    Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARM_KINDS, "{other} was serving nearly all client traffic"),
+    Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARMFUL_KINDS, "{other} was serving nearly all client traffic"),
     # A client notices a long-broken connection only when leaders move to that store, so this is only a hint.
-    Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", EvidenceStrength.HINT),
-    Symptom.CLIENT_BUSY: _complaint("[gets|got] ServerIsBusy from {it}", EvidenceStrength.HINT),
-    Symptom.CLIENT_PD_ERROR: _complaint("[gets|got] errors from {it}", EvidenceStrength.HINT),
+    Symptom.CLIENT_NO_CONNECTION: _client_error("[has|had] no usable connection to {it}", EvidenceStrength.HINT),
+    Symptom.CLIENT_BUSY: _client_error("[gets|got] ServerIsBusy from {it}", EvidenceStrength.HINT),
+    Symptom.CLIENT_PD_ERROR: _client_error("[gets|got] errors from {it}", EvidenceStrength.HINT),
 }
 # fmt: on
 ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART, FaultWord.PLANNED)
 EXIT_CODE_OF_KILL = 137
 EXIT_CODES_OF_STOP = (0, 129, 130, 143)  # includes SIGHUP, SIGINT and SIGTERM before handlers are set up
 _EXIT_CODES_OF_SIGNALS = range(SIGNAL_BASE + 1, SIGNAL_BASE + 65)
-_TENSES_PATTERN = re.compile(r"\[([^|]*)\|([^]]*)\]")
+_TENSES_PATTERN = re.compile(r"\[(?P<present>[^|]*)\|(?P<past>[^]]*)\]")
 
 
 def is_own_exit(finding: Finding) -> bool:
@@ -315,7 +318,11 @@ def is_own_exit(finding: Finding) -> bool:
 
 def is_failure_code(code: float | None) -> bool:
     """Return whether an exit code indicates a program error or a crash signal such as SIGSEGV."""
-    return code in CRASH_SIGNALS or (code not in (None, *EXIT_CODES_OF_STOP) and code not in _EXIT_CODES_OF_SIGNALS)
+    if code in CRASH_SIGNALS:
+        return True
+    if code is None or code in EXIT_CODES_OF_STOP:
+        return False
+    return code not in _EXIT_CODES_OF_SIGNALS
 
 
 def format_figure(value: float | None) -> str:
@@ -332,7 +339,16 @@ def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = Fals
         by_pronoun: Refer to the component as "it", because it was just named.
     """
     name = finding.component
-    it, its, instance = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
-    figures = {"value": format_figure(finding.value), "baseline": format_figure(finding.baseline)}
-    template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].template)
-    return template.format(it=it, its=its, container=instance, other=EndReason.find_label(finding.other), **figures)
+    if by_pronoun:
+        references = {"it": "it", "its": "its", "container": f"its {noun}"}
+    else:
+        references = {"it": f"{name}", "its": f"{name}'s", "container": f"{noun} {name}"}
+
+    tense = r"\g<past>" if is_past else r"\g<present>"
+    template = _TENSES_PATTERN.sub(tense, SYMPTOMS[finding.symptom].template)
+    return template.format(
+        value=format_figure(finding.value),
+        baseline=format_figure(finding.baseline),
+        other=EndReason.find_label(finding.other),
+        **references,
+    )

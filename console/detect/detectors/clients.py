@@ -6,6 +6,7 @@ from abc import abstractmethod
 from itertools import takewhile
 from statistics import median
 
+from console.cluster.engine import ENDED_STATES
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Signal
@@ -14,7 +15,7 @@ from console.impact.thresholds import (
     HIGH_LATENCY_RATIO,
     STALL_SHARE,
 )
-from console.model.cluster import Cluster, Interval, Workload
+from console.model.cluster import Cluster, Instance, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.observation import name_engine_source
@@ -38,15 +39,15 @@ class _IntervalDetector(Detector):
 
     def __init__(self) -> None:
         self._evaluated_at = -1.0
-        self._run = 0
+        self._restarts = 0  # the workload's restart count when the baseline was last reset
         self._series = Baseline(self.tuning)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate the workload intervals added since the last call."""
         load = cluster.workload
         is_off = is_load_off(cluster) and not (load.by_check or load.by_application)
-        if load.counters.restarts != self._run or load.finished or is_off:
-            self._run = load.counters.restarts
+        if load.counters.restarts != self._restarts or load.finished or is_off:
+            self._restarts = load.counters.restarts
             self._series = Baseline(self.tuning)
             ledger.clear_all(self.raises)
         for interval in find_newer_intervals(load, self._evaluated_at):
@@ -55,7 +56,7 @@ class _IntervalDetector(Detector):
                 self._evaluate_interval(interval, load, ledger)
 
     @abstractmethod
-    def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None: ...
+    def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None: ...
 
 
 class ThroughputDetector(_IntervalDetector):
@@ -67,29 +68,39 @@ class ThroughputDetector(_IntervalDetector):
     raises = (Symptom.STALLED, Symptom.FALLEN)
     tuning = THROUGHPUT_TUNING
 
-    def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
+    def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None:
         series = self._series
         is_standalone = not load.by_stores
+        midpoint = interval.t - interval.seconds / 2
+
         # The client's cumulative average provides a baseline from before the session.
-        average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.counted_by == "client" else 0.0
+        average = 0.0
+        if load.counted_by == "client":
+            average = (load.counters.count or 0) / max(1.0, load.counters.takes_s)
         baseline = series.expected or average
-        low = list(takewhile(lambda i: i.ops < STALL_SHARE * baseline, reversed(load.intervals)))
-        stalled_count = sum(i.ops <= MAX_STALLED_SHARE * baseline for i in low)
+
+        # A stall: the current run of low intervals, newest first, includes one with almost no throughput.
+        low_intervals = list(takewhile(lambda each: each.ops < STALL_SHARE * baseline, reversed(load.intervals)))
+        stalled_count = sum(each.ops <= MAX_STALLED_SHARE * baseline for each in low_intervals)
         if stalled_count:
             subject = "the clients" if is_standalone else "the servers"
-            onset = _estimate_onset(low[-1], baseline)
+            onset = _estimate_onset(low_intervals[-1], baseline)
             ledger.report(Symptom.STALLED, None, onset, other=subject, alone=is_standalone and stalled_count > 1)
-        elif not low:
-            ledger.clear(Symptom.STALLED, None, now.t - now.seconds / 2)
-        series.add_value(now.t - now.seconds / 2, now.ops, learn=not stalled_count)
+        elif not low_intervals:
+            ledger.clear(Symptom.STALLED, None, midpoint)
+
+        # Reduced throughput that is not a stall.
+        series.add_value(midpoint, interval.ops, learn=not stalled_count)
         if load.by_application:  # the console controls the probe rate, and lowers it while a probe is pending
             return
         is_at_average = 0 < MIN_OWN_AVERAGE * average <= series.level <= average / MIN_OWN_AVERAGE
         if series.is_unusual and is_at_average:
-            ledger.clear(Symptom.FALLEN, None, now.t)
+            ledger.clear(Symptom.FALLEN, None, interval.t)
             self._series = Baseline(self.tuning)
-        elif not stalled_count and (not series.is_unusual or series.level > MAX_STALLED_SHARE * baseline):
-            ledger.report_series(Symptom.FALLEN, None, series, alone=is_standalone)
+        elif not stalled_count:
+            is_at_stall_level = series.is_unusual and series.level <= MAX_STALLED_SHARE * baseline
+            if not is_at_stall_level:
+                ledger.report_series(Symptom.FALLEN, None, series, alone=is_standalone)
 
 
 class ClientLatencyDetector(_IntervalDetector):
@@ -98,9 +109,9 @@ class ClientLatencyDetector(_IntervalDetector):
     raises = (Symptom.CLIENT_SLOW,)
     tuning = LATENCY_TUNING
 
-    def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
-        if now.mean_us is not None and now.count >= MIN_OPS_PER_S * max(1.0, now.seconds):
-            self._series.add_value(now.t, now.mean_us / 1000)
+    def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None:
+        if interval.mean_us is not None and interval.count >= MIN_OPS_PER_S * max(1.0, interval.seconds):
+            self._series.add_value(interval.t, interval.mean_us / 1000)
             ledger.report_series(Symptom.CLIENT_SLOW, None, self._series, alone=not load.by_stores)
 
 
@@ -108,21 +119,25 @@ def is_load_off(cluster: Cluster) -> bool:
     """Return whether the load generator is stopped."""
     if cluster.load_tool is not None:
         return not cluster.load_tool.is_on
-    return any(
-        c.role is Role.LOAD and c.state in ("exited", "created", "dead", "removed") for c in cluster.instances.values()
-    )
+    return any(instance.role is Role.LOAD and instance.state in ENDED_STATES for instance in cluster.instances.values())
 
 
 def _estimate_onset(first_interval: Interval, baseline: float) -> float:
     """Estimate when throughput dropped within the first low interval, assuming the baseline rate until then."""
-    return max(
-        0.0, first_interval.t - first_interval.seconds + min(first_interval.seconds, first_interval.count / baseline)
-    )
+    began = first_interval.t - first_interval.seconds
+    normal_s = min(first_interval.seconds, first_interval.count / baseline)
+    return max(0.0, began + normal_s)
 
 
 def find_newer_intervals(load: Workload, t: float) -> list[Interval]:
     """Return the intervals that ended after `t`, in order."""
-    return list(takewhile(lambda i: i.t > t, reversed(load.intervals)))[::-1]
+    newer = []
+    for interval in reversed(load.intervals):
+        if interval.t <= t:
+            break
+        newer.append(interval)
+    newer.reverse()
+    return newer
 
 
 MAX_QUIET_INTERVALS = 3.5
@@ -151,44 +166,72 @@ class ClientLogDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Check the age of the last output line, and report recent client errors."""
         load = cluster.workload
-        if (
-            load.last_summary is not None
-            and load.counted_by == "client"
-            and cluster.load_tool is None  # a load tool's supervisor reports its failures
-            and len(load.intervals) >= THROUGHPUT_TUNING.warm_up
-        ):
+        if load.last_summary is not None and _expects_output(cluster):
             _evaluate_silence(load.last_summary, cluster, ledger)
-        self._first_line = load.last_line if self._first_line is None else self._first_line
-        present = {key: c for key, c in load.complaints.items() if cluster.t - c.at <= COMPLAINT_LASTS_S}
-        for name, kind in self._complaints - present.keys():
-            ended_complaint = load.complaints.get((name, kind))
-            ledger.clear(SYMPTOM_BY_COMPLAINT[kind], name, cluster.t if ended_complaint is None else ended_complaint.at)
-        self._complaints = set(present)
-        for (name, kind), c in present.items():
-            if find_role(cluster, name) in SERVER_ROLES:
-                is_standalone = c.at > (
-                    self._first_line or 0.0
-                ) + OLD_LINES_S and c.count >= _MIN_COUNT_BY_COMPLAINT.get(kind, 1)
-                onset = c.first - (KEEPALIVE_S if kind is ClientErrorKind.KEEPALIVE else 0.0)
-                ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, alone=is_standalone)
+        if self._first_line is None:
+            self._first_line = load.last_line
+
+        recent = {key: burst for key, burst in load.complaints.items() if cluster.t - burst.at <= COMPLAINT_LASTS_S}
+        for name, kind in self._complaints - recent.keys():
+            ended_burst = load.complaints.get((name, kind))
+            ended_at = cluster.t if ended_burst is None else ended_burst.at
+            ledger.clear(SYMPTOM_BY_COMPLAINT[kind], name, ended_at)
+        self._complaints = set(recent)
+
+        for (name, kind), burst in recent.items():
+            if find_role(cluster, name) not in SERVER_ROLES:
+                continue
+            is_new = burst.at > (self._first_line or 0.0) + OLD_LINES_S
+            is_standalone = is_new and burst.count >= _MIN_COUNT_BY_COMPLAINT.get(kind, 1)
+            onset = burst.first
+            if kind is ClientErrorKind.KEEPALIVE:
+                onset -= KEEPALIVE_S
+            ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, alone=is_standalone)
+
+
+def _expects_output(cluster: Cluster) -> bool:
+    """Return whether a client has reported often enough for missing output to be a symptom."""
+    if cluster.load_tool is not None:  # a load tool's supervisor reports its failures
+        return False
+    load = cluster.workload
+    return load.counted_by == "client" and len(load.intervals) >= THROUGHPUT_TUNING.warm_up
 
 
 def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> None:
+    """Report a running client that has printed nothing for several report periods."""
     load = cluster.workload
-    instance = next((c for c in cluster.instances.values() if c.role is Role.LOAD), None)
+    instance = _find_load_instance(cluster)
     name = instance.service if instance else "ycsb"
-    period_s = median(i.seconds for i in load.intervals[-THROUGHPUT_TUNING.warm_up :])
-    last = max(last_summary, load.last_line or 0.0)
+    period_s = median(interval.seconds for interval in load.intervals[-THROUGHPUT_TUNING.warm_up :])
+    last_output = max(last_summary, load.last_line or 0.0)
+
+    has_recent_output = cluster.t - last_output <= MAX_QUIET_INTERVALS * period_s
     is_starting = instance is not None and (instance.started_at or 0.0) > last_summary
-    if cluster.t - last <= MAX_QUIET_INTERVALS * period_s or load.finished or is_starting or is_load_off(cluster):
-        ledger.clear(Symptom.NO_LINES, name, last)
-        return
-    # Client output arrives through the container engine on its host, so the engine may be what has failed.
-    source = cluster.sources.get("ycsb")
-    engine = cluster.sources.get(name_engine_source(instance.host)) if instance and instance.host else None
-    is_heard = (source is None or source.ok) and (engine is None or (engine.last_ok or 0.0) >= last + 2 * period_s)
-    if is_heard and not ledger.noise.is_void(Signal.PACE):
+    if has_recent_output or is_starting or load.finished or is_load_off(cluster):
+        ledger.clear(Symptom.NO_LINES, name, last_output)
+    elif _can_read_output(instance, cluster, last_output + 2 * period_s) and not ledger.noise.is_void(Signal.PACE):
         ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2)
+
+
+def _find_load_instance(cluster: Cluster) -> Instance | None:
+    for instance in cluster.instances.values():
+        if instance.role is Role.LOAD:
+            return instance
+    return None
+
+
+def _can_read_output(instance: Instance | None, cluster: Cluster, since: float) -> bool:
+    """Return whether the client's log source is healthy, and its engine has responded at or after `since`.
+
+    Client output arrives through the container engine on its host, so the engine may be what has failed.
+    """
+    source = cluster.sources.get("ycsb")
+    if source is not None and not source.ok:
+        return False
+    if instance is None or not instance.host:
+        return True
+    engine = cluster.sources.get(name_engine_source(instance.host))
+    return engine is None or (engine.last_ok or 0.0) >= since
 
 
 class ViolationDetector(Detector):

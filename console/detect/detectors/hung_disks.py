@@ -48,7 +48,8 @@ class HungDiskDetector(Detector):
         since = self._still_since.setdefault(name, metrics.at - min(metrics.seconds, FRESH_SCRAPE_S))
         # Disk probes can be disabled, so rule out a store that is merely idle.
         is_cluster_writing = any(s.metrics.rates.get("append_n") for s in cluster.stores.values() if s.metrics)
-        if has_run and (is_score_rising or is_cluster_writing):
+        should_be_writing = is_score_rising or is_cluster_writing
+        if has_run and should_be_writing:
             ledger.report(Symptom.DISK_HANGS, name, since, is_extreme=True)
 
     def _clear_store(self, name: str, t: float, ledger: Ledger) -> None:

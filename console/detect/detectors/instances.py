@@ -37,8 +37,8 @@ class InstanceDetector(Detector):
     reads = (Symptom.MEMORY_LIMITED,)
 
     def __init__(self) -> None:
-        self._ran: set[str] = set()
-        self._deaths: dict[str, int] = {}  # exit counts from engine events
+        self._seen_running: set[str] = set()
+        self._exit_counts: dict[str, int] = {}  # exit counts from engine events
         self._healthy_instances: dict[str, Instance] = {}  # last known state without findings
         self._last_event: EngineEvent | None = None
 
@@ -47,31 +47,34 @@ class InstanceDetector(Detector):
         if cluster.events and cluster.events[-1] is not self._last_event:
             self._last_event = cluster.events[-1]
             self._healthy_instances = {}
-        for name, c in cluster.instances.items():
-            if c.role is Role.PD and is_stranger(cluster, name):
+        for name, instance in cluster.instances.items():
+            if instance.role is Role.PD and is_stranger(cluster, name):
                 for symptom in self.raises:
                     ledger.clear(symptom, name, WITHDRAWN)
-            elif c.role in _WATCHED_ROLES and self._healthy_instances.get(name) is not c:
-                self._evaluate_instance(c, cluster, ledger)
-                if c.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
-                    self._healthy_instances[name] = c
+            elif instance.role in _WATCHED_ROLES and self._healthy_instances.get(name) is not instance:
+                self._evaluate_instance(instance, cluster, ledger)
+                if instance.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
+                    self._healthy_instances[name] = instance
 
-    def _evaluate_instance(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
-        name = c.service
-        events = [e for e in cluster.events if e.service == c.service]
-        is_down = _is_down(c)
+    def _evaluate_instance(self, instance: Instance, cluster: Cluster, ledger: Ledger) -> None:
+        name = instance.service
+        events = [event for event in cluster.events if event.service == instance.service]
+        is_down = _is_down(instance)
         if not is_down:
-            self._ran.add(name)
-        self._evaluate_stop_request(c, events, is_down, cluster.t, ledger)
-        self._evaluate_exit(c, events, is_down and not self._is_end_harmless(c, cluster), cluster, ledger)
-        is_partitioned = c.networks == () and c.state in ("running", "paused")
+            self._seen_running.add(name)
+        self._evaluate_stop_request(instance, events, is_down, cluster.t, ledger)
+        has_failed = is_down and not self._is_exit_harmless(instance, cluster)
+        self._evaluate_exit(instance, events, has_failed, cluster, ledger)
+
+        pause = FaultWord.CLIENT_PAUSED if instance.role is Role.LOAD else FaultWord.PAUSE
+        is_restarting = instance.state == "restarting" and not instance.reason
+        is_partitioned = instance.networks == () and instance.state in ("running", "paused")
         network_event_at = _find_latest(events, "connect", "disconnect")
         network_changed_at = network_event_at if cluster.t - network_event_at < MOMENT_S else cluster.t
-        pause = FaultWord.CLIENT_PAUSED if c.role is Role.LOAD else FaultWord.PAUSE
         for symptom, fault, is_present, t in (
-            (Symptom.PAUSED, pause, c.state == "paused", c.since),
-            (Symptom.RESTARTING, FaultWord.CRASH_LOOP, c.state == "restarting" and not c.reason, c.since),
-            (Symptom.OOM, FaultWord.MEMORY, c.oom and is_down, c.since),
+            (Symptom.PAUSED, pause, instance.state == "paused", instance.since),
+            (Symptom.RESTARTING, FaultWord.CRASH_LOOP, is_restarting, instance.since),
+            (Symptom.OOM, FaultWord.MEMORY, instance.oom and is_down, instance.since),
             (Symptom.NO_NETWORK, FaultWord.PARTITION, is_partitioned, network_changed_at),
         ):
             if is_present:
@@ -80,67 +83,80 @@ class InstanceDetector(Detector):
                 ledger.clear(symptom, name, t)
 
     @staticmethod
-    def _evaluate_stop_request(c: Instance, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
-        asked_at = _find_stop_request(events)
-        is_obeyed = c.died_at is not None and c.died_at >= asked_at
-        if c.role is not Role.LOAD and not is_down and not is_obeyed and t - asked_at < MAX_STOPPING_S:
-            ledger.report(Symptom.STOPPING, c.service, asked_at, fault=FaultWord.STOP)
+    def _evaluate_stop_request(
+        instance: Instance, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger
+    ) -> None:
+        requested_at = _find_stop_request(events)
+        has_exited = instance.died_at is not None and instance.died_at >= requested_at
+        is_stopping = not is_down and not has_exited and t - requested_at < MAX_STOPPING_S
+        if is_stopping and instance.role is not Role.LOAD:
+            ledger.report(Symptom.STOPPING, instance.service, requested_at, fault=FaultWord.STOP)
         else:
-            ledger.clear(Symptom.STOPPING, c.service, t)
+            ledger.clear(Symptom.STOPPING, instance.service, t)
 
     def _evaluate_exit(
-        self, c: Instance, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
+        self, instance: Instance, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
     ) -> None:
-        name = c.service
-        known_finding = ledger.find(Symptom.EXITED, c.service)
-        has_died_again = c.died > self._deaths.get(name, c.died)
-        self._deaths[name] = c.died
-        restarted_at = c.started_at if has_died_again else None
+        """Report an exit, revise its fault type as events and logs arrive, and clear it after the next start."""
+        name = instance.service
+        known_finding = ledger.find(Symptom.EXITED, name)
+        has_died_again = instance.died > self._exit_counts.get(name, instance.died)
+        self._exit_counts[name] = instance.died
+        restarted_at = instance.started_at if has_died_again else None
         if known_finding is not None and restarted_at is not None and restarted_at > known_finding.onset:
             # The instance ran between the two exits, so the earlier one is over.
             ledger.clear(Symptom.EXITED, name, restarted_at)
             known_finding = None
         if known_finding is None and not is_down:
             return
+
         if known_finding:
             died_at = known_finding.onset
-        elif has_died_again and c.died_at is not None:
-            died_at = c.died_at
+        elif has_died_again and instance.died_at is not None:
+            died_at = instance.died_at
         else:
-            died_at = c.since
-        code, reason = _read_exit_status(c, known_finding)
-        back_at = None if is_down else max(c.since, died_at)
-        fault = _name_exit(c, events, code, died_at, back_at=back_at, ledger=ledger)
+            died_at = instance.since
+        code, reason = _read_exit_status(instance, known_finding)
+        up_at = None if is_down else max(instance.since, died_at)
+
+        fault = _classify_exit(instance, events, code, died_at, up_at=up_at, ledger=ledger)
         # The process exited before the session, so there is no event for it.
         if fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN:
             fault = FaultWord.STOP
-        is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(c, events, code, died_at, cluster.t)
+        is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(instance, events, code, died_at, cluster.t)
         if is_log_awaited:
             fault = FaultWord.STOP
-        if fault is not FaultWord.MEMORY and any(x.component == name and x.t >= died_at for x in cluster.crashes):
+        if fault is not FaultWord.MEMORY and _has_crash_log(name, cluster, since=died_at):
             fault = FaultWord.CRASH
-        detail = _describe_exit(c, code, reason)
+
+        detail = _describe_exit(instance, code, reason)
         ledger.report(Symptom.EXITED, name, died_at, value=code, other=detail, fault=fault)
         # Events that identify a restart or a replacement arrive only after the start, so wait for them.
-        if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S and not is_log_awaited:
-            ledger.clear(Symptom.EXITED, name, back_at)
+        if up_at is not None and cluster.t - up_at >= MAX_EVENT_DELAY_S and not is_log_awaited:
+            ledger.clear(Symptom.EXITED, name, up_at)
 
-    def _is_end_harmless(self, c: Instance, cluster: Cluster) -> bool:
+    def _is_exit_harmless(self, instance: Instance, cluster: Cluster) -> bool:
         """Return whether a stopped instance is harmless: a stopped workload, or a leftover that PD does not list."""
-        if c.role is Role.LOAD:
-            return c.service not in self._ran or c.exit_code in _EXIT_CODES_OF_ENDED_LOAD
-        is_unheard = cluster.t < PD_FIRST_ANSWER_S and not any(s.pd is not None for s in cluster.stores.values())
-        is_old = c.role is Role.STORE and c.service not in self._ran and not c.died
-        return is_old and (is_unheard or is_leftover(cluster, c.service))
+        if instance.role is Role.LOAD:
+            return instance.service not in self._seen_running or instance.exit_code in _EXIT_CODES_OF_ENDED_LOAD
+        is_old_store = instance.role is Role.STORE and instance.service not in self._seen_running and not instance.died
+        if not is_old_store:
+            return False
+        is_awaiting_pd = cluster.t < PD_FIRST_ANSWER_S and all(store.pd is None for store in cluster.stores.values())
+        return is_awaiting_pd or is_leftover(cluster, instance.service)
 
 
-def _is_down(c: Instance) -> bool:
-    if c.state == "restarting":  # in a crash loop, a restarting instance is still down
-        return c.died > 0 or bool(c.reason)
-    return c.state in _DOWN_STATES
+def _has_crash_log(name: str, cluster: Cluster, since: float) -> bool:
+    return any(crash.component == name and crash.t >= since for crash in cluster.crashes)
 
 
-def _describe_exit(c: Instance, code: float | None, reason: str) -> str:
+def _is_down(instance: Instance) -> bool:
+    if instance.state == "restarting":  # in a crash loop, a restarting instance is still down
+        return instance.died > 0 or bool(instance.reason)
+    return instance.state in _DOWN_STATES
+
+
+def _describe_exit(instance: Instance, code: float | None, reason: str) -> str:
     if code is not None:
         detail = f"{_EXITED_TEXT} with code {code:.0f}"
         if code in CRASH_SIGNALS:
@@ -148,70 +164,85 @@ def _describe_exit(c: Instance, code: float | None, reason: str) -> str:
         return detail
     if reason:
         return reason
-    return _REMOVED_TEXT if c.state == "removed" else _EXITED_TEXT
+    return _REMOVED_TEXT if instance.state == "removed" else _EXITED_TEXT
 
 
-def _read_exit_status(c: Instance, known_finding: Finding | None) -> tuple[float | None, str]:
+def _read_exit_status(instance: Instance, known_finding: Finding | None) -> tuple[float | None, str]:
     """Return the exit code, or None and a reason if there is no code. The first known status is kept."""
     if known_finding and known_finding.value is not None:
         return known_finding.value, ""
-    reason = c.reason
+    reason = instance.reason
     if known_finding and known_finding.other not in _PLAIN_ENDS:
         reason = known_finding.other
     if reason:
         return None, reason
-    if c.exit_code == _EXIT_CODE_OF_FAILED_START:
+    if instance.exit_code == _EXIT_CODE_OF_FAILED_START:
         return None, f"failed to start (code {_EXIT_CODE_OF_FAILED_START})"
-    return c.exit_code, reason
+    return instance.exit_code, reason
 
 
 def _may_be_interrupted_pd(
-    c: Instance, events: list[EngineEvent], code: float | None, died_at: float, t: float
+    instance: Instance, events: list[EngineEvent], code: float | None, died_at: float, t: float
 ) -> bool:
     """Return whether to wait for the log that distinguishes a PD shutdown from a crash.
 
     Repeated exits indicate a crash loop, so the log is not needed.
     """
-    if c.role is not Role.PD or code != _EXIT_CODE_OF_INTERRUPTED_PD:
+    if instance.role is not Role.PD or code != _EXIT_CODE_OF_INTERRUPTED_PD:
         return False
     if t - died_at >= MOMENT_S:
         return False
-    return not any(e.action == "die" and 0 < died_at - e.t < MAX_STOPPING_S for e in events)
+    return not any(event.action == "die" and 0 < died_at - event.t < MAX_STOPPING_S for event in events)
 
 
 def _find_latest(events: list[EngineEvent], *actions: str) -> float:
-    return max((e.t for e in events if e.action in actions), default=-math.inf)
+    """Return the time of the latest event with one of these actions, or -inf if there is none."""
+    return max((event.t for event in events if event.action in actions), default=-math.inf)
 
 
 def _find_stop_request(events: list[EngineEvent]) -> float:
-    graceful_events = [e for e in events if e.signal_name in _STOP_SIGNALS or e.action != "kill"]
+    """Return the time of the latest request for a graceful stop, or -inf if there is none."""
+    graceful_events = [event for event in events if event.signal_name in _STOP_SIGNALS or event.action != "kill"]
     return _find_latest(graceful_events, "kill", "shutdown")
 
 
-def _name_exit(
-    c: Instance, events: list[EngineEvent], code: float | None, died_at: float, back_at: float | None, ledger: Ledger
+def _classify_exit(
+    instance: Instance,
+    events: list[EngineEvent],
+    code: float | None,
+    died_at: float,
+    up_at: float | None,
+    ledger: Ledger,
 ) -> FaultWord:
     """Classify an exit by its exit code and the surrounding platform events."""
-    started_at = _find_latest([e for e in events if e.t < died_at], "start")
-    run = [e for e in events if e.t > max(started_at, died_at - MAX_STOPPING_S)]
+    started_at = _find_latest([event for event in events if event.t < died_at], "start")
+    since = max(started_at, died_at - MAX_STOPPING_S)
+    recent_events = [event for event in events if event.t > since]
+
     # On Kubernetes, a kill also lets the server log a shutdown, so use the log only to explain a failure code.
-    has_logged_shutdown = is_failure_code(code) and c.shut_down_at is not None and c.shut_down_at >= died_at
-    was_asked = _find_stop_request(run) > -math.inf or has_logged_shutdown
-    was_signalled = any(e.action == "kill" for e in run)
-    is_at_limit = code == EXIT_CODE_OF_KILL and not was_signalled and ledger.find(Symptom.MEMORY_LIMITED, c.service)
-    if c.oom or is_at_limit or any(e.action == "oom" and abs(e.t - died_at) < MOMENT_S for e in run):
+    has_logged_shutdown = instance.shut_down_at is not None and instance.shut_down_at >= died_at
+    is_explained_failure = is_failure_code(code) and has_logged_shutdown
+    was_stop_requested = _find_stop_request(recent_events) > -math.inf or is_explained_failure
+    was_signaled = any(event.action == "kill" for event in recent_events)
+
+    if instance.oom or any(event.action == "oom" and abs(event.t - died_at) < MOMENT_S for event in recent_events):
+        return FaultWord.MEMORY
+    if code == EXIT_CODE_OF_KILL and not was_signaled and ledger.find(Symptom.MEMORY_LIMITED, instance.service):
         return FaultWord.MEMORY
     if code in CRASH_SIGNALS:
         return FaultWord.CRASH
-    was_recreated = c.recreated_at is not None and c.recreated_at >= died_at
-    if was_recreated and (was_asked or not was_signalled):
+
+    was_recreated = instance.recreated_at is not None and instance.recreated_at >= died_at
+    was_killed = was_signaled and not was_stop_requested
+    if was_recreated and not was_killed:
         return FaultWord.PLANNED
-    if _find_latest(run, "restart") >= died_at:
+    if _find_latest(recent_events, "restart") >= died_at:
         return FaultWord.RESTART
-    if not was_asked and code not in EXIT_CODES_OF_STOP:
+    if not was_stop_requested and code not in EXIT_CODES_OF_STOP:
         return FaultWord.CRASH if is_failure_code(code) else FaultWord.KILL
-    is_back_soon = back_at is not None and back_at - died_at <= RESTART_S
-    return FaultWord.RESTART if is_back_soon and not was_signalled else FaultWord.STOP
+
+    is_back_soon = up_at is not None and up_at - died_at <= RESTART_S
+    return FaultWord.RESTART if is_back_soon and not was_signaled else FaultWord.STOP
 
 
 class CrashDetector(Detector):
@@ -227,27 +258,31 @@ class CrashDetector(Detector):
         """Report each new crash, and clear it with the next start of its server."""
         for crash in cluster.crashes:
             if self._samples.take(crash.component, crash.t):
-                self._clear_returned(cluster, ledger)
+                self._clear_restarted(cluster, ledger)
                 self._report_crash(crash, cluster, ledger)
-        self._clear_returned(cluster, ledger)
+        self._clear_restarted(cluster, ledger)
 
     def _report_crash(self, crash: Crash, cluster: Cluster, ledger: Ledger) -> None:
-        if is_leftover(cluster, crash.component) or is_stranger(cluster, crash.component):
+        if _is_outside_cluster(crash.component, cluster):
             return
         self._open_crashes[crash.component] = crash
         ledger.report(Symptom.CRASHED, crash.component, crash.t, other=crash.log.summary, fault=FaultWord.CRASH)
 
-    def _clear_returned(self, cluster: Cluster, ledger: Ledger) -> None:
+    def _clear_restarted(self, cluster: Cluster, ledger: Ledger) -> None:
         for name, crash in list(self._open_crashes.items()):
-            back_at = _find_return(crash, cluster)
-            if back_at is None and (is_leftover(cluster, name) or is_stranger(cluster, name)):
-                back_at = WITHDRAWN
-            if back_at is not None:
-                ledger.clear(Symptom.CRASHED, name, back_at)
+            up_at = _find_restart(crash, cluster)
+            if up_at is None and _is_outside_cluster(name, cluster):
+                up_at = WITHDRAWN
+            if up_at is not None:
+                ledger.clear(Symptom.CRASHED, name, up_at)
                 del self._open_crashes[name]
 
 
-def _find_return(crash: Crash, cluster: Cluster) -> float | None:
+def _is_outside_cluster(name: str, cluster: Cluster) -> bool:
+    return is_leftover(cluster, name) or is_stranger(cluster, name)
+
+
+def _find_restart(crash: Crash, cluster: Cluster) -> float | None:
     """Return when a server restarted after its crash, or None if it has not."""
     for event in cluster.events:
         if event.service == crash.component and event.action == "start" and event.t >= crash.t:
@@ -279,56 +314,60 @@ class LimitDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate changed limits and new usage samples."""
-        for name, c in cluster.instances.items():
-            if c.role not in _WATCHED_ROLES:
+        for name, instance in cluster.instances.items():
+            if instance.role not in _WATCHED_ROLES:
                 continue
-            if c.limits and c.limits is not self._evaluated_limits.get(name):
-                self._evaluated_limits[name] = c.limits
-                self._evaluate_limits(c, cluster, ledger)
-            if c.stats is None:
+            if instance.limits and instance.limits is not self._evaluated_limits.get(name):
+                self._evaluated_limits[name] = instance.limits
+                self._evaluate_limits(instance, cluster, ledger)
+            if instance.stats is None:
                 ledger.clear(Symptom.THROTTLED, name, cluster.t)
-            elif c.stats.throttled_pct is not None and self._samples.take(name, c.stats.at):
-                self._stats[name].append(c.stats)
+            elif instance.stats.throttled_pct is not None and self._samples.take(name, instance.stats.at):
+                self._stats[name].append(instance.stats)
                 self._evaluate_throttling(name, cluster, ledger)
 
-    def _evaluate_limits(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_limits(self, instance: Instance, cluster: Cluster, ledger: Ledger) -> None:
         """Report a lowered limit. A limit that causes no throttling eventually becomes the new baseline."""
-        limits = c.limits
-        t = _find_update(c.service, cluster, cluster.t)
+        limits = instance.limits
+        t = _find_update(instance.service, cluster, cluster.t)
         quota = limits.get("CpuQuota", 0) / (limits.get("CpuPeriod") or DEFAULT_CPU_PERIOD_US)
         cores = limits.get("NanoCpus", 0) / 1e9 or quota
         mebibytes = limits.get("Memory", 0) / 2**20
+        cpu_limit = cores if cores > 0 else math.inf  # 0 means unlimited
+        memory_limit = mebibytes if mebibytes > 0 else math.inf
+
         for symptom, fault, limit in (
-            (Symptom.CPU_LIMITED, FaultWord.CPU, cores if cores > 0 else math.inf),
-            (Symptom.MEMORY_LIMITED, FaultWord.MEMORY, mebibytes if mebibytes > 0 else math.inf),
+            (Symptom.CPU_LIMITED, FaultWord.CPU, cpu_limit),
+            (Symptom.MEMORY_LIMITED, FaultWord.MEMORY, memory_limit),
         ):
-            key = (c.service, c.id, symptom)
-            known_finding = ledger.find(symptom, c.service)
-            is_borne = (
-                known_finding
-                and cluster.t - known_finding.onset > NEW_NORMAL_S
-                and not ledger.find(Symptom.THROTTLED, c.service)
-            )
-            is_raised = known_finding is not None and limit > (known_finding.value or limit)
-            if limit < self._baseline.get(key, limit) and not is_borne and not is_raised:
-                detail = f"{format_figure(limit)} {'core' if limit == 1 else 'cores'}"
-                ledger.report(symptom, c.service, t, value=limit, other=detail, fault=fault)
+            key = (instance.service, instance.id, symptom)
+            known_finding = ledger.find(symptom, instance.service)
+            is_lowered = limit < self._baseline.get(key, limit)
+            is_old = known_finding is not None and cluster.t - known_finding.onset > NEW_NORMAL_S
+            is_new_normal = is_old and not ledger.find(Symptom.THROTTLED, instance.service)
+            was_raised = known_finding is not None and limit > (known_finding.value or limit)
+            if is_lowered and not is_new_normal and not was_raised:
+                unit = "core" if limit == 1 else "cores"
+                detail = f"{format_figure(limit)} {unit}"
+                ledger.report(symptom, instance.service, t, value=limit, other=detail, fault=fault)
             else:
                 self._baseline[key] = limit
-                ledger.clear(symptom, c.service, t)
+                ledger.clear(symptom, instance.service, t)
 
     def _evaluate_throttling(self, name: str, cluster: Cluster, ledger: Ledger) -> None:
         samples = self._stats[name]
-        throttled_samples = [s for s in samples if s.throttled_pct]
-        throttled_pct_sum = sum(s.throttled_pct or 0.0 for s in throttled_samples)
-        ran = sum(s.cpu_pct or 0.0 for s in throttled_samples)
-        if not any(s.throttled_pct for s in list(samples)[-MIN_THROTTLED_SAMPLES:]):
+        throttled_samples = [sample for sample in samples if sample.throttled_pct]
+        latest_samples = list(samples)[-MIN_THROTTLED_SAMPLES:]
+        if not any(sample.throttled_pct for sample in latest_samples):
             last_at = throttled_samples[-1].at if throttled_samples else cluster.t
             ledger.clear(Symptom.THROTTLED, name, _find_update(name, cluster, last_at))
             return
         if len(throttled_samples) < MIN_THROTTLED_SAMPLES:
             return
-        runnable_pct_sum = throttled_pct_sum + ran
+
+        throttled_pct_sum = sum(sample.throttled_pct or 0.0 for sample in throttled_samples)
+        running_pct_sum = sum(sample.cpu_pct or 0.0 for sample in throttled_samples)
+        runnable_pct_sum = throttled_pct_sum + running_pct_sum
         threshold = max(MIN_THROTTLED_SHARE * runnable_pct_sum, MIN_THROTTLED_PERCENT * len(throttled_samples))
         if throttled_pct_sum >= threshold:
             onset = _find_update(name, cluster, throttled_samples[0].at)

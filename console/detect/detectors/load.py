@@ -59,17 +59,22 @@ class _Meter:
         ratios = self._ratios
         if ledger.noise.is_void(self.signal) and not ratios.is_unusual:
             return
-        baseline_total = median(r.total for r in self._baseline) if self._baseline else 0.0
+
+        baseline_total = 0.0
+        if self._baseline:
+            baseline_total = median(earlier.total for earlier in self._baseline)
         min_growth = 1 if ratios.is_unusual else MIN_TOTAL_GROWTH
         has_grown = now.total >= max(baseline_total * min_growth, baseline_total + MIN_INCREASE)
         ratio = now.total / max(now.own, 1.0)
         if not has_grown and ratios.deviates(ratio):
             ratio = ratios.expected or ratio  # a slower client is not foreign load
+
         if not ratios.add_value(now.t, ratio):
             ledger.clear(Symptom.FOREIGN_LOAD, None, ratios.since, self.signal)
         elif ratios.expected:
             growth = ratios.level / ratios.expected
             ledger.report(Symptom.FOREIGN_LOAD, None, ratios.since, value=growth, signal=self.signal)
+
         if ratios.deviates(ratio):
             self._votes[self._find_hot_store(now)] += 1
         elif not ratios.is_unusual and now.total:

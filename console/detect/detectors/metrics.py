@@ -44,16 +44,17 @@ class MetricsDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
         new_scrapes = self._samples.take_scrapes(cluster)
-        for name, m in new_scrapes:
+        for name, metrics in new_scrapes:
             for symptom in _MEASURE_BY_WAIT:
-                self._evaluate_wait(symptom, name, m, ledger)
-            if (cores := m.values.get("cores")) is not None:
-                self._cores[name].add_value(find_middle(m), cores)
+                self._evaluate_wait(symptom, name, metrics, ledger)
+            if (cores := metrics.values.get("cores")) is not None:
+                self._cores[name].add_value(find_middle(metrics), cores)
                 ledger.report_series(Symptom.FEWER_CORES, name, self._cores[name])
-            if m.rates.get("disk_full_errors") or (m.rates and m.values.get("available") == 0):
-                ledger.report(Symptom.DISK_FULL, name, find_middle(m))
+            has_no_space = bool(metrics.rates) and metrics.values.get("available") == 0
+            if metrics.rates.get("disk_full_errors") or has_no_space:
+                ledger.report(Symptom.DISK_FULL, name, find_middle(metrics))
             else:
-                ledger.clear(Symptom.DISK_FULL, name, find_middle(m))
+                ledger.clear(Symptom.DISK_FULL, name, find_middle(metrics))
         if new_scrapes:
             self._evaluate_host(cluster, ledger)
 

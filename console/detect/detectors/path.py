@@ -116,9 +116,11 @@ class EgressDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate the new usage sample of each server."""
-        for name, c in cluster.instances.items():
-            stats = c.stats
-            if c.role in SERVER_ROLES and stats and stats.tx_rate and self._samples.take(name, stats.at):
+        for name, instance in cluster.instances.items():
+            stats = instance.stats
+            if instance.role not in SERVER_ROLES or stats is None:
+                continue
+            if stats.tx_rate and self._samples.take(name, stats.at):
                 key = name, cluster.leader == name
                 self._rates[key].append((stats.at, stats.tx_rate))
                 _evaluate_rates(name, list(self._rates[key]), self._ceilings[key], ledger)

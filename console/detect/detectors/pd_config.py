@@ -99,7 +99,11 @@ class PdConfigDetector(Detector):
             pd = store.pd
             if pd is None:
                 continue
-            if pd.leaders is not None and (pd.id in named_ids or pd.leaders <= self._fewest_leaders.get(pd.id, -1)):
+            if pd.leaders is None:
+                self._fewest_leaders.pop(pd.id, None)
+                continue
+            is_still_evicted = pd.leaders <= self._fewest_leaders.get(pd.id, -1)
+            if pd.id in named_ids or is_still_evicted:
                 self._fewest_leaders[pd.id] = pd.leaders
             else:
                 self._fewest_leaders.pop(pd.id, None)

@@ -69,7 +69,8 @@ def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
         if name == m.name:
             continue
         other = cluster.get_probe(name, "stores")
-        if other.reach is Reach.OK and (not cluster.sparse or other.at > since):
+        is_current = not cluster.sparse or other.at > since
+        if other.reach is Reach.OK and is_current:
             others_ok_since.append(other.since)
     if not others_ok_since:
         return

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from itertools import pairwise
 
+from msgspec import Struct
+
 from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.noise import list_published_probes
 from console.detect.symptoms import MOMENT_S, Signal
@@ -39,11 +41,13 @@ class PortDetector(Detector):
                 if symptom in (Symptom.REFUSED, Symptom.CLOSED):  # an earlier timeout may have another cause
                     onset = max(onset, probe.at - DIRECT_PROBE_GRACE_S)
                 ledger.report(symptom, name, onset)
-            if not ledger.active:
+
+            if not ledger.active:  # fast path: there is no finding to clear or refine
                 continue
             if probe.reach.answered:
-                for other_symptom in (s for s in self.raises if s is not symptom):
-                    ledger.clear(other_symptom, name, probe.at)
+                for other_symptom in self.raises:
+                    if other_symptom is not symptom:
+                        ledger.clear(other_symptom, name, probe.at)
             elif direct.lost and direct.reach in _SYMPTOM_BY_DIRECT_REACH and ledger.find(Symptom.SILENT, name):
                 ledger.report(_SYMPTOM_BY_DIRECT_REACH[direct.reach], name, cluster.t)
 
@@ -57,6 +61,7 @@ def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
         return Symptom.CLOSED
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or probe.down_since is None:
         return None
+
     needed_s = max(MIN_SILENCE_S, MIN_SILENCE_ROUND_TRIPS * (probe.baseline_rtt_ms or 0.0) / 1000)
     if probe.at - probe.down_since < min(needed_s, MOMENT_S):
         return None
@@ -85,15 +90,24 @@ def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:
     """
     if direct.last_ok is None or probe.down_since is None:
         return False
+    if answers_directly(probe, direct):
+        return True
     events = cluster.sources.get(EVENT_SOURCE)
-    is_unasked = direct.at <= probe.down_since and cluster.t - probe.down_since < DIRECT_PROBE_GRACE_S
-    return answers_directly(probe, direct) or (events is not None and not events.ok and is_unasked)
+    if events is None or events.ok:
+        return False
+    is_direct_probe_pending = direct.at <= probe.down_since
+    return is_direct_probe_pending and cluster.t - probe.down_since < DIRECT_PROBE_GRACE_S
 
 
 PATCHY_WINDOW_S = 10.0
 PATCHY_CALM_S = 6.0
 MIN_OUTCOMES = 4  # minimum number of both failures and successes
 MIN_CHANGES = 5  # minimum transitions between failure and success
+
+
+class _Outcome(Struct, frozen=True):
+    t: float
+    is_answered: bool
 
 
 class IntermittentDetector(Detector):
@@ -106,9 +120,8 @@ class IntermittentDetector(Detector):
 
     def __init__(self) -> None:
         self._samples = Samples()
-        # Recent (time, success) results. Addresses are tracked separately, because mixing them would make an outage
-        # look intermittent.
-        self._outcomes: dict[tuple[str, bool], deque[tuple[float, bool]]] = defaultdict(deque)
+        # By (component, is_direct). Mixing the results of two addresses would make an outage look intermittent.
+        self._outcomes: dict[tuple[str, bool], deque[_Outcome]] = defaultdict(deque)
         self._missed_at: dict[str, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -118,19 +131,25 @@ class IntermittentDetector(Detector):
                 if probe.at and self._samples.take((name, is_direct), probe.at):
                     self._evaluate_outcome(name, self._outcomes[name, is_direct], probe, ledger)
 
-    def _evaluate_outcome(self, name: str, outcomes: deque[tuple[float, bool]], probe: Probe, ledger: Ledger) -> None:
+    def _evaluate_outcome(self, name: str, outcomes: deque[_Outcome], probe: Probe, ledger: Ledger) -> None:
         if not probe.reach.answered:
             if probe.reach is Reach.REFUSED or ledger.noise.is_void(Signal.TIMEOUT, name):
                 return
             self._missed_at[name] = probe.at
-        outcomes.append((probe.at, probe.reach.answered))
-        while outcomes[0][0] < probe.at - PATCHY_WINDOW_S:
+
+        outcomes.append(_Outcome(probe.at, probe.reach.answered))
+        while outcomes[0].t < probe.at - PATCHY_WINDOW_S:
             outcomes.popleft()
+
         missed_at = self._missed_at.get(name)
         if missed_at is None or probe.at - missed_at >= PATCHY_CALM_S:
             ledger.clear(Symptom.PATCHY, name, missed_at or probe.at)
             return
-        missed_times = [t for t, is_answered in outcomes if not is_answered]
-        is_mixed = min(len(missed_times), len(outcomes) - len(missed_times)) >= MIN_OUTCOMES
-        if is_mixed and sum(a[1] != b[1] for a, b in pairwise(outcomes)) >= MIN_CHANGES:
+
+        missed_times = [outcome.t for outcome in outcomes if not outcome.is_answered]
+        answered_count = len(outcomes) - len(missed_times)
+        if len(missed_times) < MIN_OUTCOMES or answered_count < MIN_OUTCOMES:
+            return
+        changes = sum(earlier.is_answered != later.is_answered for earlier, later in pairwise(outcomes))
+        if changes >= MIN_CHANGES:
             ledger.report(Symptom.PATCHY, name, missed_times[0], value=100 * len(missed_times) / len(outcomes))

@@ -34,7 +34,8 @@ class SnapshotDetector(Detector):
             gain = _count_gain(self._last_metrics.get(name), metrics)
             self._last_metrics[name] = metrics
             is_back = cluster.t - self._unreachable_at.get(name, -math.inf) <= RETURN_S
-            if gain > 0 and (is_back or name in self._applied_counts):
+            is_catching_up = is_back or name in self._applied_counts
+            if gain > 0 and is_catching_up:
                 self._applied_counts[name] = self._applied_counts.get(name, 0.0) + gain
                 onset = max(find_middle(metrics), self._unreachable_at[name])
                 count = self._applied_counts[name]

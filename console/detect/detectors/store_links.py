@@ -23,7 +23,7 @@ MIN_LATE_RATE = 2.0
 MIN_LATE_MS = 100.0
 LOST_LINK_MS = 1500.0  # measured: 2-3.4s in a partition, and up to 1.3s with 30% packet loss
 
-Link = frozenset[str]
+Link = frozenset[str]  # the names of the two stores
 
 
 class StoreLinksDetector(Detector):
@@ -43,42 +43,49 @@ class StoreLinksDetector(Detector):
         if not new_scrapes:
             return
         names = {str(store.pd.id): name for name, store in cluster.stores.items() if store.pd is not None}
-        for name, m in new_scrapes:
-            self._reports[name] = m.at, self._find_bad_links(name, m, names)
-            if m.rates.get("pd_failures"):
-                ledger.report(Symptom.PD_LOST, name, find_middle(m))
+        for name, metrics in new_scrapes:
+            self._reports[name] = metrics.at, self._find_bad_links(name, metrics, names)
+            if metrics.rates.get("pd_failures"):
+                ledger.report(Symptom.PD_LOST, name, find_middle(metrics))
             else:
-                ledger.clear(Symptom.PD_LOST, name, find_middle(m))
+                ledger.clear(Symptom.PD_LOST, name, find_middle(metrics))
         _, last_scrape = new_scrapes[-1]
         for symptom in (Symptom.PEERS_LOST, Symptom.PEERS_SLOW):
             self._evaluate_links(symptom, find_middle(last_scrape), cluster, ledger)
 
-    def _find_bad_links(self, name: str, m: StoreMetrics, names: Mapping[str, str]) -> dict[str, Symptom]:
+    def _find_bad_links(self, name: str, metrics: StoreMetrics, names: Mapping[str, str]) -> dict[str, Symptom]:
         """Return the symptom of each bad link of a store, by peer name. `names` maps store IDs to names."""
         bad_links = {}
-        for key in m.rates:
+        for key in metrics.rates:
             if not key.startswith("net_n/"):
                 continue
             peer_id = key.removeprefix("net_n/")
             if peer_id not in names or names[peer_id] == name:
                 continue
-            symptom = self._evaluate_link(name, peer_id, m)
+            symptom = self._evaluate_link(name, peer_id, metrics)
             if symptom is not None:
                 bad_links[names[peer_id]] = symptom
         return bad_links
 
-    def _evaluate_link(self, name: str, peer: str, m: StoreMetrics) -> Symptom | None:
+    def _evaluate_link(self, name: str, peer: str, metrics: StoreMetrics) -> Symptom | None:
         """Return a link's symptom, if any, based on its probe rate and mean probe duration."""
-        rate = m.rates[f"net_n/{peer}"]
-        ms = calculate_mean_ms(m, f"net_s/{peer}", f"net_n/{peer}")
+        rate = metrics.rates[f"net_n/{peer}"]
+        mean_ms = calculate_mean_ms(metrics, f"net_s/{peer}", f"net_n/{peer}")
         rates = self._rates[name, peer]
         durations = self._durations[name, peer]
+
         # An overloaded host also produces several slow probes per second, so only fast ones prove that all are counted.
-        counts_all = (rates.expected or 0.0) >= 1 and (durations.expected or 0.0) < MIN_LATE_MS
-        if not counts_all and ms is not None and rate >= MIN_LATE_RATE and ms >= MIN_LATE_MS:
-            return Symptom.PEERS_LOST if ms >= LOST_LINK_MS else Symptom.PEERS_SLOW
-        is_lost = rates.add_value(m.at, rate)
-        is_slow = ms is not None and durations.add_value(m.at, ms)
+        baseline_rate = rates.expected or 0.0
+        baseline_ms = durations.expected or 0.0
+        counts_all = baseline_rate >= 1 and baseline_ms < MIN_LATE_MS
+        if not counts_all and mean_ms is not None:
+            has_many_slow_probes = rate >= MIN_LATE_RATE and mean_ms >= MIN_LATE_MS
+            if has_many_slow_probes:
+                return Symptom.PEERS_LOST if mean_ms >= LOST_LINK_MS else Symptom.PEERS_SLOW
+
+        # Update the baselines even if `counts_all` is false, because it depends on them.
+        is_lost = rates.add_value(metrics.at, rate)
+        is_slow = mean_ms is not None and durations.add_value(metrics.at, mean_ms)
         if not counts_all:
             return None
         if is_lost:
@@ -100,7 +107,8 @@ class StoreLinksDetector(Detector):
         common_store = find_common_store(links, cluster.stores) if len(reporters) > 1 else None
         if common_store is not None:
             ledger.report(symptom, common_store, t)
-        if not ledger.active:
+
+        if not ledger.active:  # fast path: there is no finding to clear
             return
         for name in cluster.stores:
             if name == common_store:
