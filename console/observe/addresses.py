@@ -61,7 +61,10 @@ class ComponentAddresses:
 
     def find_role(self, component: str) -> Role:
         """Return the role that a component had when its address was added."""
-        return next((role for role, known in self._by_role.items() if component in known), Role.OTHER)
+        for role, urls in self._by_role.items():
+            if component in urls:
+                return role
+        return Role.OTHER
 
     def list_urls(self, role: Role) -> Mapping[str, str]:
         """Return the URLs of all components of a role, by name."""

@@ -46,7 +46,10 @@ class ObservationBuffer:
             self._emit(self._waiting.popleft())
         if self._urgency.is_urgent(obs):
             self._emit_group()
-        elif self._timer is None or (self._waits_for_rest_beat and not self._is_resting()):
+            return
+
+        has_left_idle = self._timer is not None and self._waits_for_rest_beat and not self._is_resting()
+        if self._timer is None or has_left_idle:
             self._cancel_timer()
             self._waits_for_rest_beat = self._is_resting()
             delay_s = calculate_beat_delay(REST_BEAT_S) - BEFORE_BEAT_S if self._waits_for_rest_beat else BUFFER_S

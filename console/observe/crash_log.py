@@ -103,7 +103,8 @@ class EndedProcesses:
                 continue
             self._known[name] = now
             is_same = before is not None and (before.id, before.started_at) == (now.id, now.started_at)
-            if before is not None and _is_alive(before) and not (is_same and _is_alive(now)):
+            is_still_alive = is_same and _is_alive(now)
+            if before is not None and _is_alive(before) and not is_still_alive:
                 ended_components.append(before)
             if not is_same and not _is_alive(now) and now.state != "created":
                 ended_components.append(now)  # it was never seen running

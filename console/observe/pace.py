@@ -209,13 +209,15 @@ class Pace:
     def note_response(self, name: str, response: Mapping[str, Any]) -> None:
         """Record a process's latest response, given in recording format."""
         self._answers += 1
-        is_well = response.get("status") == 200
-        was_well = name not in self._unhealthy
-        if is_well:
+        is_healthy = response.get("status") == 200
+        was_healthy = name not in self._unhealthy
+        if is_healthy:
             self._unhealthy.discard(name)
         else:
             self._unhealthy.add(name)
-        if is_well != was_well or (is_well and self._is_slow(name, float(response.get("rtt_ms", 0.0)))):
+        stays_healthy = is_healthy and was_healthy
+        is_slow = stays_healthy and self._is_slow(name, float(response.get("rtt_ms", 0.0)))
+        if is_healthy != was_healthy or is_slow:
             self.resume_full_pace()
         else:
             self._expected += 1

@@ -263,7 +263,8 @@ class PdMemberProbe:
         recorded_response = self._denied.record_response(poll.path, reduce_response(poll, response))
         if not response.status:
             recorded_response = await self._tls.explain(url, recorded_response)
-        if not response.status or (poll.kind == "stores" and "body" not in recorded_response):
+        lacks_store_list = poll.kind == "stores" and "body" not in recorded_response
+        if not response.status or lacks_store_list:
             self._health.report_failure(
                 f"{self.name}: {recorded_response.get('error', '')} {recorded_response.get('msg', '')}".strip()
             )

@@ -35,6 +35,7 @@ from .ycsb import YcsbSource
 LOG = logging.getLogger(__name__)
 STATUS_DEADLINE_S = 1.0
 STATUS_SEARCH_PERIOD_S = 10.0
+FIRST_STATUS_SEARCH_PERIOD_S = 1.0  # until a status port has responded
 SQL_LIST_PERIOD_S = 10.0  # a TiDB server's lease lasts 45s
 
 
@@ -70,11 +71,8 @@ class Sources:
     ) -> None:
         self.directory = ComponentAddresses(plan.pd, plan.tls)
         self.pd = PdClient(self.directory.list_members, tls=plan.tls)
-        self._pace = Pace(
-            lambda: STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls),
-            lambda: self.asks_in_round,
-        )
-        self._buffer = ObservationBuffer(emit, self._is_resting)
+        self._pace = Pace(self._count_stores_per_beat, lambda: self.asks_in_round)
+        self._buffer = ObservationBuffer(emit, self._is_idle)
         self._plan = plan
         self._clock = clock
         self._emit = self._buffer.add
@@ -90,7 +88,7 @@ class Sources:
         self._region_watchers = 0
         self._is_eventful = False
         self._listed_placement: int | None = None  # placement hash at the last region fetch
-        self._probed: set[str] = set()  # probe task names
+        self._probe_task_names: set[str] = set()
         self._crash_log: CrashLogSource | None = None
 
     @property
@@ -98,7 +96,10 @@ class Sources:
         """Whether there are so many stores that they are probed round-robin, possibly minutes apart."""
         return self._is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
 
-    def _is_resting(self) -> bool:
+    def _count_stores_per_beat(self) -> int:
+        return STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls)
+
+    def _is_idle(self) -> bool:
         return self._pace.poll_rate is PollRate.IDLE
 
     def is_probed(self, component: str) -> bool:
@@ -118,8 +119,8 @@ class Sources:
         self._tasks.start("join", self._start_probes())
         if self._plan.instances is not None:
             self._emit(Observation(self._clock.now(), CONSOLE, "platform", self._plan.instances.platform))
-            read = self._plan.instances.read_crash_log
-            self._crash_log = CrashLogSource(read, self.directory.instances, self._clock, self._emit)
+            read_log = self._plan.instances.read_crash_log
+            self._crash_log = CrashLogSource(read_log, self.directory.instances, self._clock, self._emit)
             sink = SourceSink(self.directory, self._clock, self._crash_log.pass_on, self._pace)
             self._tasks.start("containers", self._plan.instances.observe(sink))
         else:
@@ -145,7 +146,7 @@ class Sources:
         """Add or remove a region watcher. Regions are polled while there is at least one."""
         self._region_watchers += 1 if is_watching else -1
         if self._region_watchers:
-            self._start_listing()
+            self._start_region_polling()
 
     def follow_regions(self, cluster: Cluster, *, is_eventful: bool) -> None:
         """Poll regions during incidents, and in a small cluster whenever they move.
@@ -155,23 +156,24 @@ class Sources:
         self._is_eventful = is_eventful
         is_small = 0 < (cluster.regions.total or 0) <= SHORT_LIST_REGIONS
         placement = hash_placement(cluster) if is_small else None
-        has_moved = placement not in (None, self._listed_placement)
+        has_moved = placement is not None and placement != self._listed_placement
         if not is_eventful and not has_moved:
             return
-        has_started = self._start_listing()
+        has_started = self._start_region_polling()
         if has_started:
             self._listed_placement = placement
 
-    def _start_listing(self) -> bool:
+    def _start_region_polling(self) -> bool:
         """Start polling regions. Return False if polling was already running."""
         if "regions" in self._tasks:
             return False
-        self._tasks.start("regions", self._list_regions())
+        self._tasks.start("regions", self._poll_regions())
         return True
 
-    async def _list_regions(self) -> None:
+    async def _poll_regions(self) -> None:
         while True:
-            await self._clock.sleep(choose_period_s(await self.regions.emit_list()))
+            region_count = await self.regions.emit_list()
+            await self._clock.sleep(choose_period_s(region_count))
             if not (self._region_watchers or self._is_eventful):
                 return
 
@@ -185,23 +187,24 @@ class Sources:
 
     async def _emit_ticks(self) -> None:
         """Emit the event loop lag, which indicates how reliable the other timings are."""
-        was_resting = False
+        was_idle = False
         while True:
-            if self._is_resting() != was_resting:
-                was_resting = not was_resting
-                LOG.info("polling is at rest" if was_resting else "polling is active")
+            if self._is_idle() != was_idle:
+                was_idle = not was_idle
+                LOG.info("polling is at rest" if was_idle else "polling is active")
             due = await self._clock.sleep_until_due(self._clock.now(), self._pace.get_period(Poll.TICK))
             now = self._clock.now()
-            lag = max(0.0, (now - due) / self._clock.speed) * 1000
-            self._emit(Observation(now, CONSOLE, "tick", {"lag_ms": round(lag, 1)}))
+            lag_ms = max(0.0, (now - due) / self._clock.speed) * 1000
+            self._emit(Observation(now, CONSOLE, "tick", {"lag_ms": round(lag_ms, 1)}))
 
     async def _start_probes(self) -> None:
-        """Start the probes of every server in the address book."""
+        """Start and stop probes whenever `directory` changes. A probe's task is named `role/name`."""
         health = HealthReporter("probes", self._emit, self._clock, PERIODS[Poll.PUBLISHED_PORT].full)
         while True:
             await self.directory.changed.wait()
             self.directory.changed.clear()
             await self._stop_forgotten_probes()
+
             for name in list(self.directory.pd_urls):
                 if f"pd/{name}" not in self._tasks:
                     self._tasks.start(f"pd/{name}", self._build_pd_probe(name).run())
@@ -209,8 +212,9 @@ class Sources:
                 for name in self.directory.list_urls(role):
                     if f"{role}/{name}" not in self._tasks:
                         self._tasks.start(f"{role}/{name}", self._build_probe(role, health, name).run())
+
             if self.asks_in_round:
-                await self._start_round(health)
+                await self._start_round_robin(health)
                 continue
             for name in list(self.directory.status_urls):
                 if f"store/{name}" not in self._tasks:
@@ -218,13 +222,16 @@ class Sources:
             await asyncio.sleep(0)
 
     async def _stop_forgotten_probes(self) -> None:
-        """Stop the probes of the servers that have left the address book."""
-        before = self._probed
-        self._probed = {f"{role}/{name}" for role in SERVER_ROLES for name in self.directory.list_urls(role)}
-        for task in before - self._probed:
+        """Stop the probes of the servers that have left `directory`."""
+        old_names = self._probe_task_names
+        self._probe_task_names = set()
+        for role in SERVER_ROLES:
+            for name in self.directory.list_urls(role):
+                self._probe_task_names.add(f"{role}/{name}")
+        for task in old_names - self._probe_task_names:
             await self._tasks.stop(task)
 
-    async def _start_round(self, health: HealthReporter) -> None:
+    async def _start_round_robin(self, health: HealthReporter) -> None:
         if "round" not in self._tasks:
             urls = self.directory.status_urls
             build = partial(self._build_probe, Role.STORE, health)
@@ -276,7 +283,8 @@ class Sources:
                 response = await probe.get(url, role.traits.path, STATUS_DEADLINE_S, self._plan.tls)
                 if response.get("status"):
                     self.directory.add_url(role, name, url)
-            await self._clock.sleep(STATUS_SEARCH_PERIOD_S if self.directory.list_urls(role) else 1.0)
+            has_found_any = bool(self.directory.list_urls(role))
+            await self._clock.sleep(STATUS_SEARCH_PERIOD_S if has_found_any else FIRST_STATUS_SEARCH_PERIOD_S)
 
     def _build_pd_probe(self, name: str) -> PdMemberProbe:
         emit = partial(self._emit_unless_forgotten, Role.PD, name)

@@ -97,7 +97,10 @@ class Connection:
         if PLAIN_TO_TLS in body:
             return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
         size = len(body)
-        while self._held and head.keeps_alive and not head.is_complete and size <= MAX_BODY_BYTES:
+        # Drain the body, so that the connection can be reused.
+        while self._held and head.keeps_alive:
+            if head.is_complete or size > MAX_BODY_BYTES:
+                break
             size += len(await connection.read_piece(until - time.perf_counter()))
         return {"status": head.status_code, "body": ""}
 

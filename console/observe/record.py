@@ -6,6 +6,7 @@ import codecs
 import glob
 import gzip
 import io
+import operator
 import os
 import re
 import stat
@@ -60,10 +61,10 @@ class PackedObservations(Sequence[Observation]):
     def sort(self) -> None:
         """Sort the observations by time. The sort is stable."""
         times = self._times
-        if any(a > b for a, b in pairwise(times)):
+        if any(earlier > later for earlier, later in pairwise(times)):
             order = sorted(range(len(times)), key=times.__getitem__)
-            self._times = array("d", (times[n] for n in order))
-            self._lines = [self._lines[n] for n in order]
+            self._times = array("d", (times[index] for index in order))
+            self._lines = [self._lines[index] for index in order]
 
     def iterate_source(self, src: str) -> Iterator[Observation]:
         """Return the observations of one source, without decoding the others."""
@@ -87,13 +88,11 @@ class PackedObservations(Sequence[Observation]):
         return map(_decode_observation, self._lines)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Sequence) and len(self) == len(other) and all(map(_is_equal, self, other))
+        if not isinstance(other, Sequence) or len(self) != len(other):
+            return False
+        return all(map(operator.eq, self, other))
 
     __hash__ = None  # type: ignore[assignment] # the sequence can grow
-
-
-def _is_equal(one: object, other: object) -> bool:
-    return one == other
 
 
 def _decode_observation(line: bytes) -> Observation:
@@ -103,6 +102,7 @@ def _decode_observation(line: bytes) -> Observation:
 
 FORMAT_VERSION = 1
 PACKED_SUFFIX = ".gz"
+_GZIP_MAGIC = b"\x1f\x8b"
 TIME_DIGITS = 3  # decimal places
 MAX_TIME_S = 1e8  # three years, longer than any session
 ENCODING_BYTES = 400  # leading bytes used to detect UTF-16
@@ -144,7 +144,7 @@ class FlightRecord:
         """Return the observations of one source."""
         if isinstance(self.observations, PackedObservations):
             return self.observations.iterate_source(src)
-        return (o for o in self.observations if o.src == src)
+        return (observation for observation in self.observations if observation.src == src)
 
     def skip_line(self, why: str) -> None:
         """Count a skipped line and keep the reason."""
@@ -153,7 +153,7 @@ class FlightRecord:
             self.skipped.append(why)
 
 
-class _UnpackedBytes(io.RawIOBase):
+class _GzipReader(io.RawIOBase):
     """Decompresses a gzip file in small chunks, because corruption loses the whole chunk that contains it."""
 
     def __init__(self, packed: io.BufferedReader) -> None:
@@ -202,17 +202,18 @@ def list_records(folder: Path) -> list[Path]:
     for ending in ("", PACKED_SUFFIX):
         for path in folder.glob(f"*.jsonl{ending}"):
             names.add(path.name.removesuffix(PACKED_SUFFIX))
-    return [find_file(folder / name) for name in sorted(names) if name.count(".") == 1]
+    first_parts = [name for name in sorted(names) if name.count(".") == 1]  # later parts are `NAME.1.jsonl` and so on
+    return [find_file(folder / name) for name in first_parts]
 
 
 def _open_file(path: Path) -> io.BufferedReader:
     if not stat.S_ISREG(path.stat().st_mode):  # reading a device or a pipe could block forever
         raise RecordError(f"{path}: not a file")
     raw = path.open("rb")
-    magic = raw.read(2)
+    magic = raw.read(len(_GZIP_MAGIC))
     raw.seek(0)
-    if magic == b"\x1f\x8b":
-        return io.BufferedReader(_UnpackedBytes(raw))
+    if magic == _GZIP_MAGIC:
+        return io.BufferedReader(_GzipReader(raw))
     return raw
 
 
@@ -222,11 +223,12 @@ def read_lines(path: Path) -> Iterator[bytes]:
         with _open_file(find_file(path)) as stream:
             encoding = text_file.find_encoding(stream.peek(ENCODING_BYTES)[:ENCODING_BYTES])
             if encoding.startswith("utf-8"):
-                stream.read(len(codecs.BOM_UTF8) if encoding == "utf-8-sig" else 0)
+                if encoding == "utf-8-sig":
+                    stream.read(len(codecs.BOM_UTF8))
                 while line := stream.readline(caps.RECORD_LINE.most_bytes):
                     yield line
                 return
-            text = io.TextIOWrapper(stream, encoding, "replace")
+            text = io.TextIOWrapper(stream, encoding, errors="replace")
             while characters := text.readline(caps.RECORD_LINE.most_bytes):
                 yield characters.encode()
     except (EOFError, gzip.BadGzipFile, zlib.error) as error:
@@ -243,7 +245,8 @@ def read_record(path: Path) -> FlightRecord:
     """
     record = FlightRecord(path)
     observations = PackedObservations()
-    number = size = 0
+    number = 0
+    size = 0
     try:
         for number, raw in enumerate(read_lines(path), 1):
             size += len(raw)
@@ -259,6 +262,7 @@ def read_record(path: Path) -> FlightRecord:
         if not observations:
             raise
         record.skip_line(f"line {number + 1}: file truncated")
+
     if not observations:
         hint = f"; {record.skipped[0]}" if record.skipped else ""
         raise RecordError(f"{path}: not a recording (no line with t, src and kind{hint})")
@@ -267,12 +271,14 @@ def read_record(path: Path) -> FlightRecord:
     return record
 
 
-def _add_line(record: FlightRecord, found: PackedObservations, number: int, line: bytes) -> None:
+def _add_line(record: FlightRecord, observations: PackedObservations, number: int, line: bytes) -> None:
     if number == 1 and b'"flight_record"' in line:
         record.header = _parse_header(record.path, line)
         return
     try:
-        caps.RECORD_LINE.check_count(line.count(b",") + line.count(b"[") + line.count(b"{"))
+        # Estimate the number of JSON values, so that a line with too many is never decoded.
+        value_count = line.count(b",") + line.count(b"[") + line.count(b"{")
+        caps.RECORD_LINE.check_count(value_count)
         item = decode_line(line)
         json_text.check_value(item.data)
     except (ValueError, RecursionError) as error:
@@ -281,7 +287,7 @@ def _add_line(record: FlightRecord, found: PackedObservations, number: int, line
     if not 0 <= item.t < MAX_TIME_S:
         record.skip_line(f"line {number}: {item.t:g} is not a valid time")
         return
-    if not found.add(item.t, item.src, line):
+    if not observations.add(item.t, item.src, line):
         record.skip_line(f"line {number}: more than {caps.MAX_SOURCES:,} sources")
 
 
@@ -316,29 +322,36 @@ class RecordWriter:
         self._max_parts = max_parts
         self._part = 0
         self._size = 0
-        self._count = 0
+        self._line_count = 0
         self.closed_part: Callable[[Path], None] = lambda _: None  # called with each completed part
         self._stream: IO[bytes] | None = None
         self._open_part()
 
     def _open_part(self) -> None:
-        target = self.path if self._part == 0 else self.path.with_name(f"{self.path.stem}.{self._part}.jsonl")
+        target = self._build_part_path(self._part)
         target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         self._part_path = target
         self._stream = os.fdopen(descriptor, "wb", buffering=64 * 1024)
-        self._size = self._count = 0
+        self._size = 0
+        self._line_count = 0
         self._write_line(msgspec.json.encode({**self._header, "part": self._part}))
-        old = self._part - self._max_parts
-        if old >= 1:
-            find_file(self.path.with_name(f"{self.path.stem}.{old}.jsonl")).unlink(missing_ok=True)
+
+        expired_part = self._part - self._max_parts
+        if expired_part >= 1:
+            find_file(self._build_part_path(expired_part)).unlink(missing_ok=True)
+
+    def _build_part_path(self, part: int) -> Path:
+        if part == 0:
+            return self.path
+        return self.path.with_name(f"{self.path.stem}.{part}.jsonl")
 
     def _write_line(self, line: bytes) -> None:
         if self._stream is None:
             return
         self._stream.write(line + b"\n")
         self._size += len(line) + 1
-        self._count += 1
+        self._line_count += 1
 
     def write(self, obs: Observation, *, cleaned: bool = False) -> None:
         """Write one observation with secrets redacted. Raises OSError if the disk is full.
@@ -350,7 +363,7 @@ class RecordWriter:
             obs = Observation(obs.t, clean_structure(obs.src), clean_structure(obs.kind), clean_structure(obs.data))
         line = {"t": round(obs.t, TIME_DIGITS), "src": obs.src, "kind": obs.kind, "data": obs.data}
         self._write_line(msgspec.json.encode(line, enc_hook=str))
-        if self._size >= self._max_bytes or self._count >= caps.RECORD_PART.most_items - 1:
+        if self._size >= self._max_bytes or self._line_count >= caps.RECORD_PART.most_items - 1:
             self.close()
             closed_path = self._part_path
             self._part += 1

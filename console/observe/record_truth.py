@@ -27,6 +27,8 @@ _FAULT_PATTERNS: tuple[tuple[str, FaultWord], ...] = (
     (r"\btbf\b|\bhtb\b", FaultWord.BANDWIDTH),
     (r"leader/(resign|transfer)", FaultWord.LEADER_TRANSFER),
 )
+_INSTANCE_NAME = re.compile(r"(pd|tikv)\d+|ycsb")
+# The `RecordedInjection` time fields that each observation kind sets, unless they are already set.
 _TIMES_BY_KIND = {"injected": ("applied",), "revert": ("ended",), "reverted": ("ended", "removed")}
 
 
@@ -51,18 +53,21 @@ def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInject
     injections: list[RecordedInjection] = []
     ids: list[Any] = []  # parallel to `injections`
     for obs in observations:
-        if obs.src != LAB or (isinstance(obs.data, Mapping) and "failed" in obs.data):
+        if obs.src != LAB:
             continue
-        injection_id = obs.data.get("id") if isinstance(obs.data, Mapping) else None
+        details = obs.data if isinstance(obs.data, Mapping) else {}
+        if "failed" in details:
+            continue
+        injection_id = details.get("id")
         if obs.kind == "inject":
             injections.append(_parse_injection(obs))
             ids.append(injection_id)
             continue
-        for name in _TIMES_BY_KIND.get(obs.kind, ()):
+        for field_name in _TIMES_BY_KIND.get(obs.kind, ()):
             for index, injection in enumerate(injections):
-                if ids[index] == injection_id and getattr(injection, name) is None:
-                    time: dict[str, Any] = {name: round(obs.t, 2)}
-                    injections[index] = replace(injection, **time)
+                if ids[index] == injection_id and getattr(injection, field_name) is None:
+                    change: dict[str, Any] = {field_name: round(obs.t, 2)}
+                    injections[index] = replace(injection, **change)
                     break
     return tuple(injections)
 
@@ -70,13 +75,20 @@ def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInject
 def _parse_injection(obs: Observation) -> RecordedInjection:
     began = round(obs.t, 2)
     if isinstance(obs.data, Mapping):
-        return RecordedInjection(
-            obs.data.get("kind", obs.data.get("fault")), obs.data.get("target"), began, details=obs.data
-        )
-    text = str(obs.data)
-    fault = next((f for pattern, f in _FAULT_PATTERNS if re.search(pattern, text)), None)
-    words = [extract_service_name(w) for w in text.split() if re.search(r"(pd|tikv)\d+|ycsb", w)]
-    target = words[-1] if words else None
+        fault = obs.data.get("kind", obs.data.get("fault"))
+        return RecordedInjection(fault, obs.data.get("target"), began, details=obs.data)
+
+    command = str(obs.data)
+    fault = _find_fault(command)
+    services = [extract_service_name(word) for word in command.split() if _INSTANCE_NAME.search(word)]
+    target = services[-1] if services else None
     if fault is FaultWord.PAUSE and target is not None and "ycsb" in target:
         fault = FaultWord.CLIENT_PAUSED
-    return RecordedInjection(fault, target, began, command=text)
+    return RecordedInjection(fault, target, began, command=command)
+
+
+def _find_fault(command: str) -> FaultWord | None:
+    for pattern, fault in _FAULT_PATTERNS:
+        if re.search(pattern, command):
+            return fault
+    return None

@@ -59,13 +59,10 @@ class RegionSource:
         return _require_body(await self._request(path, count_only))
 
     async def _read_rows(self, total: int) -> list[dict[str, Any]]:
-        hot = [
-            region
-            for flow in ("read", "write")
-            for region in list_hot_regions(
-                (await self._request(f"/hotspot/regions/{flow}", count_only=False)).body, total
-            )
-        ]
+        hot: list[int] = []
+        for flow in ("read", "write"):
+            response = await self._request(f"/hotspot/regions/{flow}", count_only=False)
+            hot.extend(list_hot_regions(response.body, total))
         operators = map_operators(await self._read_body("/operators"))
         rows = reduce_region_rows(await self._read_body(f"/regions/key?limit={caps.MAX_LISTED_REGIONS}"))
         if total > caps.MAX_LISTED_REGIONS:

@@ -45,14 +45,14 @@ class _Label(NamedTuple):
 class _PlainSeries(NamedTuple):
     """Maps a Prometheus series to one console metric. Matching values are summed."""
 
-    figure: str  # console metric name
+    metric: str  # console metric name
     label: _Label | None = None
 
 
 class _PeerSeries(NamedTuple):
     """Maps a Prometheus series to one console metric per peer store."""
 
-    figure: str  # console metric name; the store ID is appended
+    metric: str  # console metric name; the store ID is appended
     store_label: str
 
 
@@ -112,7 +112,7 @@ _FAILED_RESULTS = frozenset({"err_timeout", "err_undetermind", "err_other", "err
 _REQUEST_METRIC = "tikv_grpc_msg_duration_seconds"  # half of the response: 200 series, nearly all zero
 _BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # latency buckets, summed over all request types
 MAX_BUCKETS = 64
-_MAX_FIGURES = len(_PLAIN_SERIES) + len(RAFT_FIGURES) + len(_PEER_SERIES) * MAX_PEERS  # excluding buckets
+_MAX_METRICS = len(_PLAIN_SERIES) + len(RAFT_FIGURES) + len(_PEER_SERIES) * MAX_PEERS  # excluding buckets
 _NONZERO_VALUE = re.compile(r" (?!0\r?\n)[^\n]*")
 _ALL_SERIES = (
     *_PLAIN_SERIES,
@@ -123,12 +123,12 @@ _ALL_SERIES = (
     _MESSAGE_SERIES,
     _CONFIG_SERIES,
 )
-_METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", s) for s in _ALL_SERIES})
+_METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", series) for series in _ALL_SERIES})
 
 
 def reduce_metrics(text: str) -> dict[str, float]:
     """Extract `{name: value}` from TiKV's Prometheus text, skipping unknown series and invalid numbers."""
-    out: dict[str, float] = {}
+    totals: dict[str, float] = {}
     for line in _find_lines(text):
         series, brace, rest = line.partition("{")
         if brace:
@@ -136,7 +136,7 @@ def reduce_metrics(text: str) -> dict[str, float]:
         else:
             series, _, value = line.partition(" ")
             labels = ""
-        names = _find_names(series, labels, len(out))
+        names = _find_metric_names(series, labels, len(totals))
         if not names:
             continue
         try:
@@ -144,10 +144,10 @@ def reduce_metrics(text: str) -> dict[str, float]:
         except ValueError:
             continue
         for name in names:
-            total = out.get(name, 0.0) + number
+            total = totals.get(name, 0.0) + number
             if is_in_counter_range(total):
-                out[name] = total
-    return out
+                totals[name] = total
+    return totals
 
 
 _SQL_LINE = re.compile(
@@ -162,7 +162,7 @@ _LOCK_WAITS_LINE = re.compile(
 _STORE_REQUESTS_LINE = re.compile(
     r"^tidb_tikvclient_request_seconds_count\{([^\n]*)\} ([0-9.e+]{1,40})\r?$", re.MULTILINE
 )
-_NAME_BY_SQL_SERIES = {"total": "sql_n", "sum": "sql_s", "count": "sql_timed_n"}
+_NAME_BY_SQL_SUFFIX = {"total": "sql_n", "sum": "sql_s", "count": "sql_timed_n"}
 _UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtClose", "StmtReset")
 
 
@@ -171,24 +171,26 @@ def reduce_sql_metrics(text: str) -> dict[str, float]:
 
     Labels differ by version, so all values of a series are summed.
     """
-    out = dict.fromkeys(("sql_errors", *_NAME_BY_SQL_SERIES.values()), 0.0)
+    totals = dict.fromkeys(("sql_errors", *_NAME_BY_SQL_SUFFIX.values()), 0.0)
     for series, labels, value in _SQL_LINE.findall(text):
         if _read_label(labels, "sql_type") == "internal" or _read_label(labels, "type") in _UNCOUNTED_COMMANDS:
             continue
-        name = _NAME_BY_SQL_SERIES.get(series.rpartition("_")[2], series)
+        _, _, suffix = series.rpartition("_")
+        name = _NAME_BY_SQL_SUFFIX.get(suffix, series)
         names = (name, "sql_errors") if _read_label(labels, "result") == "Error" else (name,)
         for each in names:
             with contextlib.suppress(ValueError):
-                total = out.get(each, 0.0) + float(value)
+                total = totals.get(each, 0.0) + float(value)
                 if is_in_counter_range(total):
-                    out[each] = total
+                    totals[each] = total
+
     # TiDB counts this about once per second for each statement that waits for a lock.
     match = _LOCK_WAITS_LINE.search(text)
     if match:
         lock_waits = _parse_count(match[1])
         if lock_waits is not None:
-            out["sql_lock_waits"] = lock_waits
-    return out
+            totals["sql_lock_waits"] = lock_waits
+    return totals
 
 
 def count_store_requests(text: str) -> Counter[int]:
@@ -221,20 +223,25 @@ def _find_lines(text: str) -> Iterator[str]:
     text = f"\n{text}\n"
     position = 0
     for metric in _METRICS:
-        start = f"\n{metric}"
-        at = text.find(start, position)
-        if at < 0:
-            at = text.find(start)
-        if at >= 0 and metric == _REQUEST_METRIC:
-            position = text.find("\n", text.rfind(start) + 1)
-            yield from _drop_zeros(text, at + 1, position + 1)
+        prefix = f"\n{metric}"
+        start = text.find(prefix, position)
+        if start < 0:
+            start = text.find(prefix)  # the metrics may be out of order
+        if start < 0:
             continue
-        while at >= 0:
-            position = text.find("\n", at + 1)
-            yield text[at + 1 : position].rstrip("\r")
-            if not text.startswith(start, position):
+
+        # `start` and `position` point to the newlines before and after the text that is yielded.
+        if metric == _REQUEST_METRIC:
+            last_line_start = text.rfind(prefix) + 1
+            position = text.find("\n", last_line_start)
+            yield from _drop_zeros(text, start + 1, position + 1)
+            continue
+        while True:
+            position = text.find("\n", start + 1)
+            yield text[start + 1 : position].rstrip("\r")
+            if not text.startswith(prefix, position):
                 break
-            at = position
+            start = position
 
 
 def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
@@ -246,11 +253,16 @@ def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
         yield text[start:line_end]
         start = line_end + 1
     for value in _NONZERO_VALUE.finditer(text, start, end):
-        yield text[text.rfind("\n", 0, value.start()) + 1 : value.end()]
+        line_start = text.rfind("\n", 0, value.start()) + 1
+        yield text[line_start : value.end()]
 
 
-def _find_names(series: str, labels: str, known: int) -> tuple[str, ...]:
-    """Return the console metrics that a series contributes to."""
+def _find_metric_names(series: str, labels: str, metric_count: int) -> tuple[str, ...]:
+    """Return the console metrics that a series contributes to.
+
+    Args:
+        metric_count: The number of metrics extracted so far. Above a limit, buckets and peers are ignored.
+    """
     if series.startswith("tikv_grpc_msg_") and _read_label(labels, "type") in _INTERNAL_REQUESTS:
         return ()
     if series == _RESULT_SERIES:
@@ -267,24 +279,27 @@ def _find_names(series: str, labels: str, known: int) -> tuple[str, ...]:
         is_sent = _read_label(labels, "type") == "snapshot" and _read_label(labels, "status") == "accept"
         return ("snapshots_sent",) if is_sent else ()
     if plain := _PLAIN_SERIES.get(series):
-        if plain.label is None or (not labels and series in _LATER_LABELLED_SERIES):
-            return (plain.figure,)
-        return (plain.figure,) if _read_label(labels, plain.label.name) == plain.label.value else ()
+        if plain.label is None:
+            return (plain.metric,)
+        if not labels and series in _LATER_LABELLED_SERIES:
+            return (plain.metric,)
+        return (plain.metric,) if _read_label(labels, plain.label.name) == plain.label.value else ()
     if series == _BUCKET_SERIES:
         bound = _read_label(labels, "le")
-        return (f"grpc_le/{bound}",) if bound and known <= _MAX_FIGURES + MAX_BUCKETS else ()
+        return (f"grpc_le/{bound}",) if bound and metric_count <= _MAX_METRICS + MAX_BUCKETS else ()
     peer = _PEER_SERIES.get(series)
-    if peer is None or known > _MAX_FIGURES:
+    if peer is None or metric_count > _MAX_METRICS:
         return ()
     store_id = _read_label(labels, peer.store_label)
-    return (f"{peer.figure}/{store_id}",) if store_id.isdecimal() else ()
+    return (f"{peer.metric}/{store_id}",) if store_id.isdecimal() else ()
 
 
 def _read_label(labels: str, name: str) -> str:
+    """Return a label's value from text such as `type="get",le="0.1"`, or an empty string if it is missing."""
     start = f",{labels}".find(f',{name}="')
     if start < 0:
         return ""
-    start += len(name) + 2
+    start += len(name) + 2  # skip `name="`
     return labels[start : labels.find('"', start)]
 
 
@@ -346,6 +361,7 @@ class StoreMetricsSource:
             return  # the status probe already reports the store's health
         except caps.ExcessError as error:
             raise SourceError(f"{self.name}: metrics response rejected: {error}") from error
+
         if text is None:
             await self._clock.sleep(UNSERVED_PERIOD_S)
             return
@@ -360,7 +376,7 @@ class StoreMetricsSource:
     async def _read_page(self, connections: HttpConnections, url: str, name: str) -> str | None:
         """Return the metrics text, or None if the server has no such endpoint.
 
-        Raises ExcessError if it is too large.
+        The text is empty if a proxy did not forward the request. Raises ExcessError if it is too large.
         """
         deadline = self._clock.to_real_seconds(DEADLINE_S)
         async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=name) as response:

@@ -87,7 +87,9 @@ class TimestampRounds:
         It does not if the console has never reached the leader, which may still be serving other clients.
         """
         leader = self._find_leader()
-        return self._last_giver is not None and (leader is None or leader in self._reached_members)
+        if self._last_giver is None:
+            return False
+        return leader is None or leader in self._reached_members
 
     def _request_all(self) -> None:
         self._may_poll_all = False
