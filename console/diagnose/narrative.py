@@ -86,10 +86,13 @@ def diagnose(
     alternatives = _describe_rivals(best, rivals if fault == best.fault else hypotheses)
 
     narrative = " ".join(_drop_empty(headline, domain_servers, *reasons, *clients, election, *response, alternatives))
+    # Small panes show only the first sentence. For a PD member, it says whether that was the leader.
+    is_pd_member = len(names) == 1 and names[0] in cluster.members
+    evidence = (*response[:1], *reasons, *response[1:]) if is_pd_member else (*reasons, *response)
     sections = DiagnosisSections(
         headline=headline,
         cause=_drop_empty(_name_cause(signature, best.confidence), alternatives, domain_servers),
-        evidence=_drop_empty(*reasons, *response),
+        evidence=_drop_empty(*evidence),
         impact=_drop_empty(*clients, election),
     )
 

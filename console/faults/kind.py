@@ -281,7 +281,8 @@ def read_undo(injection: Injection) -> Undo:
 async def finish_despite_cancel(work: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T:
     """Run `work` to completion even if the calling task is canceled, then re-raise the cancellation.
 
-    The engine executes an in-flight call whether or not the caller waits for the response.
+    The engine executes an in-flight call whether or not the caller waits for the response. If `work` fails, its
+    exception is raised instead of the cancellation.
     """
     task = asyncio.ensure_future(work)
     try:

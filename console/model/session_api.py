@@ -217,7 +217,7 @@ class Live(Protocol):
         """Begin an experiment; `View.experiment` shows its progress. Raises RefusedError."""
 
     async def confirm_rollback(self) -> None:
-        """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
+        """Write to the audit log that the user has confirmed the last run's rollback. Raises RefusedError."""
 
 
 class Transport(Protocol):

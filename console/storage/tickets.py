@@ -138,7 +138,7 @@ def _add_occurrence(connection: Connection, actor: str, old: Row, snapshot: Inci
 
 
 def _supersedes_details(snapshot: IncidentSnapshot, ticket: Row) -> bool:
-    """Return whether a snapshot is from the console that wrote the ticket's details, or has as much evidence."""
+    """Return whether a snapshot is from the same recording as the ticket, or has at least as much evidence."""
     is_same_recording = snapshot.record != "" and snapshot.record == ticket["record"]
     return is_same_recording or len(snapshot.evidence) >= len(json.loads(ticket["evidence"]))
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from enum import StrEnum
 
 from console.impact.attribution import ImpactSummary
@@ -211,11 +211,17 @@ def is_source_stale(view: View, prefix: str) -> bool:
     return bool(matches) and all(measure_staleness_s(view, source) is not None for source in matches)
 
 
-def find_stalest_source(view: View, prefixes: tuple[str, ...]) -> tuple[SourceHealth, float] | None:
-    """Return the stalest source matching any of the prefixes and its staleness in seconds, or None."""
+def find_stalest_source(
+    view: View, prefixes: tuple[str, ...], ignored_components: Collection[str] = ()
+) -> tuple[SourceHealth, float] | None:
+    """Return the stalest source matching any of the prefixes and its staleness in seconds, or None.
+
+    Sources that belong to one of the `ignored_components` are skipped.
+    """
     stale_sources = []
     for name, source in view.cluster.sources.items():
-        if not name.startswith(prefixes):
+        component, _, _ = name.partition(" ")
+        if not name.startswith(prefixes) or component in ignored_components:
             continue
         seconds = measure_staleness_s(view, source)
         if seconds is not None:

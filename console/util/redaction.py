@@ -130,7 +130,7 @@ def redact_lines(part: str) -> str:
 
 
 def _redact_after_lead(text: str, lead: _SecretLead) -> str:
-    """Redact the value that follows each match of the lead's pattern."""
+    """Redact the value that follows each match of a secret's prefix, such as `password=`."""
     pieces: list[str] = []
     copied_until = 0
     search_from = 0

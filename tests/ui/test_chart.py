@@ -148,6 +148,13 @@ def test_errors_and_blocked_transactions_are_a_band_on_the_axis() -> None:
     assert axis[60:80] == "──▀▀▀ 12 errors ▀▀▀▀"
 
 
+def test_labels_of_overlapping_bands_never_precede_them() -> None:
+    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 40.0, 51.0)
+    errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 41.0, 58.0, errors=15)
+    axis = draw_rows([3_000.0] * 100, periods=(blocked, errors))[-1][AXIS_WIDTH:]
+    assert 40 < axis.index("txns blocked 11s") < axis.index("15 errors")
+
+
 @pytest.mark.thorough
 @given(st.lists(st.floats(0, 100), min_size=len(ChartMark), max_size=len(ChartMark), unique=True))
 def test_marks_keep_their_order_and_labels_touch_their_glyphs(times: list[float]) -> None:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import re
+from types import SimpleNamespace
 
 import pytest
 
-from console.model.cluster import Instance, Store
+from console.model.cluster import Cluster, Instance, Store, StoreMetrics
 from console.model.component import Role
 from console.model.view import View
 from console.session.game_master import remove_opinion
+from console.ui.cluster_map.nodes import FOLLOWER_CELL, LEADER_CELL, Node
+from console.ui.cluster_map.server_load import describe_store_load
 from console.ui.widgets.header import Header
 from console.util.structs import replace
 
@@ -225,3 +228,18 @@ async def test_a_click_selects_a_box() -> None:
         y, row = next((y, row) for y, row in enumerate(d.read_text("#topology").splitlines()) if "─ tikv2" in row)
         await d.pilot.click("#topology", offset=(row.index("tikv2"), y + 1))
         assert d.app.current.target == "tikv2"
+
+
+def test_stars_of_large_stores_keep_their_proportions() -> None:
+    def count_stars(leaders: int) -> int:
+        cells = (LEADER_CELL,) * leaders + (FOLLOWER_CELL,) * (72 - leaders)
+        return Node.fit_cells(SimpleNamespace(cells=cells), 10).count(LEADER_CELL)
+
+    assert [count_stars(leaders) for leaders in (0, 4, 31, 72)] == [0, 1, 5, 10]
+
+
+@pytest.mark.parametrize(("age_s", "text"), [(2, "100 req/s · 2.0ms"), (30, "100 req/s · 32s ago")])
+def test_old_store_load_shows_its_age(age_s: int, text: str) -> None:
+    metrics = StoreMetrics(100 - age_s, {}, {"grpc_n": 100.0, "grpc_s": 0.2}, seconds=4)
+    cluster = Cluster(t=100, stores={"tikv0": Store("tikv0", metrics=metrics)})
+    assert describe_store_load(cluster, ["tikv0"]) == text

@@ -140,7 +140,7 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
 
 def _describe_own_fault(view: View, components: tuple[str, ...]) -> str:
     """Explain that this console injected the components' fault, and when it ends."""
-    injections = [i for i in view.active if _targets_any(i, components)]
+    injections = [i for i in view.active if not components or _targets_any(i, components)]
     return f"This console injected it: `ctrl+r` reverts it. It {_describe_end(injections[-1], view)}."
 
 

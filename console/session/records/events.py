@@ -133,16 +133,20 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
         yield TimelineEvent(began, source, f"{subject} {wording.start_text}", wording.start_tone)
     if period.is_ongoing or any(stall.began == period.ended for stall in stalls):
         return
-    if not _ends_within_stall(period, record):
+    if not _is_outlasted(period, record):
         yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
 
 
-def _ends_within_stall(period: ImpactPeriod, record: FaultRecord) -> bool:
-    """Return whether errors stopped while clients were still stalled, which is not a recovery."""
-    if period.type is not ImpactType.FAILING:
+def _is_outlasted(period: ImpactPeriod, record: FaultRecord) -> bool:
+    """Return whether errors or high latency gave way to a stall or slowdown, which is not a recovery."""
+    if period.type not in (ImpactType.FAILING, ImpactType.HIGH_LATENCY):
         return False
-    stalls = record.impact.select(ImpactType.STALLED)
-    return any(stall.began <= period.ended and (stall.is_ongoing or period.ended < stall.ended) for stall in stalls)
+    for other in record.impact.periods:
+        if other.type not in (ImpactType.STALLED, ImpactType.DEGRADED):
+            continue
+        if other.began <= period.ended and (other.is_ongoing or period.ended < other.ended):
+            return True
+    return False
 
 
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:

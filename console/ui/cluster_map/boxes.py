@@ -326,8 +326,12 @@ def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range)
     has_status_row = len(rows) != len(node.stores)
     list_rows = rows[:-1] if has_status_row else rows
     stores = node.listed_stores[: len(list_rows)]
-    if len(stores) < len(node.stores) and not reports_problem:
-        text = clip(f"+{len(node.stores) - len(stores)} more", len(columns))
+    if len(stores) < len(node.stores):
+        more = f"+{len(node.stores) - len(stores)} more"
+        if not reports_problem:
+            text = clip(more, len(columns))
+        elif len(f"{more} · {text}") <= len(columns):
+            text = f"{more} · {text}"
     draw_store_list(canvas, stores, columns, list_rows)
     if has_status_row or reports_problem:
         y = rows[-1] if has_status_row else rows.stop

@@ -75,13 +75,14 @@ class Node(Struct, frozen=True):
     def fit_cells(self, room: int) -> list[Span]:
         """Return at most `room` cells.
 
-        Followers are dropped first. If too many cells remain, they are sampled evenly.
+        If most cells fit, only followers are dropped. Otherwise the cells are sampled evenly, so that stores can still
+        be compared by their share of leaders.
         """
         if len(self.cells) <= room:
             return list(self.cells)
         prominent_cells = [cell for cell in self.cells if cell != EMPTY_CELL and not _is_dim(cell)]
         ranked_cells = prominent_cells + [cell for cell in self.cells if _is_dim(cell)]
-        if len(prominent_cells) <= room:
+        if len(prominent_cells) <= room and len(self.cells) <= 2 * room:
             return ranked_cells[:room]
         return [ranked_cells[n * len(ranked_cells) // room] for n in range(room)]
 

@@ -9,6 +9,7 @@ from console.ui.formatting import format_count, format_milliseconds, round_to_tw
 
 MIN_SHOWN_MS = 0.1
 MAX_METRICS_AGE_S = 60.0  # Large clusters are scraped a few stores at a time.
+MAX_CURRENT_AGE_S = 15.0
 
 
 def _read_rate(metrics: StoreMetrics | None, name: str, now: float) -> float | None:
@@ -27,17 +28,24 @@ def read_request_rate(cluster: Cluster, store: str) -> float | None:
 def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
     """Return the total request rate and mean latency, such as `1.0k req/s · 0.8ms`.
 
-    The result is empty unless every store was measured, because a partial sum would understate the load.
+    The result is empty unless every store was measured, because a partial sum would understate the load. If a
+    measurement is old, its age replaces the latency, so that it is not taken for the current load.
     """
     requests = 0.0
     seconds = 0.0
+    age_s = 0.0
     for name in stores:
         rate = read_request_rate(cluster, name)
         if rate is None:
             return ""
         requests += rate
-        seconds += _read_rate(cluster.stores[name].metrics, "grpc_s", cluster.t) or 0.0
+        metrics = cluster.stores[name].metrics
+        seconds += _read_rate(metrics, "grpc_s", cluster.t) or 0.0
+        if metrics is not None:
+            age_s = max(age_s, cluster.t - metrics.at + metrics.seconds / 2)  # A rate is a mean between two scrapes.
     text = f"{shorten_number(round_to_two_digits(requests))} req/s"
+    if age_s > MAX_CURRENT_AGE_S:
+        return f"{text} · {age_s:.0f}s ago"
     if not requests or not seconds:
         return text
     latency_ms = round_to_two_digits(1000 * seconds / requests)

@@ -136,7 +136,7 @@ class PreviewForm(Overlay):
                 return problem
         if self.preview is not None and self._needs_confirmation:
             count = len(self.preview.targets)
-            return f"{count} targets exceed safety.limit; press o to allow that for this fault only"
+            return f"{count} targets exceed safety.limit ({self.view.limit}); press o to allow that for this fault only"
         if self.preview is not None and self.preview.refusal is not None:
             return self.preview.refusal.reason
         return self.refusal

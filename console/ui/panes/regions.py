@@ -118,7 +118,11 @@ class RegionTable(Listing):
         if not self.view.cluster.region_list.is_whole and self.evaluated:
             return line((f"showing {len(self.evaluated)} unhealthy, hot or moving regions", "dim"))
         legend = (line(glyph, (f" {state.label}", "dim")) for state, glyph in _PEER_GLYPHS.items())
-        return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
+        if self._needs_legend:
+            return join_parts(legend, self.body_width - 4, ("  ", "t"))
+        if build_cluster_status(self.view).unhealthy_components:
+            return join_parts([line(("as reported to PD; replica state can be 60s old", "dim"))], self.body_width - 4)
+        return EMPTY_LINE
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view

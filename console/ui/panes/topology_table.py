@@ -442,12 +442,13 @@ class TopologyTable(Pane):
 
     def build_staleness(self) -> Line:
         """Return a warning about the stalest source, or an empty line if all sources are responding."""
-        stale_source = find_stalest_source(self.view, ("docker", "kube", "pd", "probe", "tikv"))
+        lost = build_cluster_status(self.view).lost  # The map already shows that these do not respond.
+        stale_source = find_stalest_source(self.view, ("docker", "kube", "pd", "probe", "tikv"), lost)
         if stale_source is None:
             return EMPTY_LINE
         source, seconds = stale_source
         cluster = self.view.cluster
-        if source.name in cluster.members and cluster.leader in build_cluster_status(self.view).lost:
+        if source.name in cluster.members and cluster.leader in lost:
             return line(("PD data stale", "warn"))  # No member can respond without a leader.
         reason = ""
         if source.error:

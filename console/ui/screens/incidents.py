@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from textual import on
 from textual.app import ComposeResult
 from textual.message import Message
 from textual.reactive import reactive
 
+from console.impact.words import label_period
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.fault_record import FaultRecord
@@ -119,14 +121,16 @@ class Findings(Listing):
         self.ticket: Ticket | None = None
         self.entries: tuple[TicketEntry, ...] = ()
         self._cluster = Cluster()
+        self._record: FaultRecord | None = None
 
-    def show_incidents(self, incidents: tuple[Incident, ...], ticket: Ticket | None, cluster: Cluster) -> None:
+    def show_incidents(self, incidents: tuple[Incident, ...], ticket: Ticket | None, view: View) -> None:
         """Show the findings of one incident or of all withdrawn ones, and the ticket with its cached history."""
         if ticket is None or self.ticket is None or ticket.id != self.ticket.id:
             self.entries = ()
         self.incidents = incidents
         self.ticket = ticket
-        self._cluster = cluster
+        self._cluster = view.cluster
+        self._record = view.find_record(incidents[0].id) if len(incidents) == 1 else None
         self.rebuild()
 
     def build_heading(self) -> Line:
@@ -148,9 +152,12 @@ class Findings(Listing):
         findings: list[Finding] = []
         for incident in self.incidents:
             findings += incident.findings
+        rows = [_describe_finding(finding) for finding in findings]
+        if self._record is not None:
+            rows += _describe_first_impact(self._record, findings)
         lines = []
-        for finding in sorted(findings, key=lambda finding: finding.seen):
-            lines += _build_finding(finding, name_vantage(finding.vantage.value, self._cluster), columns)
+        for row in sorted(rows, key=lambda row: row.seen):
+            lines += _build_finding(row, name_vantage(row.vantage.value, self._cluster), columns)
         if self.ticket is not None:
             has_findings = bool(lines)
             if has_findings:
@@ -159,19 +166,40 @@ class Findings(Listing):
         return [Row(each) for each in lines]
 
 
-def _build_finding(finding: Finding, vantage: str, columns: int) -> list[Line]:
-    if finding.cleared is None:
+class _FindingRow(NamedTuple):
+    seen: float
+    vantage: Vantage
+    symptom: str
+    text: str
+
+
+def _describe_finding(finding: Finding) -> _FindingRow:
+    if finding.is_aftermath:
+        end = "during recovery"
+    elif finding.cleared is None:
         end = "open"
-    elif finding.cleared < finding.seen:  # A late report describes something that has already ended.
-        end = "ended"
+    elif finding.cleared < finding.seen:  # A late report describes something that has already happened.
+        end = f"at {format_clock(finding.cleared)}"
     else:
         end = f"until {format_clock(finding.cleared)}"
+    return _FindingRow(finding.seen, finding.vantage, finding.symptom.value, f"{finding.text} ({end})")
+
+
+def _describe_first_impact(record: FaultRecord, findings: Sequence[Finding]) -> list[_FindingRow]:
+    """Return a row for the workload's detection time, if measured client impact came before any of its findings."""
+    detected = dict(record.lanes).get(Vantage.WORKLOAD)
+    if detected is None or not record.impact.periods:
+        return []
+    if any(finding.vantage is Vantage.WORKLOAD and finding.seen <= detected for finding in findings):
+        return []
+    return [_FindingRow(detected, Vantage.WORKLOAD, "client-impact", label_period(record.impact.periods[0]))]
+
+
+def _build_finding(row: _FindingRow, vantage: str, columns: int) -> list[Line]:
     head = line(
-        (f"{format_clock_tenths(finding.seen)} ", "dim"),
-        (f"{vantage:<9}", "info"),
-        (f"{finding.symptom.value:<18} ", "strong"),
+        (f"{format_clock_tenths(row.seen)} ", "dim"), (f"{vantage:<9}", "info"), (f"{row.symptom:<18} ", "strong")
     )
-    return wrap_after(head, f"{finding.text} ({end})", columns - measure_width(head))
+    return wrap_after(head, row.text, columns - measure_width(head))
 
 
 class NotePrompt(Prompt):
@@ -444,7 +472,7 @@ class IncidentsScreen(LoadedScreen):
             selected = tuple(incident for incident in self.view.incidents if incident.flicker)
         else:
             selected = tuple(incident for incident in self.view.incidents if incident.id == key)
-        self.query_one(Findings).show_incidents(selected, listing.find_ticket(key), self.view.cluster)
+        self.query_one(Findings).show_incidents(selected, listing.find_ticket(key), self.view)
 
     @on(TicketsChanged)
     def _reload_tickets(self) -> None:

@@ -31,10 +31,11 @@ AREA_STYLES = {
 # top.
 BAND_STYLES = {
     ImpactType.HIGH_LATENCY: PeriodStyle(("━", "warn"), "chip-warn"),
-    ImpactType.BLOCKED: PeriodStyle(("▀", "bad"), "chip-bad"),
     ImpactType.FAILING: PeriodStyle(("▀", "warn"), "chip-warn"),
+    ImpactType.BLOCKED: PeriodStyle(("▀", "bad"), "chip-bad"),
 }
-_SHORT_WORDS = {"transactions blocked": "txns blocked", "high latency": "latency"}
+_SHORT_WORDS = {"transactions blocked": "txns blocked", "high latency": "lagging"}
+MAX_BAND_LABEL_COLUMNS = 22  # A label that another one displaces by more than this is omitted.
 _LABEL_STYLES = ("chip-bad", "chip-warn")
 
 
@@ -72,9 +73,37 @@ def draw_band(axis_row: Sequence[Span], periods: Sequence[ImpactPeriod], axis: T
     for period in banded:
         for column in find_columns(period, axis):
             row[column] = BAND_STYLES[period.type].fill
-    for period in reversed(banded):
-        _place_label([row], period, find_columns(period, axis), BAND_STYLES[period.type])
+    # Blocked transactions matter most, and later periods more than earlier ones.
+    for period in sorted(banded, key=lambda period: (period.type is not ImpactType.BLOCKED, -period.began)):
+        _label_band(row, period, find_columns(period, axis))
     return _remove_cut_ticks(row, axis_row)
+
+
+def _label_band(row: list[Span], period: ImpactPeriod, columns: range) -> None:
+    """Write a label on its band, or else after it, because a label before the band would suggest an earlier start.
+
+    If another label is in the way, this one follows it directly, or is omitted.
+    """
+    if not columns:
+        return
+    text = f" {label_period(period)} "
+    if len(text) > len(columns):
+        text = f" {_shorten_label(label_period(period))} "
+    start = columns.stop
+    if len(text) <= len(columns):
+        start = columns.start + (len(columns) - len(text)) // 2
+    start = min(start, len(row) - len(text))
+    while start < len(row) and _touches_label(row, range(start, start + len(text))):
+        start += 1
+    follows_band = start <= columns.stop + MAX_BAND_LABEL_COLUMNS
+    if start >= 0 and start + len(text) <= len(row) and follows_band:
+        row[start : start + len(text)] = [(character, BAND_STYLES[period.type].label_style) for character in text]
+
+
+def _shorten_label(label: str) -> str:
+    for words, short_words in _SHORT_WORDS.items():
+        label = label.replace(words, short_words)
+    return label
 
 
 def _remove_cut_ticks(row: list[Span], axis_row: Sequence[Span]) -> list[Span]:
@@ -115,9 +144,6 @@ def _count_cells_in_column(canvas: Canvas, column: int, cell: Span) -> int:
 def _list_placements(period: ImpactPeriod, columns: range) -> list[tuple[str, int]]:
     """Return candidate (text, start column) placements for a label, best first."""
     label = label_period(period)
-    short_label = label
-    for words, short_words in _SHORT_WORDS.items():
-        short_label = short_label.replace(words, short_words)
 
     placements = []
 
@@ -125,21 +151,24 @@ def _list_placements(period: ImpactPeriod, columns: range) -> list[tuple[str, in
         if len(text) <= len(columns):
             placements.append((text, columns.start + (len(columns) - len(text)) // 2))
 
-    padded = f" {short_label} "
-    for text in (f" {label} ", padded, short_label):
+    padded = f" {label} "
+    for text in (padded, label):
         add_centered(text)
     placements.append((padded, columns.stop))  # To the right of the period.
     placements.append((padded, columns.start - len(padded)))  # To its left.
-    if period.type is not ImpactType.FAILING:
-        _, _, duration = label.rpartition(" ")
-        add_centered(duration)
+    _, _, duration = label.rpartition(" ")
+    add_centered(duration)
     return placements
 
 
 def _has_room(row: Sequence[Span], wanted: range, own_columns: range) -> bool:
     if wanted.start < 0 or wanted.stop > len(row):
         return False
-    if any(style in _LABEL_STYLES for _, style in row[max(0, wanted.start - 1) : wanted.stop + 1]):
+    if _touches_label(row, wanted):
         return False
-    foreign_fills = [style.fill for style in (*AREA_STYLES.values(), *BAND_STYLES.values())]
+    foreign_fills = [style.fill for style in AREA_STYLES.values()]
     return all(row[column] not in foreign_fills for column in wanted if column not in own_columns)
+
+
+def _touches_label(row: Sequence[Span], wanted: range) -> bool:
+    return any(style in _LABEL_STYLES for _, style in row[max(0, wanted.start - 1) : wanted.stop + 1])
