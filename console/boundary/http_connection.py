@@ -18,7 +18,7 @@ CONNECTION_ERRORS = (OSError, DisconnectedError, MalformedResponseError)  # OSEr
 class HttpConnection(asyncio.Protocol):
     """The asyncio protocol for one connection.
 
-    The read methods raise one of `CONNECTION_ERRORS`. A `deadline_s` of None disables the timeout.
+    The read methods raise one of `CONNECTION_ERRORS`. A `timeout_s` of None disables the timeout.
     """
 
     transport: asyncio.Transport
@@ -46,51 +46,57 @@ class HttpConnection(asyncio.Protocol):
 
     def send_request(self, request: bytes, method: str = "GET") -> None:
         """Send an encoded request. Errors are raised when the response is read."""
+        # The initial parser is kept for the first request, because it holds anything that the server sent early. It
+        # expects the response to a GET, so other methods need their own: HEAD and CONNECT responses have no body.
         if self._is_used or method != "GET":
             self.response = ResponseParser(method)
         self._is_used = True
         if self._is_closed or self.transport.is_closing():
-            self._end(None)
+            self._handle_disconnect(None)
         else:
             self._resume_reading()
             self.transport.write(request)
 
-    async def read_head(self, deadline_s: float | None) -> ResponseParser:
+    async def read_head(self, timeout_s: float | None) -> ResponseParser:
         """Return the response as soon as its status line and headers have arrived."""
-        until = _add_to_now(deadline_s)
+        deadline = _to_deadline(timeout_s)
         while not self.response.status_code:
-            await self._wait_for_input(until)
+            await self._wait_for_input(deadline)
         return self.response
 
-    async def read_piece(self, deadline_s: float | None) -> bytes:
+    async def read_piece(self, timeout_s: float | None) -> bytes:
         """Return the next chunk of the body, or empty bytes at the end."""
         while not self.response.unread_bytes and not self.response.is_complete:
-            await self._wait_for_input(_add_to_now(deadline_s))
+            await self._wait_for_input(_to_deadline(timeout_s))
         self._resume_reading()
         return self.response.take_body()
 
     async def wait_until_closed(self) -> None:
         """Discard all input until the connection closes."""
-        self.response.is_complete = True
+        self.response.is_complete = True  # a complete parser ignores further input and accepts an EOF
         self.response.take_body()
         self._resume_reading()
         while not self._is_closed:
             await self._wait_for_input(None)
 
-    def close(self) -> None:
-        """Close the connection immediately, even during a request. This is idempotent."""
+    def close(self, failure: Exception | None = None) -> None:
+        """Close the connection immediately, even during a request. This is idempotent.
+
+        Args:
+            failure: The error that reads of an incomplete response raise. The default is ConnectionAbortedError.
+        """
         if not self._is_closed:
-            self._failure = ConnectionAbortedError("the connection was closed")
+            self._failure = failure or ConnectionAbortedError("the connection was closed")
             self._is_closed = True
             self._wake_reader(is_in_time=True)
         self.transport.abort()
 
-    async def _wait_for_input(self, until: float | None) -> None:
+    async def _wait_for_input(self, deadline: float | None) -> None:
         if self._failure is not None:
             raise self._failure
         loop = asyncio.get_running_loop()
         self._waiter = loop.create_future()
-        timer = None if until is None else loop.call_at(until, self._wake_reader, False)  # noqa: FBT003
+        timer = None if deadline is None else loop.call_at(deadline, self._wake_reader, False)  # noqa: FBT003
         try:
             is_in_time = await self._waiter
         finally:
@@ -109,7 +115,7 @@ class HttpConnection(asyncio.Protocol):
             self._is_paused = False
             self.transport.resume_reading()
 
-    def _end(self, error: Exception | None) -> None:
+    def _handle_disconnect(self, error: Exception | None) -> None:
         self._is_closed = True
         if self._failure is None and isinstance(error, OSError) and not self.response.is_complete:
             self._failure = error  # only a clean close ends a body without a length (RFC 9112, section 8)
@@ -130,8 +136,7 @@ class HttpConnection(asyncio.Protocol):
         try:
             self.response.feed(data)
         except MalformedResponseError as error:
-            self.close()
-            self._failure = error
+            self.close(error)
             return
         if self.response.unread_bytes > MAX_UNREAD_BYTES and not self._is_paused:
             self._is_paused = True
@@ -140,45 +145,46 @@ class HttpConnection(asyncio.Protocol):
 
     def eof_received(self) -> None:
         """Record a clean close, so that an error during the TLS shutdown does not fail a complete response."""
-        self._end(None)
+        self._handle_disconnect(None)
 
     def connection_lost(self, error: Exception | None) -> None:
         """Complete or fail the current response."""
-        self._end(error)
+        self._handle_disconnect(error)
 
 
-def _add_to_now(seconds: float | None) -> float | None:
-    return None if seconds is None else asyncio.get_running_loop().time() + seconds
+def _to_deadline(timeout_s: float | None) -> float | None:
+    """Return the event loop time at which a timeout that starts now expires."""
+    return None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
 
 
-def build_tls_options(url: Url, context: ssl.SSLContext | None, name: str) -> dict[str, Any]:
+def build_tls_options(url: Url, context: ssl.SSLContext | None, tls_name: str) -> dict[str, Any]:
     """Return the TLS arguments for the event loop's `create_connection`.
 
     Args:
-        name: The name to verify in the server's certificate, if it differs from the URL's host.
+        tls_name: The name to verify in the server's certificate, if it differs from the URL's host.
     """
-    return {} if context is None else {"ssl": context, "server_hostname": name or url.host}
+    return {} if context is None else {"ssl": context, "server_hostname": tls_name or url.host}
 
 
-async def open_connection(url: Url, context: ssl.SSLContext | None, name: str, deadline_s: float) -> HttpConnection:
+async def open_connection(url: Url, context: ssl.SSLContext | None, tls_name: str, timeout_s: float) -> HttpConnection:
     """Connect to the host of a URL. Raises OSError. The caller must enforce the timeout."""
     loop = asyncio.get_running_loop()
-    options = build_tls_options(url, context, name)
+    options = build_tls_options(url, context, tls_name)
     if url.is_address:
         return (await loop.create_connection(HttpConnection, url.host, url.port, **options))[1]
-    sock = await _connect_by_name(url, deadline_s)
+    sock = await _connect_by_name(url, timeout_s)
     return (await loop.create_connection(HttpConnection, sock=sock, **options))[1]
 
 
-async def _connect_by_name(url: Url, deadline_s: float) -> socket.socket:
+async def _connect_by_name(url: Url, timeout_s: float) -> socket.socket:
     """Try each address of a host in order. The timeout is split so that one unresponsive address cannot use it up."""
     addresses = await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=socket.SOCK_STREAM)
     errors: list[OSError] = []
     for index, (family, _, _, _, address) in enumerate(addresses):
         is_last = index == len(addresses) - 1
-        timeout_s = None if is_last else deadline_s / min(len(addresses), 3)
+        attempt_timeout_s = None if is_last else timeout_s / min(len(addresses), 3)
         try:
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout(attempt_timeout_s):
                 return await _connect_socket(family, address)
         except OSError as error:
             errors.append(error)
