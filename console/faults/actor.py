@@ -72,7 +72,7 @@ class Actor(LabControl):
     @property
     def idle(self) -> bool:
         """True when nothing is being applied or reverted."""
-        return not (self.registry.busy or self._scheduler.late)
+        return not (self.registry.busy or self._scheduler.background_tasks)
 
     # -- injecting --------------------------------------------------------------------------------------------------
 
@@ -188,7 +188,7 @@ class Actor(LabControl):
 
     def list_due(self) -> list[Injection]:
         """Return the live injections that have expired, ended early, or need a failed revert to be retried."""
-        return self._scheduler.list_due()
+        return self._scheduler.poll_due()
 
     def get_early_end(self, injection_id: str) -> str:
         """Return the reason why an injection ended early, or an empty string if it did not."""

@@ -1,4 +1,8 @@
-"""Plans an injection: reads the cluster state, checks the request with the guard, and builds the revert plan."""
+"""Plans an injection: reads the cluster state, checks the request with the guard, and builds the revert plan.
+
+An `undo` is a revert plan. `kind.spec` is the catalog entry of a fault type, and an `InjectionSpec` describes one
+injection of it.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +46,7 @@ from console.util.structs import replace
 from . import guard, revert_procedure
 from .expected_effect import predict_effect, read_use
 from .guard import GuardInput
-from .kind import FaultKind, InjectionSpec, SettingsUndo, Undo
+from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab import Lab
 from .lab_control import LabControl
 from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
@@ -55,6 +59,7 @@ from .target_selection import SelectorError, find_selected_domain, parse_region,
 
 CALL_AFTER_GRACE_S = 20.0  # time to kill the process, restart it and observe the restart
 REPLICA_WAIT_S = 10.0  # how long to wait for lagging replicas, which are common while PD rebalances
+_SETTINGS_KEYS = SettingsUndo.__optional_keys__  # all keys of `SettingsUndo`, since none is required
 
 ClusterReader = Callable[[], tuple[Cluster, float]]  # returns the latest observed cluster state and the current time
 
@@ -64,6 +69,18 @@ class InjectionPlan(Struct, frozen=True):
 
     injections: list[Injection]
     exceeded_limit: int | None = None  # the blast radius limit, if the user confirmed exceeding it
+
+
+class _SelectorLookup(NamedTuple):
+    """What PD reports for a selector. At most one field is set, and most selectors need neither."""
+
+    region_holders: RegionHolders | None = None
+    hottest_store: str | None = None
+
+
+class _Selection(NamedTuple):
+    targets: list[InstanceFacts]
+    far_side: list[InstanceFacts]  # the other side of a two-sided partition
 
 
 class _PlannedTarget(NamedTuple):
@@ -90,41 +107,44 @@ class InjectionPlanner:
         if kind is None:
             return build_refused_preview(request.kind, self._refuse_unknown_kind(request.kind))
         try:
-            situation = await self._wait_for_replicas(kind, request, read_cluster)
+            guard_input = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
             refused = build_refused_preview(request.kind, Refusal(RefusalCode.BAD_SELECTOR, str(error)))
             return replace(refused, mechanism=kind.spec.mechanism, signature=kind.spec.signature)
 
-        targets = situation.targets
+        targets = guard_input.targets
         undos: list[Undo] = []
-        refusal = guard.find_refusal(situation)
+        refusal = guard.find_refusal(guard_input)
         if refusal is None:
-            spec = _build_spec("preview", situation)
+            injection_spec = _build_injection_spec(PREVIEW_ID, guard_input)
             try:
-                settings = await self._plan_settings(situation)
-                undos = [await kind.plan(self._lab.at_host(target.host), target, spec) | settings for target in targets]
+                settings_undo = await self._plan_settings_undo(guard_input)
+                undos = [
+                    await kind.plan(self._lab.at_host(target.host), target, injection_spec) | settings_undo
+                    for target in targets
+                ]
             except PlatformError as error:
                 refusal = Refusal(RefusalCode.NOT_HERE, str(error))
 
         revert_steps = _describe_revert_steps(kind, undos, targets)
         target_names = [target.service for target in targets]
         mechanism = kind.spec.mechanism
-        if far_side := ", ".join(instance.service for instance in situation.far_side):
+        if far_side := ", ".join(instance.service for instance in guard_input.far_side):
             mechanism += f": {far_side}"
         return Preview(
             kind=request.kind,
             targets=tuple(_freeze_target(target) for target in targets),
             mechanism=mechanism,
-            signature=kind.predict_signs(situation.cluster, target_names, situation.params),
-            quorum=guard.describe_quorum_effect(situation),
-            expires_s=_choose_lifetime_s(situation),
+            signature=kind.predict_signs(guard_input.cluster, target_names, guard_input.params),
+            quorum=guard.describe_quorum_effect(guard_input),
+            expires_s=_choose_lifetime_s(guard_input),
             undo=revert_steps,
             refusal=refusal,
-            current_load=describe_load(situation.cluster, target_names),
-            effect=await self._predict_effect(situation) if refusal is None else Effect(),
-            domain=situation.domain,
-            unlocated=_list_unlocated(situation),
-            needs_confirmation=_needs_confirmation(situation),
+            current_load=describe_load(guard_input.cluster, target_names),
+            effect=await self._predict_effect(guard_input) if refusal is None else Effect(),
+            domain=guard_input.domain,
+            unlocated=_list_unlocated(guard_input),
+            needs_confirmation=_needs_confirmation(guard_input),
         )
 
     def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any, Any] | None:
@@ -137,24 +157,24 @@ class InjectionPlanner:
             return kind.get_domain_variant()
         return kind
 
-    async def _predict_effect(self, situation: GuardInput) -> Effect:
+    async def _predict_effect(self, guard_input: GuardInput) -> Effect:
         """Return the predicted effect on the least affected target. Raises PlatformError."""
-        stores = sum(c.role is Role.STORE for c in situation.instances)
-        if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
+        stores = sum(c.role is Role.STORE for c in guard_input.instances)
+        if guard_input.fault.kind == FaultWord.SHUFFLE_REGION and stores <= guard_input.placement.fewest_voters:
             return Effect(f"No effect expected: each of the {stores} stores holds every region.", is_felt=False)
-        cuts_one_link = len(situation.targets) == 1 and len(situation.far_side) == 1
-        if cuts_one_link and stores > 2 and situation.targets[0].role is Role.STORE:
+        cuts_one_link = len(guard_input.targets) == 1 and len(guard_input.far_side) == 1
+        if cuts_one_link and stores > 2 and guard_input.targets[0].role is Role.STORE:
             return Effect(
                 "Usually no symptoms: both sides reach the other stores, so every region keeps quorum.",
                 is_felt=False,
             )
         effects = []
-        for target in situation.targets:
+        for target in guard_input.targets:
             cores = None
-            if situation.fault.kind == FaultWord.CPU_STRESS:
+            if guard_input.fault.kind == FaultWord.CPU_STRESS:
                 cores = await self._lab.at_host(target.host).count_cores()
-            use = read_use(situation.cluster, target.service, cores)
-            effects.append(predict_effect(situation.fault, situation.params, use))
+            use = read_use(guard_input.cluster, target.service, cores)
+            effects.append(predict_effect(guard_input.fault, guard_input.params, use))
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())
 
     async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:
@@ -171,7 +191,7 @@ class InjectionPlanner:
         try:
             await self._control.refresh()
             await self._close_removed()
-            situation = await self._wait_for_replicas(kind, request, read_cluster)
+            guard_input = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
             return Refusal(RefusalCode.BAD_SELECTOR, str(error))
         except (PlatformError, StorageError) as error:
@@ -179,25 +199,30 @@ class InjectionPlanner:
                 RefusalCode.CANNOT_CHECK,
                 f"failed to read cluster state, so nothing was injected: {error}",
             )
-        refusal = guard.find_refusal(situation)
+        refusal = guard.find_refusal(guard_input)
         if refusal is not None:
             return refusal
         try:
-            settings = await self._plan_settings(situation)
+            settings_undo = await self._plan_settings_undo(guard_input)
             planned_targets = [
-                await self._plan_target(kind, situation, target, settings) for target in situation.targets
+                await self._plan_target(kind, guard_input, target, settings_undo) for target in guard_input.targets
             ]
         except PlatformError as error:
             return Refusal(RefusalCode.NOT_HERE, str(error))
         # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
-        injections = [self._build_injection(situation, planned) for planned in planned_targets]
-        exceeded_limit = situation.limit if guard.is_over_limit(situation) else None
+        injections = [self._build_injection(guard_input, planned) for planned in planned_targets]
+        exceeded_limit = guard_input.limit if guard.is_over_limit(guard_input) else None
         return InjectionPlan(injections, exceeded_limit=exceeded_limit)
 
-    async def _plan_settings(self, situation: GuardInput) -> SettingsUndo:
-        targets = situation.targets
-        down_time_undo = await plan_down_time(self._lab, targets, situation.params.get(DOWN_TIME, 0), situation.live)
-        log_limit_undo = await plan_log_limit(self._lab, targets, situation.params.get(LOG_LIMIT, 0), situation.live)
+    async def _plan_settings_undo(self, guard_input: GuardInput) -> SettingsUndo:
+        """Return the part of the revert plan that all targets share: the cluster settings to restore."""
+        targets = guard_input.targets
+        down_time_undo = await plan_down_time(
+            self._lab, targets, guard_input.params.get(DOWN_TIME, 0), guard_input.live
+        )
+        log_limit_undo = await plan_log_limit(
+            self._lab, targets, guard_input.params.get(LOG_LIMIT, 0), guard_input.live
+        )
         return down_time_undo | log_limit_undo
 
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
@@ -220,20 +245,20 @@ class InjectionPlanner:
         """Build the guard input, retrying for up to `REPLICA_WAIT_S` while only lagging replicas block the request."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + REPLICA_WAIT_S
-        situation = await self._read_situation(kind, request, *read_cluster())
-        while guard.is_refused_only_for_replicas(situation) and loop.time() < deadline:
+        guard_input = await self._read_guard_input(kind, request, *read_cluster())
+        while guard.is_refused_only_for_replicas(guard_input) and loop.time() < deadline:
             await asyncio.sleep(SHARED_RESPONSE_S)
-            situation = await self._read_situation(kind, request, *read_cluster())
-        return situation
+            guard_input = await self._read_guard_input(kind, request, *read_cluster())
+        return guard_input
 
-    async def _read_situation(
+    async def _read_guard_input(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, cluster: Cluster, now: float
     ) -> GuardInput:
         """Read the cluster state and select the targets. Raises SelectorError, PlatformError or StorageError."""
         control = self._control
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
-        instances, region_holders, availability, live, placement = await asyncio.gather(
+        lab_instances, lookup, general_availability, live, placement = await asyncio.gather(
             self._lab.list_instances(),
             self._look_up_selector(request.selector),
             control.check_availability(request.kind),
@@ -242,39 +267,25 @@ class InjectionPlanner:
         )
 
         is_own_load = isinstance(kind, OwnLoadKind)
+        instances = self._substitute_own_load(lab_instances) if is_own_load else lab_instances
+        targets, far_side = _resolve_selector(kind, request, instances, cluster, lookup, rng)
         if is_own_load:
-            instances = [c for c in instances if c.role is not Role.LOAD]
-            own_load = find_own_load(self._lab)
-            if own_load is not None:
-                instances.append(own_load)
-
-        select = partial(
-            select_targets,
-            instances=instances,
-            cluster=cluster,
-            roles=kind.spec.targets,
-            rng=rng,
-            region_holders=region_holders,
-        )
-        if request.kind == FaultWord.CUT_BETWEEN:
-            targets, far_side = select_sides(request.selector, instances, select)
+            availability = general_availability
         else:
-            targets = select(request.selector)
-            far_side = []
+            availability = await self._check_on_target_hosts(kind, request, targets, general_availability)
 
-        if not is_own_load:
-            availability = await self._check_on_target_hosts(kind, request, targets, availability)
         domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
         if request.exceed_limit and targets and not domain:
             raise SelectorError("--exceed-limit applies only to one host or zone, as in zone:a or host:b")
 
-        defaults = {parameter.name: parameter.default for parameter in kind.spec.params}
+        fault = kind.spec
+        defaults = {parameter.name: parameter.default for parameter in fault.params}
         duration_s = request.duration_s
         if duration_s is None:
             duration_s = kind.choose_duration(targets)
-        removes_store = kind.spec.removes_target and any(target.role is Role.STORE for target in targets)
+        removes_store = fault.removes_target and any(target.role is Role.STORE for target in targets)
         return GuardInput(
-            fault=kind.spec,
+            fault=fault,
             params={**defaults, **request.params},
             duration_s=duration_s,
             targets=targets,
@@ -297,6 +308,14 @@ class InjectionPlanner:
             exceed_limit=request.exceed_limit and request.limit is None,
         )
 
+    def _substitute_own_load(self, instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
+        """Return the instances with the built-in workload in place of the lab's load generators."""
+        substituted = [instance for instance in instances if instance.role is not Role.LOAD]
+        own_load = find_own_load(self._lab)
+        if own_load is not None:
+            substituted.append(own_load)
+        return substituted
+
     async def _check_on_target_hosts(
         self,
         kind: FaultKind[Any, Any],
@@ -318,39 +337,45 @@ class InjectionPlanner:
             limit = instance_count
         return limit if request.limit is None else min(limit, request.limit)
 
-    async def _look_up_selector(self, selector: str) -> RegionHolders | None:
-        """Resolve a region or hottest-store selector through PD. Returns None for others. Raises PlatformError."""
+    async def _look_up_selector(self, selector: str) -> _SelectorLookup:
+        """Resolve a region or hottest-store selector through PD. Raises PlatformError."""
         if selector.strip() == HOTTEST_STORE:
-            return RegionHolders([], await self._lab.pd_queries.find_hottest_store())
+            return _SelectorLookup(hottest_store=await self._lab.pd_queries.find_hottest_store())
         region = parse_region(selector)
-        return None if region is None else await self._lab.pd_queries.find_region_stores(region)
+        if region is None:
+            return _SelectorLookup()
+        return _SelectorLookup(region_holders=await self._lab.pd_queries.find_region_stores(region))
 
     async def _plan_target(
-        self, kind: FaultKind[Any, Any], situation: GuardInput, target: InstanceFacts, settings: SettingsUndo
+        self, kind: FaultKind[Any, Any], guard_input: GuardInput, target: InstanceFacts, settings_undo: SettingsUndo
     ) -> _PlannedTarget:
         """Create an injection ID and a revert plan for one target. Raises PlatformError."""
-        spec = _build_spec(self._lab.create_id(), situation)
-        undo = await kind.plan(self._lab.at_host(target.host), target, spec) | settings
+        injection_spec = _build_injection_spec(self._lab.create_id(), guard_input)
+        fault_undo = await kind.plan(self._lab.at_host(target.host), target, injection_spec)
+        undo = {**fault_undo, **settings_undo}
         if kind.slows_store and target.role is not Role.PD:
-            undo = {**undo, **await plan_release(self._lab)}
-        changes_settings = bool(undo.keys() & SettingsUndo.__optional_keys__)
-        if kind.writes_to_cluster or changes_settings:
-            undo = {**undo, "cluster_id": await request_cluster_id(self._lab.pd)}
-        if situation.far_side:
-            undo = {**undo, FAR_SIDE: [other_target.service for other_target in situation.far_side]}
-        if situation.domain:
-            undo = {**undo, DOMAIN: situation.domain}
-        return _PlannedTarget(spec.id, target, undo)
+            undo.update(await plan_release(self._lab))
 
-    def _build_injection(self, situation: GuardInput, planned: _PlannedTarget) -> Injection:
+        # A revert that writes to the cluster must be able to tell whether it is still the same cluster.
+        restores_settings = any(key in undo for key in _SETTINGS_KEYS)
+        if kind.writes_to_cluster or restores_settings:
+            undo["cluster_id"] = await request_cluster_id(self._lab.pd)
+
+        if guard_input.far_side:
+            undo[FAR_SIDE] = [instance.service for instance in guard_input.far_side]
+        if guard_input.domain:
+            undo[DOMAIN] = guard_input.domain
+        return _PlannedTarget(injection_spec.id, target, undo)
+
+    def _build_injection(self, guard_input: GuardInput, planned: _PlannedTarget) -> Injection:
         wall = self._lab.read_wall()
-        lifetime_s = _choose_lifetime_s(situation)
+        lifetime_s = _choose_lifetime_s(guard_input)
         return Injection(
             id=planned.injection_id,
             lab=self._lab.id,
-            kind=situation.fault.kind,
+            kind=guard_input.fault.kind,
             targets=(_freeze_target(planned.target),),
-            params=situation.params,
+            params=guard_input.params,
             began_wall=wall,
             expires_wall=wall + lifetime_s,
             owner=self._control.policy.owner,
@@ -367,6 +392,30 @@ def build_refused_preview(kind: str, refusal: Refusal) -> Preview:
     )
 
 
+def _resolve_selector(
+    kind: FaultKind[Any, Any],
+    request: InjectionRequest,
+    instances: Sequence[InstanceFacts],
+    cluster: Cluster,
+    lookup: _SelectorLookup,
+    rng: random.Random,
+) -> _Selection:
+    """Return the instances that the request's selector matches. Raises SelectorError."""
+    select = partial(
+        select_targets,
+        instances=instances,
+        cluster=cluster,
+        roles=kind.spec.targets,
+        rng=rng,
+        region_holders=lookup.region_holders,
+        hottest_store=lookup.hottest_store,
+    )
+    if request.kind == FaultWord.CUT_BETWEEN:
+        targets, far_side = select_sides(request.selector, instances, select)
+        return _Selection(targets, far_side)
+    return _Selection(select(request.selector), far_side=[])
+
+
 def _describe_revert_steps(kind: FaultKind[Any, Any], undos: Sequence[Undo], targets: Sequence[InstanceFacts]) -> str:
     steps = []
     for undo in undos:
@@ -376,26 +425,26 @@ def _describe_revert_steps(kind: FaultKind[Any, Any], undos: Sequence[Undo], tar
     return "; ".join(dict.fromkeys(steps))  # Deduplicate steps shared by several targets.
 
 
-def _choose_lifetime_s(situation: GuardInput) -> float:
+def _choose_lifetime_s(guard_input: GuardInput) -> float:
     """Return the number of seconds until an injection expires.
 
     For a momentary fault, such as a restart, this is at least the grace period plus `CALL_AFTER_GRACE_S`. Expiring
     earlier would not end the fault, and would report a slow shutdown as a failure.
     """
-    if situation.fault.momentary and not situation.fault.one_by_one:
-        return max(situation.duration_s, situation.params.get("grace", 0.0) + CALL_AFTER_GRACE_S)
-    return situation.duration_s
+    if guard_input.fault.momentary and not guard_input.fault.one_by_one:
+        return max(guard_input.duration_s, guard_input.params.get("grace", 0.0) + CALL_AFTER_GRACE_S)
+    return guard_input.duration_s
 
 
-def _build_spec(injection: str, situation: GuardInput) -> InjectionSpec:
+def _build_injection_spec(injection_id: str, guard_input: GuardInput) -> InjectionSpec:
     return InjectionSpec(
-        injection,
-        situation.params,
-        situation.duration_s,
-        others=situation.instances,
-        far_side=situation.far_side,
-        targets=situation.targets,
-        domain=situation.domain,
+        injection_id,
+        guard_input.params,
+        guard_input.duration_s,
+        others=guard_input.instances,
+        far_side=guard_input.far_side,
+        targets=guard_input.targets,
+        domain=guard_input.domain,
     )
 
 
@@ -408,19 +457,21 @@ async def _check_variant(kind: FaultKind[Any, Any], lab: Lab, targets: Sequence[
     return Availability(ok=True)
 
 
-def _list_unlocated(situation: GuardInput) -> tuple[str, ...]:
-    if not situation.domain:
+def _list_unlocated(guard_input: GuardInput) -> tuple[str, ...]:
+    """Return the servers whose host or zone is unknown, if the request targets a host or zone."""
+    if not guard_input.domain:
         return ()
-    domain_type = DomainType(situation.domain.partition(":")[0])
-    locations = map_locations(domain_type, situation.instances, situation.cluster)
-    servers = (each.service for each in situation.instances if each.role in SERVER_ROLES)
+    domain_type = DomainType(guard_input.domain.partition(":")[0])
+    locations = map_locations(domain_type, guard_input.instances, guard_input.cluster)
+    servers = (each.service for each in guard_input.instances if each.role in SERVER_ROLES)
     return tuple(name for name in servers if name not in locations)
 
 
-def _needs_confirmation(situation: GuardInput) -> bool:
-    if situation.exceed_limit or not guard.is_over_limit(situation):
+def _needs_confirmation(guard_input: GuardInput) -> bool:
+    """Return whether the guard would allow the request if the user confirmed exceeding the blast radius limit."""
+    if guard_input.exceed_limit or not guard.is_over_limit(guard_input):
         return False
-    return guard.find_refusal(replace(situation, exceed_limit=True)) is None
+    return guard.find_refusal(replace(guard_input, exceed_limit=True)) is None
 
 
 def _freeze_target(target: InstanceFacts) -> Target:

@@ -26,6 +26,7 @@ from .pd.admin import find_leader
 
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
+PREVIEW_ID = "preview"  # the `InjectionSpec.id` of a plan that is only shown, and never applied
 NOT_IN_SCRATCH = Availability(
     ok=False,
     reason="it can destroy data, so it requires a scratch lab",
@@ -148,6 +149,11 @@ class InjectionSpec(Struct, frozen=True):
     far_side: Sequence[InstanceFacts] = ()  # the other side of a two-sided partition
     targets: Sequence[InstanceFacts] = ()  # all targets of the request
     domain: str = ""  # the targeted host or zone, such as `zone:b`
+
+    @property
+    def is_preview(self) -> bool:
+        """Whether the plan is only shown to the user, and never applied."""
+        return self.id == PREVIEW_ID
 
     def split_by_domain(self) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
         """Return the instances inside and outside the targeted domain. Without a domain, all are outside."""

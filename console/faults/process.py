@@ -52,7 +52,14 @@ BALANCED_S = 15.0  # leader balancing counts as finished if the count is unchang
 POLL_S = 0.5
 
 
-class ReturnPlan(TypedDict, total=False):
+# The revert plan of a process fault is one flat dict. These types name the parts that each layer may use:
+#
+#   SignalPlan  = RestartPlan + the revert timer keys    what `SignalHooks.plan` contributes
+#   SignalUndo  = those keys + the target's identity     what the other hooks receive
+#   ProcessUndo = SignalUndo + the fault's own keys      what the journal stores
+
+
+class RestartPlan(TypedDict, total=False):
     """The data needed to restart a bare process. Instances managed by an engine have none of these keys."""
 
     ends_process: bool  # False for a pause
@@ -60,7 +67,9 @@ class ReturnPlan(TypedDict, total=False):
     until_reverted: list[str]  # the full command line
 
 
-class _SignalKeys(ReturnPlan, total=False):
+class _SignalKeys(RestartPlan, total=False):
+    """The keys of `SignalPlan`. That type is closed for `**` unpacking, so `SignalUndo` cannot extend it."""
+
     id: str  # the injection ID, which also names the revert timer on the host
     seconds: int  # delay until the revert timer fires
 
@@ -319,20 +328,31 @@ class RollingRestart(Restart):
         return [*await super().verify(lab, undo), *await check_handover_ended(lab, undo.get("handover", {}))]
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
+        """Verify the restart, then wait for recovery, which delays the restart of the next target."""
         effect = await super().check_effect(lab, undo)
-        recovery = _Recovery(lab, undo)
-        deadline = read_loop_time() + RECOVERY_TIMEOUT_S
-        note = ""
-        while missing := await recovery.find_missing():
-            if read_loop_time() > deadline:
-                raise NoEffectError(
-                    f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g}s: {missing}{note}"
-                )
-            if not note and recovery.is_client_stuck() and await _restart_client(lab):
-                note = "; the load generator did not reconnect and was restarted"
-                deadline = read_loop_time() + RECOVERY_TIMEOUT_S
-            await asyncio.sleep(POLL_S)
+        note = await _wait_for_recovery(lab, undo)
         return f"{effect}; it has recovered{note}"
+
+
+async def _wait_for_recovery(lab: Lab, undo: ProcessUndo) -> str:
+    """Wait for a restarted target to recover. Raises NoEffectError on timeout.
+
+    A stuck load generator is restarted once, which also restarts the timeout. Returns a message suffix that reports
+    this, or an empty string.
+    """
+    recovery = _Recovery(lab, undo)
+    deadline = read_loop_time() + RECOVERY_TIMEOUT_S
+    client_note = ""
+    while problem := await recovery.advance():
+        if read_loop_time() > deadline:
+            raise NoEffectError(
+                f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g}s: {problem}{client_note}"
+            )
+        if not client_note and recovery.throughput.is_client_stuck() and await _restart_client(lab):
+            client_note = "; the load generator did not reconnect and was restarted"
+            deadline = read_loop_time() + RECOVERY_TIMEOUT_S
+        await asyncio.sleep(POLL_S)
+    return client_note
 
 
 async def _restart_client(lab: Lab) -> bool:
@@ -356,24 +376,22 @@ class _Recovery:
         self._has_ended_handover = False
         self._leaders: int | None = None  # the last observed leader count
         self._leaders_since = 0.0  # when that count last changed
-        self._clients_since: float | None = None  # start of the throughput measurement, on the client's own clock
-        self._stuck_since: float | None = None  # None unless client throughput is very low
+        self.throughput = _ThroughputTracker(lab, undo)
 
-    def is_client_stuck(self) -> bool:
-        """Return whether client throughput has stayed very low for `MIN_STUCK_S` although the target is healthy."""
-        return self._stuck_since is not None and read_loop_time() - self._stuck_since >= MIN_STUCK_S
+    async def advance(self) -> str:
+        """Poll once, and return why the target has not recovered yet, or an empty string if it has.
 
-    async def find_missing(self) -> str:
-        """Return why the target has not recovered yet, or an empty string if it has."""
+        The first time that the target is healthy, this ends the leader handover in PD so that leaders can return.
+        """
         failed = [c.message for c in await check_running(self._lab, self._undo) if not c.ok]
         if failed:
-            self._stuck_since = None
+            self.throughput.reset_stuck_timer()  # low throughput is expected while the target is down
             return failed[0]
         if not self._has_ended_handover:
             with expect_cluster(self._undo.get("cluster_id", "")):
                 await end_handover(self._lab, self._undo.get("handover", {}))
             self._has_ended_handover = True
-        return await self._check_leaders() or await self._check_throughput()
+        return await self._check_leaders() or await self.throughput.poll()
 
     async def _check_leaders(self) -> str:
         """Return a message while the store is still regaining leaders, or else an empty string.
@@ -393,25 +411,45 @@ class _Recovery:
             return ""
         return f"it leads {leaders} regions (baseline {baseline})"
 
-    async def _check_throughput(self) -> str:
-        """Return a message while client throughput is below the baseline, and track whether the client is stuck."""
+
+class _ThroughputTracker:
+    """Compares client throughput with its baseline, and detects a client that does not recover."""
+
+    def __init__(self, lab: Lab, undo: ProcessUndo) -> None:
+        self._lab = lab
+        self._undo = undo
+        self._window_start_s: float | None = None  # on the client's own clock; None before the first summary
+        self._stuck_since: float | None = None  # event loop time; None unless throughput is very low
+
+    def is_client_stuck(self) -> bool:
+        """Return whether client throughput has stayed very low for `MIN_STUCK_S` although the target is healthy."""
+        return self._stuck_since is not None and read_loop_time() - self._stuck_since >= MIN_STUCK_S
+
+    def reset_stuck_timer(self) -> None:
+        self._stuck_since = None
+
+    async def poll(self) -> str:
+        """Measure throughput. Returns a message while it is below the baseline, or else an empty string."""
         baseline = float(self._undo["client_rate"])
         summaries = await read_summaries(self._lab) if baseline else []
         if not summaries:
             return ""
         latest_s = summaries[-1].seconds
-        if self._clients_since is None or latest_s < self._clients_since:  # A decrease means a new run.
-            self._clients_since = latest_s
-        rate = calculate_rate(summaries, self._clients_since)
+        if self._window_start_s is None or latest_s < self._window_start_s:  # A decrease means a new run.
+            self._window_start_s = latest_s
+        rate = calculate_rate(summaries, self._window_start_s)
         if rate is not None:
             if rate >= RECOVERED_SHARE * baseline:
                 return ""
-            self._clients_since = latest_s  # Exclude this slow period from the next measurement.
-            if rate >= MAX_STUCK_SHARE * baseline:
-                self._stuck_since = None
-            elif self._stuck_since is None:
-                self._stuck_since = read_loop_time()
+            self._window_start_s = latest_s  # Exclude this slow period from the next measurement.
+            self._update_stuck_timer(rate, baseline)
         return f"throughput is {rate or 0:.0f} ops/s (baseline {baseline:.0f})"
+
+    def _update_stuck_timer(self, rate: float, baseline: float) -> None:
+        if rate >= MAX_STUCK_SHARE * baseline:
+            self.reset_stuck_timer()
+        elif self._stuck_since is None:
+            self._stuck_since = read_loop_time()
 
 
 _CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {

@@ -2,6 +2,10 @@
 
 Injections are reverted in parallel and independently, so one failure does not stop the others. Reverts are idempotent,
 and every result is verified against the actual system state. See `InjectionEvent` for the resulting states.
+
+A *revert* has two steps: *undo* the fault, then verify that the target has recovered. As a noun, `undo` is the revert
+plan from the journal. An inject call that the platform never answered *lands* if it takes effect later, possibly after
+the revert. That can happen until `Injection.lands_boot`, so the injection stays live in the WATCHED state until then.
 """
 
 from __future__ import annotations
@@ -44,7 +48,7 @@ REVERTED_ELSEWHERE = "another process reverted it"
 # reads it, including from journals of earlier releases.
 UNDER_WAY = "under way"
 Progress = Callable[[Revert], None]
-_OUTCOME_TABLE = {  # outcomes of the events that leave a revert incomplete
+_OUTCOME_BY_EVENT = {  # outcomes of the events that leave a revert incomplete
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
     InjectionEvent.NOT_CONFIRMED: Outcome.PARTIAL,
     InjectionEvent.REVERT_FAILED: Outcome.FAILED,
@@ -105,19 +109,14 @@ async def revert_one(
     """
     pace = pace or RevertPace()
     lab = lab.at_host(injection.host)
-    if injection.state is InjectionState.REVERTING or injection.state.undone or not reason:
-        first_reason = await journal.find_revert_reason(injection.id)
-        if first_reason or injection.state.undone:
-            reason = first_reason
-    recorder = _ResultRecorder(lab, journal, injection, reason)
+    recorder = _ResultRecorder(lab, journal, injection, await _choose_reason(journal, injection, reason))
 
     if injection.state is InjectionState.INTENT:
         try:
             await journal.move(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
-        except ConcurrentUpdateError:  # the owning console has just started applying it
-            injection = await journal.get(injection.id) or injection
-            recorder.injection = injection
+        except ConcurrentUpdateError:  # the owning console has just started applying it, so revert it after all
+            injection = await recorder.reload_injection()
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
 
@@ -131,23 +130,36 @@ async def revert_one(
 
     try:
         with prioritize_revert(), expect_cluster(read_undo(injection).get("cluster_id", "")):
-            return await _undo_and_verify(recorder, kind, reason, on_undone, pace)
+            return await _undo_and_verify(recorder, kind, on_undone, pace)
     except ConcurrentUpdateError:
         return recorder.build_result(Outcome.COMPLETE, REVERTED_ELSEWHERE)
 
 
-async def is_still_reverted(lab: Lab, journal: Journal, injection: Injection, pace: RevertPace | None = None) -> bool:
-    """Return whether a reverted fault is still inactive, although its unanswered inject call may take effect late.
+async def _choose_reason(journal: Journal, injection: Injection, requested_reason: str) -> str:
+    """Return the reason to record for a revert. That of an earlier revert takes precedence."""
+    if injection.state.undone:
+        return await journal.find_revert_reason(injection.id)
+    if injection.state is InjectionState.REVERTING or not requested_reason:
+        return await journal.find_revert_reason(injection.id) or requested_reason
+    return requested_reason
 
-    This only reads state while the call can still take effect. After that, it reverts the injection once more and
+
+async def recheck_watched(lab: Lab, journal: Journal, injection: Injection, pace: RevertPace | None = None) -> bool:
+    """Check or close a WATCHED injection, and return whether its fault is still inactive.
+
+    While the inject call can still land, this only reads state. After that, it reverts the injection once more, which
     closes it.
     """
     kind = find_kind(lab, injection)
     lab = lab.at_host(injection.host)
     if kind is None or get_landing_seconds(injection) <= 0:
         return (await revert_one(lab, journal, injection, pace=pace)).outcome is Outcome.COMPLETE
+    return await _is_inactive(lab, kind, injection, pace or RevertPace())
+
+
+async def _is_inactive(lab: Lab, kind: FaultKind[Any, Any], injection: Injection, pace: RevertPace) -> bool:
     try:
-        checks = await _read_checks(kind.verify(lab, read_undo(injection)), pace or RevertPace())
+        checks = await _read_checks(kind.verify(lab, read_undo(injection)), pace)
     except TargetGoneError:
         return True
     return all(check.ok for check in checks)
@@ -180,44 +192,51 @@ def get_landing_seconds(injection: Injection) -> float:
     return max(0.0, injection.lands_boot - read_boot_clock())
 
 
-async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -> Injection:
-    """Record the start of the revert in the journal.
-
-    The revert proceeds even if the journal is not writable. Raises ConcurrentUpdateError.
-    """
-    try:
-        return await journal.move(injection, InjectionEvent.REVERT_BEGAN, reason)
-    except ConcurrentUpdateError:
-        raise
-    except StorageError:
-        return injection
-
-
 class _ResultRecorder:
-    """Writes the result of one revert to the journal, and builds the `Revert` for the caller."""
+    """Writes the start and result of one revert to the journal, and builds the `Revert` for the caller."""
 
     def __init__(self, lab: Lab, journal: Journal, injection: Injection, reason: str) -> None:
-        self.injection = injection
-        self._reason = reason
-        self.remains = ""  # see `Revert.remains`
         self.lab = lab
-        self.journal = journal
+        self.injection = injection  # as last read from or written to the journal
+        self._journal = journal
+        self._reason = reason
+        self._remains = ""  # a side effect that outlasts the revert; see `Revert.remains`
         self._began = read_loop_time()
+
+    async def reload_injection(self) -> Injection:
+        """Read the injection from the journal again, and return it. Raises StorageError."""
+        self.injection = await self._journal.get(self.injection.id) or self.injection
+        return self.injection
+
+    async def record_start(self) -> None:
+        """Write the start of the revert to the journal. Raises ConcurrentUpdateError."""
+        try:
+            self.injection = await self._journal.move(self.injection, InjectionEvent.REVERT_BEGAN, self._reason)
+        except ConcurrentUpdateError:
+            raise
+        except StorageError:
+            return  # the revert proceeds even if the journal is not writable
+
+    def note_side_effect(self, description: str) -> None:
+        """Include a side effect that outlasts the revert in the result."""
+        self._remains = description
 
     async def record(self, event: InjectionEvent, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal. Raises ConcurrentUpdateError.
 
-        The injection stays live if an unanswered inject call may still take effect.
+        While the inject call can still land, the journal gets a substitute for `event` that keeps the injection live:
+        RECOVERED_EARLY after a success, or else REVERT_POSTPONED. The returned outcome is always that of `event`.
         """
-        outcome = _OUTCOME_TABLE.get(event, Outcome.COMPLETE)
-        detail = "; ".join(filter(None, (detail, self.remains)))
+        outcome = _OUTCOME_BY_EVENT.get(event, Outcome.COMPLETE)
+        detail = "; ".join(filter(None, (detail, self._remains)))
         remaining_s = get_landing_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
+        journal_event = event
         if is_final and remaining_s > 0 and not await is_instance_removed(self.lab, self.injection):
             # A delayed inject call may have caused a check to fail, or may still reapply the fault. Keep the injection
             # live until that is no longer possible.
-            complete = outcome is Outcome.COMPLETE
-            event = InjectionEvent.RECOVERED_EARLY if complete else InjectionEvent.REVERT_POSTPONED
+            is_complete = outcome is Outcome.COMPLETE
+            journal_event = InjectionEvent.RECOVERED_EARLY if is_complete else InjectionEvent.REVERT_POSTPONED
             detail += (
                 f"; {self.lab.controller} never responded to the inject request, which may still take effect: "
                 f"monitoring for another {remaining_s:.0f}s"
@@ -225,8 +244,12 @@ class _ResultRecorder:
 
         journal_note = f"{detail}; reason: {self._reason}" if self._reason else detail
         try:
-            await self.journal.end(
-                self.injection, event, journal_note, verified=verified_checks, lands_boot=self.injection.lands_boot
+            await self._journal.end(
+                self.injection,
+                journal_event,
+                journal_note,
+                verified=verified_checks,
+                lands_boot=self.injection.lands_boot,
             )
         except ConcurrentUpdateError:
             raise
@@ -244,7 +267,7 @@ class _ResultRecorder:
             detail=detail,
             verified=verified_checks,
             seconds=read_loop_time() - self._began,
-            remains=self.remains,
+            remains=self._remains,
             reason=self._reason,
         )
 
@@ -252,14 +275,13 @@ class _ResultRecorder:
 async def _undo_and_verify(
     recorder: _ResultRecorder,
     kind: FaultKind[Any, Any],
-    reason: str,
     on_undone: Callable[[Injection], None] | None,
     pace: RevertPace,
 ) -> Revert:
     """Revert a fault and verify the result. Raises ConcurrentUpdateError if another process has reverted it."""
-    was_undone = recorder.injection.state.undone
+    is_repeat = recorder.injection.state.undone
     try:
-        recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
+        await recorder.record_start()
     except ConcurrentUpdateError:
         if on_undone is not None:
             on_undone(recorder.injection)
@@ -272,29 +294,34 @@ async def _undo_and_verify(
         # In a scratch lab, a revert must not start a server while another revert is rebuilding the cluster.
         lab_lock = nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True)
         async with lab_lock:
-            error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
+            error = await _undo_with_retries(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
         if error is not None:
             return await _record_failure(recorder, kind, error)
 
         if on_undone is not None:
             on_undone(injection)
-        await build_identity(lab).refute()  # verifying against a different cluster would be meaningless
+        await _raise_if_cluster_replaced(lab)  # verifying against a different cluster would be meaningless
         checks = await _verify_until_stable(lab, kind, undo, pace)
-        if not was_undone:  # a later eviction was not caused by this fault
+        if not is_repeat:  # a later eviction was not caused by this fault
             checks = [*checks, *await release_store(lab, undo)]
         if not all(check.ok for check in checks):
-            await build_identity(lab).refute()
+            await _raise_if_cluster_replaced(lab)  # it may have been replaced during verification
     except (TargetGoneError, ClusterReplacedError) as gone:
         return await recorder.record(InjectionEvent.TARGET_REMOVED, str(gone))
 
     verified_messages = tuple(check.message for check in checks if check.ok)
     failure_messages = [check.message for check in checks if not check.ok]
-    recorder.remains = await describe_eviction(lab, undo)
+    recorder.note_side_effect(await describe_eviction(lab, undo))
     if failure_messages:
         return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(failure_messages), verified_messages)
-    snapshots = "" if was_undone else await describe_snapshots(lab, undo, undo["service"], pace.snapshot_s)
+    snapshots = "" if is_repeat else await describe_snapshots(lab, undo, undo["service"], pace.snapshot_s)
     detail = "; ".join(filter(None, ("reverted and verified", snapshots)))
     return await recorder.record(InjectionEvent.RECOVERED, detail, verified_messages)
+
+
+async def _raise_if_cluster_replaced(lab: Lab) -> None:
+    """Raise ClusterReplacedError if PD reports another ID than `expect_cluster` set. PD may be unreachable."""
+    await build_identity(lab).refute()
 
 
 async def _record_failure(recorder: _ResultRecorder, kind: FaultKind[Any, Any], error: PlatformError) -> Revert:
@@ -343,34 +370,31 @@ async def close_removed(
     return closed
 
 
-async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
-    """Revert the fault with retries. Returns None on success, or else the last error.
+async def _undo_with_retries(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
+    """Undo the fault with retries. Returns None on success, or else the last error.
 
-    Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline.
+    Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline,
+    which is `undo_s` after the start, plus `verify_s` if the cluster reports that the revert is in progress.
     Raises TargetGoneError or ClusterReplacedError.
     """
     last_error: PlatformError = PlatformError("no attempt was made")
     began = read_loop_time()
     deadline = began + pace.undo_s
     failed_attempts = 0  # counts only non-retryable errors
-    pause = pace.poll_s
+    pause_s = pace.poll_s
     while failed_attempts < MAX_ATTEMPTS:
         remaining_s = deadline - read_loop_time()
         if remaining_s <= 0:
             break
         try:
             async with asyncio.timeout(remaining_s):
-                try:
-                    await kind.revert(lab, undo)
-                finally:  # even if the target is gone
-                    await restore_down_time(lab, undo)
-                    await restore_log_limit(lab, undo)
+                await _undo_once(lab, kind, undo)
             return None
-        except ClusterReplacedError:
+        except ClusterReplacedError:  # a PlatformError that must not be retried
             raise
         except PlatformError as error:
             last_error = error
-            if isinstance(error, RevertUnderWayError):  # Extend the deadline by the recovery time.
+            if isinstance(error, RevertUnderWayError):
                 deadline = began + pace.undo_s + pace.verify_s
             if not error.retryable:
                 failed_attempts += 1
@@ -381,9 +405,18 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             last_error = PlatformError(
                 f"the revert timed out after {pace.undo_s:g}s waiting for {lab.controller}{host}", retryable=True
             )
-        await asyncio.sleep(max(0.0, min(pause, deadline - read_loop_time())))
-        pause = min(2 * pause, MAX_PAUSE_S)
+        await asyncio.sleep(max(0.0, min(pause_s, deadline - read_loop_time())))
+        pause_s = min(2 * pause_s, MAX_PAUSE_S)
     return last_error
+
+
+async def _undo_once(lab: Lab, kind: FaultKind[Any, Any], undo: Undo) -> None:
+    """Undo the fault, and restore the cluster settings that were changed for it."""
+    try:
+        await kind.revert(lab, undo)
+    finally:  # even if the target is gone
+        await restore_down_time(lab, undo)
+        await restore_log_limit(lab, undo)
 
 
 async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> list[Check]:

@@ -57,52 +57,64 @@ class RevertScheduler:
         self._registry = registry
         self._record_result = record_result
         self._pace = pace
-        self.late: set[asyncio.Task[None]] = set()  # background checks and reverts of delayed calls
-        self._retry_at: dict[str, float] = {}  # monotonic time of the next check or retry, by injection
+        self.background_tasks: set[asyncio.Task[None]] = set()  # checks, and repeated reverts after a delayed call
         self.early_ends: dict[str, str] = {}  # why a fault ended early, by injection ID
-        self._landed_ids: set[str] = set()  # watched injections whose late call has taken effect
+        self._landed_ids: set[str] = set()  # watched injections whose delayed call has taken effect
+        # One timer per injection ID, in monotonic time. It carries over when the state changes, and the state decides
+        # what happens when it expires:
+        #   active     check whether the fault has ended early
+        #   REVERTING  retry the revert, or take it over from another process
+        #   WATCHED    check whether the inject call has landed
+        self._next_action_at: dict[str, float] = {}
 
-    def list_due(self) -> list[Injection]:
-        """Return the live injections that are due for a revert."""
-        return [i for i in self._registry.live if i.id not in self._registry.reverts and self._is_due(i)]
+    def poll_due(self) -> list[Injection]:
+        """Start the background checks whose timer has expired, and return the injections that are due for a revert.
 
-    def _is_due(self, injection: Injection) -> bool:
+        Call this periodically. The result of a background check is picked up by a later call.
+        """
+        return [i for i in self._registry.live if i.id not in self._registry.reverts and self._poll_injection(i)]
+
+    def _poll_injection(self, injection: Injection) -> bool:
+        """Advance one injection's timer, and return whether the injection is due for a revert."""
         now = time.monotonic()
         match injection.state:
             case InjectionState.PARTIAL | InjectionState.FAILED:
                 return False  # requires manual intervention
             case InjectionState.WATCHED:
-                return self._has_landed(injection, now)
+                if injection.id in self._landed_ids:
+                    return True
+                self._start_landing_check_if_due(injection, now)
+                return False
             case InjectionState.REVERTING:  # started by another process, or postponed by this one
-                return now >= self._retry_at.setdefault(injection.id, now + OTHER_PROCESS_GRACE_S)
-            case _:
-                return self._has_ended(injection, now)
+                retry_at = self._next_action_at.setdefault(injection.id, now + OTHER_PROCESS_GRACE_S)
+                return now >= retry_at
+            case _:  # active
+                is_own = self._is_own(injection)
+                if is_own:
+                    self._start_early_end_check_if_due(injection, now)
+                grace_s = 0.0 if is_own else OTHER_PROCESS_GRACE_S
+                return is_expired(injection, grace_s) or injection.id in self.early_ends
 
-    def _has_landed(self, injection: Injection, now: float) -> bool:
-        """Return whether a delayed inject call has taken effect since the revert. Starts a background check if due."""
-        if injection.id in self._landed_ids:
-            return True
-        if now >= self._retry_at.get(injection.id, 0.0):
-            self._retry_at[injection.id] = now + RETRY_DELAY_S
-            self._start_task(self._check_watched(injection))
-        return False
-
-    def _has_ended(self, injection: Injection, now: float) -> bool:
-        """Return whether a fault has expired or ended early. Starts a background check for an early end if due."""
+    def _is_own(self, injection: Injection) -> bool:
         is_detached = injection.owner == DETACHED_OWNER  # The watchdog reverts these.
-        is_own = injection.owner == self._owner and not is_detached
-        if is_own:
-            check_at = self._retry_at.setdefault(injection.id, now + revert_procedure.END_PERIOD_S)
-            if now >= check_at:
-                self._retry_at[injection.id] = now + self._choose_end_period()
-                self._start_task(self._check_in_force(injection))
-        grace_s = 0.0 if is_own else OTHER_PROCESS_GRACE_S
-        return is_expired(injection, grace_s) or injection.id in self.early_ends
+        return injection.owner == self._owner and not is_detached
+
+    def _start_landing_check_if_due(self, injection: Injection, now: float) -> None:
+        check_at = self._next_action_at.get(injection.id, 0.0)
+        if now >= check_at:
+            self._next_action_at[injection.id] = now + RETRY_DELAY_S
+            self._start_task(self._check_landing(injection))
+
+    def _start_early_end_check_if_due(self, injection: Injection, now: float) -> None:
+        check_at = self._next_action_at.setdefault(injection.id, now + revert_procedure.END_PERIOD_S)
+        if now >= check_at:
+            self._next_action_at[injection.id] = now + self._choose_end_period()
+            self._start_task(self._check_early_end(injection))
 
     def _choose_end_period(self) -> float:
         return revert_procedure.END_PERIOD_S * max(1.0, len(self._registry.live) / FULL_PACE_REVERTS)
 
-    async def _check_in_force(self, injection: Injection) -> None:
+    async def _check_early_end(self, injection: Injection) -> None:
         reason = await revert_procedure.find_early_end(self._lab, injection)
         if not reason:
             return
@@ -112,16 +124,16 @@ class RevertScheduler:
             if stored is not None and stored.state is InjectionState.VERIFIED:
                 self.early_ends[injection.id] = reason
 
-    async def _check_watched(self, injection: Injection) -> None:
-        if await revert_procedure.is_still_reverted(self._lab, self._registry.journal, injection, self._pace):
+    async def _check_landing(self, injection: Injection) -> None:
+        if await revert_procedure.recheck_watched(self._lab, self._registry.journal, injection, self._pace):
             await self._registry.read_result(injection)
         else:
             self._landed_ids.add(injection.id)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)
-        self.late.add(task)
-        task.add_done_callback(self.late.discard)
+        self.background_tasks.add(task)
+        task.add_done_callback(self.background_tasks.discard)
 
     async def revert_injections(
         self,
@@ -154,7 +166,7 @@ class RevertScheduler:
         result = await revert_procedure.revert_one(
             self._lab, self._registry.journal, injection, reason, on_undone=on_undone, pace=self._choose_pace()
         )
-        self._retry_at[injection.id] = time.monotonic() + RETRY_DELAY_S
+        self._next_action_at[injection.id] = time.monotonic() + RETRY_DELAY_S
         if call is not None and not call.done():
             self._start_task(self._revert_after_landing(call, injection))
         self._landed_ids.discard(injection.id)
@@ -172,9 +184,9 @@ class RevertScheduler:
         """Revert once more after an unanswered engine call, which may have taken effect after the first revert."""
         await asyncio.wait({call})
         self._registry.calls.pop(injection.id, None)
-        if has_answered(call):
-            injection = replace(injection, lands_boot=0.0)
-        # This state marks the revert as a repeat, which preserves the original reason.
+        injection = _clear_landing_if_answered(injection, call)
+        # `injection` predates the first revert. In the REVERTED state, `revert_one` treats this one as a repeat: it
+        # keeps the original reason, and may reopen the closed journal entry.
         injection = replace(injection, state=InjectionState.REVERTED)
         await revert_procedure.revert_one(self._lab, self._registry.journal, injection, pace=self._pace)
         await self._registry.read_result(injection)
@@ -188,4 +200,9 @@ class RevertScheduler:
         if kind is not None and kind.interruptible:
             call.cancel()
         await asyncio.wait({call}, timeout=APPLY_GRACE_S)
-        return replace(injection, lands_boot=0.0) if has_answered(call) else injection
+        return _clear_landing_if_answered(injection, call)
+
+
+def _clear_landing_if_answered(injection: Injection, call: asyncio.Task[None]) -> Injection:
+    """Return the injection without its landing deadline if the engine has responded, so that a revert can close it."""
+    return replace(injection, lands_boot=0.0) if has_answered(call) else injection

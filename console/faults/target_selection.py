@@ -85,6 +85,7 @@ def select_targets(
     roles: tuple[Role, ...],
     rng: random.Random,
     region_holders: RegionHolders | None = None,
+    hottest_store: str | None = None,
 ) -> list[InstanceFacts]:
     """Return the instances that a selector matches, sorted by service. An exact name matches at most one.
 
@@ -92,7 +93,8 @@ def select_targets(
     or label are returned regardless of state, and the guard validates them. Raises SelectorError.
 
     Args:
-        region_holders: The stores of the region from `parse_region`. For `hottest-store`, `leader` is that store.
+        region_holders: The stores of the region from `parse_region`.
+        hottest_store: The store that `hottest-store` selects.
     """
     text = selector.strip()
     if SIDES_PATTERN.fullmatch(text):
@@ -108,10 +110,10 @@ def select_targets(
 
     if text == WHOLE_PD and roles == (Role.PD,):
         text = "pd-leader"
-    peers, leader = region_holders or RegionHolders([], None)
     if text == HOTTEST_STORE:
-        return [each for each in ordered_instances if each.service == leader]
+        return [each for each in ordered_instances if each.service == hottest_store]
     if match := REGION_PATTERN.fullmatch(text):
+        peers, leader = region_holders or RegionHolders([], None)
         holders = peers if match["which"] == "stores" else [leader]
         return [each for each in ordered_instances if each.service in holders]
 

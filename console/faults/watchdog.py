@@ -138,7 +138,7 @@ class WatchdogState:
             is_check_due = now - self.checked_at.get(injection.id, 0.0) >= CHECK_INTERVAL_S
             if injection.state is InjectionState.WATCHED and is_check_due:
                 self.checked_at[injection.id] = now
-                if not await revert_procedure.is_still_reverted(self.lab, self.journal, injection):
+                if not await revert_procedure.recheck_watched(self.lab, self.journal, injection):
                     landed_injections.append(injection)
         return landed_injections
 

@@ -86,8 +86,8 @@ def test_region_selectors_choose_its_stores() -> None:
 
 
 def test_the_hottest_store_is_the_one_that_pd_names() -> None:
-    assert choose_targets("hottest-store", region_holders=([], "tikv2")) == ["tikv2"]
-    assert choose_targets("hottest-store", region_holders=([], "")) == []
+    assert choose_targets("hottest-store", hottest_store="tikv2") == ["tikv2"]
+    assert choose_targets("hottest-store", hottest_store="") == []
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ import asyncio
 import json
 import time
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from console.faults.kind import Check, SettingsUndo, Undo, finish_despite_cancel
 from console.faults.lab import Lab, read_loop_time
@@ -36,6 +36,15 @@ POLL_S = 0.5
 WARNING = "PD may evict all leaders from a slow store for 30 minutes or more; the revert tries to cancel this"
 
 
+class _SchedulerState(NamedTuple):
+    """What PD reports about the running scheduler."""
+
+    settings: dict[str, int]  # the keys of `DEFAULT_SETTINGS` that this PD version has
+    recovery_s: int  # how long an eviction lasts after the slow score has dropped
+    evicted_store_ids: list[Any]
+    omits_evicted_stores: bool  # older PD versions never list them, so they must be inferred from slow scores
+
+
 async def plan_release(lab: Lab) -> SettingsUndo:
     """Return the scheduler's settings for the revert plan.
 
@@ -43,12 +52,12 @@ async def plan_release(lab: Lab) -> SettingsUndo:
     eviction.
     """
     try:
-        config = await _read_config(lab)
+        scheduler = await _read_scheduler(lab)
     except PlatformError:  # the revert result will report the eviction instead
         return {}
-    if config is None or _list_held_stores(config):
+    if scheduler is None or scheduler.evicted_store_ids:
         return {}
-    return {UNDO_KEY: _get_settings(config)}
+    return {UNDO_KEY: scheduler.settings}
 
 
 async def release_store(lab: Lab, undo: Undo) -> list[Check]:
@@ -61,21 +70,28 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     if not isinstance(original_settings, dict):
         return []
     try:
-        config = await _read_config(lab)
+        scheduler = await _read_scheduler(lab)
     except PlatformError:  # another fault may have taken PD down, which must not fail this revert
         return [Check(ok=True, message="PD did not report its slow-store eviction status")]
     try:
-        if config is None or _has_lost_settings(config, original_settings):
+        if scheduler is None or _has_lost_settings(scheduler, original_settings):  # an earlier revert was interrupted
             await _restore_scheduler(lab, original_settings)
             return [Check(ok=True, message=f"{SCHEDULER} restored with its settings")]
-        if _get_settings(config) != original_settings:
+        if scheduler.settings != original_settings:  # reconfigured by someone else
             return []
-        name = await _wait_for_releasable(lab, undo, config)
-        if not name:
-            return []
-        await finish_despite_cancel(_renew_scheduler(lab, original_settings))
+        return await _end_eviction(lab, undo, scheduler, original_settings)
     except PlatformError as error:
         return [Check(ok=False, message=f"{SCHEDULER} may be missing or changed ({error}); revert again")]
+
+
+async def _end_eviction(lab: Lab, undo: Undo, scheduler: _SchedulerState, settings: dict[str, int]) -> list[Check]:
+    """Recreate the scheduler once the affected store is no longer slow. Raises PlatformError."""
+    if len(scheduler.evicted_store_ids) != 1:  # With more than one, this would release the other stores too.
+        return []
+    name = await _wait_for_score_drop(lab, undo, scheduler)
+    if not name:
+        return []
+    await finish_despite_cancel(_recreate_scheduler(lab, settings))
     return [Check(ok=True, message=f"{SCHEDULER} has released {name}: leaders return once its slow score is below 80")]
 
 
@@ -87,18 +103,19 @@ async def describe_eviction(lab: Lab, undo: Undo) -> str:
     if undo.get("role") != Role.STORE.value and UNDO_KEY not in undo:
         return ""
     try:
-        config = await _read_config(lab) or {}
-        store = await _find_held_store(lab, undo, config)
+        scheduler = await _read_scheduler(lab)
+        if scheduler is None:
+            return ""
+        store = await _find_evicted_store(lab, undo, scheduler)
     except PlatformError:
         return ""
     if store is None:
         return ""
-    seconds = parse_int(config.get("recovery-duration")) or DEFAULT_RECOVERY_S
-    end = datetime.fromtimestamp(time.time() + seconds, UTC)
-    verb = "probably keeps" if _hides_stores(config) else "keeps"
+    end = datetime.fromtimestamp(time.time() + scheduler.recovery_s, UTC)
+    verb = "probably keeps" if scheduler.omits_evicted_stores else "keeps"
     return (
         f"PD marked {store['component']} as slow and {verb} its leaders evicted until {end:%H:%M}Z or a few minutes "
-        f"later. To cancel sooner: {_build_command(60)}; then {_build_command(seconds)}"
+        f"later. To cancel sooner: {_build_command(60)}; then {_build_command(scheduler.recovery_s)}"
     )
 
 
@@ -107,80 +124,74 @@ def _build_command(seconds: int) -> str:
     return f"curl -d '{body}' PD/pd/api/v1{CONFIG_PATH}/config"
 
 
-async def _read_config(lab: Lab) -> dict[str, Any] | None:
-    """Return the scheduler's settings and stores, or None if it is not running. Raises PlatformError."""
+async def _read_scheduler(lab: Lab) -> _SchedulerState | None:
+    """Return the scheduler's state, or None if it is not running. Raises PlatformError."""
     try:
-        config = await pd_admin.request_pd(lab, "GET", f"{CONFIG_PATH}/list")
+        body = await pd_admin.request_pd(lab, "GET", f"{CONFIG_PATH}/list")
     except PlatformError as error:
         if error.missing:
             return None
         raise
-    return config if isinstance(config, dict) else None
+    return _parse_scheduler(body) if isinstance(body, dict) else None
 
 
-def _hides_stores(config: dict[str, Any]) -> bool:
-    """Return whether this PD version omits the evicted stores from the scheduler's config."""
-    return bool(config) and reduce_slow_stores(config)["stores"] is None
-
-
-def _get_settings(config: dict[str, Any]) -> dict[str, int]:
-    return {name: config[name] for name in DEFAULT_SETTINGS if isinstance(config.get(name), int)}
-
-
-def _has_lost_settings(config: dict[str, Any], wanted_settings: dict[str, int]) -> bool:
-    """Return whether the scheduler has been reset from custom settings to PD's defaults."""
-    settings = _get_settings(config)
-    has_default_settings = settings.items() <= DEFAULT_SETTINGS.items()
-    return settings != wanted_settings and has_default_settings and not _list_held_stores(config)
-
-
-def _list_held_stores(config: dict[str, Any]) -> list[Any]:
-    """Return the IDs of the stores that the scheduler keeps leaders away from."""
-    store_ids = []
+def _parse_scheduler(body: dict[str, Any]) -> _SchedulerState:
+    evicted_store_ids = []
     for key in ("evict-stores", "paused-network-slow-stores"):
-        if isinstance(config.get(key), list):
-            store_ids += config[key]
-    return store_ids
+        if isinstance(body.get(key), list):
+            evicted_store_ids += body[key]
+    return _SchedulerState(
+        settings={name: body[name] for name in DEFAULT_SETTINGS if isinstance(body.get(name), int)},
+        recovery_s=parse_int(body.get("recovery-duration")) or DEFAULT_RECOVERY_S,
+        evicted_store_ids=evicted_store_ids,
+        omits_evicted_stores=bool(body) and reduce_slow_stores(body)["stores"] is None,
+    )
 
 
-async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict[str, Any] | None:
+def _has_lost_settings(scheduler: _SchedulerState, original_settings: dict[str, int]) -> bool:
+    """Return whether the scheduler has been reset from custom settings to PD's defaults."""
+    has_default_settings = scheduler.settings.items() <= DEFAULT_SETTINGS.items()
+    return scheduler.settings != original_settings and has_default_settings and not scheduler.evicted_store_ids
+
+
+async def _find_evicted_store(lab: Lab, undo: Undo, scheduler: _SchedulerState) -> dict[str, Any] | None:
     """Return the target's store row if it is being evicted. For a load fault, return any evicted store."""
-    held_stores = _list_held_stores(config)
-    is_load = undo.get("role") == Role.LOAD.value
-    if not held_stores and not _hides_stores(config):
+    evicted_ids = scheduler.evicted_store_ids
+    if not evicted_ids and not scheduler.omits_evicted_stores:
         return None
     rows = await lab.pd_queries.list_stores()
-    if _hides_stores(config):  # This PD version does not list the store, so infer it.
-        held_stores = [
-            row["id"] for row in rows if may_be_held(parse_int(row["slow_score"]), parse_int(row["leaders"]))
-        ]
+    if scheduler.omits_evicted_stores:
+        evicted_ids = [row["id"] for row in rows if _may_be_evicted(row)]
+    is_load_fault = undo.get("role") == Role.LOAD.value
     for row in rows:
-        is_affected = is_load or row["component"] == undo.get("service")
-        if is_affected and row["id"] in held_stores:
+        is_affected = is_load_fault or row["component"] == undo.get("service")
+        if is_affected and row["id"] in evicted_ids:
             return row
     return None
 
 
-async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:
+def _may_be_evicted(row: dict[str, Any]) -> bool:
+    return may_be_held(parse_int(row["slow_score"]), parse_int(row["leaders"]))
+
+
+async def _wait_for_score_drop(lab: Lab, undo: Undo, scheduler: _SchedulerState) -> str | None:
     """Wait for the evicted store's slow score to drop, so that a new scheduler would not evict it again.
 
-    Returns the store's name. Returns an empty string if the score does not drop in time, or if the affected store is
-    not the only one being evicted.
+    Returns the store's name, or None if no affected store is evicted or the score does not drop in time.
     """
-    if len(_list_held_stores(config)) != 1:  # A new scheduler would release the other stores too.
-        return ""
     deadline = read_loop_time() + SCORE_TIMEOUT_S
     while read_loop_time() < deadline:
-        store = await _find_held_store(lab, undo, config)
+        store = await _find_evicted_store(lab, undo, scheduler)
         if store is None:
-            return ""
+            return None
         if (parse_int(store["slow_score"]) or 0) < SLOW_SCORE:
             return str(store["component"])
         await asyncio.sleep(POLL_S)
-    return ""
+    return None
 
 
-async def _renew_scheduler(lab: Lab, settings: dict[str, int]) -> None:
+async def _recreate_scheduler(lab: Lab, settings: dict[str, int]) -> None:
+    """Remove the scheduler, which releases its evicted stores, and add it again. Raises PlatformError."""
     try:
         await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")
     except PlatformError as error:
@@ -195,8 +206,10 @@ async def _restore_scheduler(lab: Lab, settings: dict[str, int]) -> None:
     try:
         await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": SCHEDULER})
     except PlatformError:
-        if await _read_config(lab) is None:
+        if await _read_scheduler(lab) is None:
             raise
     await pd_admin.request_pd(lab, "POST", f"{CONFIG_PATH}/config", settings)
-    if _get_settings(await _read_config(lab) or {}) != settings:
+    scheduler = await _read_scheduler(lab)
+    applied_settings = {} if scheduler is None else scheduler.settings
+    if applied_settings != settings:
         raise PlatformError(f"PD did not apply the settings {json.dumps(settings)}")

@@ -22,7 +22,7 @@ from console.boundary.shapes import read_mapping
 from console.boundary.text_file import read_file
 from console.faults.kind import InjectionSpec
 from console.faults.lab import Lab, ProcessControl
-from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
+from console.faults.process import RestartPlan, SignalPlan, SignalUndo
 from console.model.crash import LoggedEnd
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
@@ -122,7 +122,7 @@ class ProcessLab(Lab, ProcessControl):
     async def end_signal(self, undo: SignalUndo) -> None:
         """Clean up after a pause or termination has been reverted."""
 
-    def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
+    def recall_server(self, undo: RestartPlan, *, will_start: bool = False) -> None:
         """Restore a server's entry from its revert plan, so that another process can revert the fault."""
 
     def get_shell(self, host: str) -> Shell:

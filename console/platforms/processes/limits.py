@@ -8,7 +8,7 @@ from shlex import quote
 from typing import ClassVar, NamedTuple, NotRequired
 
 from console.faults.kind import InjectionSpec, require_instance
-from console.faults.process import ReturnPlan
+from console.faults.process import RestartPlan
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
@@ -92,7 +92,7 @@ if [ -e "$group/$file" ]; then report before "$(grep {line_pattern} "$group/$fil
 echo '#'"""
 
 
-class LimitUndo(HostUndo, ReturnPlan):
+class LimitUndo(HostUndo, RestartPlan):
     """The revert plan of a limit. A memory limit may kill the process, so its plan also includes restart data."""
 
     home: str  # the process's original cgroup

@@ -16,7 +16,7 @@ import msgspec
 import psutil
 
 from console.faults.kind import InjectionSpec
-from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
+from console.faults.process import RestartPlan, SignalPlan, SignalUndo
 from console.model.component import natural_sort_key
 from console.model.crash import SIGNAL_BASE, EndReason, LoggedEnd
 from console.model.fault import UNTIL_REVERTED
@@ -350,7 +350,7 @@ class LocalLab(lab.ProcessLab):
     async def end_signal(self, undo: SignalUndo) -> None:
         self._servers_before_fault.pop(undo["container"], None)
 
-    def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
+    def recall_server(self, undo: RestartPlan, *, will_start: bool = False) -> None:
         if "server" not in undo:  # a memory limit planned by an earlier version
             return
         server = msgspec.convert(undo["server"], LocalServer)

@@ -6,7 +6,7 @@ from abc import abstractmethod
 from typing import ClassVar
 
 from console.faults.kind import InjectionSpec
-from console.faults.process import ReturnPlan
+from console.faults.process import RestartPlan
 from console.faults.self_end import (
     SelfEndPlan,
     SelfEndUndo,
@@ -34,7 +34,7 @@ _CHANGE_SYNCS = (
 )
 
 
-class HostSyncUndo(HostUndo, SelfEndUndo, ReturnPlan):
+class HostSyncUndo(HostUndo, SelfEndUndo, RestartPlan):
     """The revert plan of a sync fault. It includes restart data if the target is expected to exit."""
 
 
