@@ -1,7 +1,8 @@
 """Finds the cause of a crash in a server's output (docs/detection.md, "Crashes").
 
 TiKV logs a panic as a single FATAL line that includes the backtrace. PD and TiDB also log FATAL lines, but the Go
-runtime writes panics to stderr, as the Rust and C++ runtimes do when they abort.
+runtime writes panics to stderr, as the Rust and C++ runtimes do when they abort. A *fatal line* is either
+a FATAL log line or such a *runtime message*. A `LoggedEnd` is how a process exited: a crash or a graceful shutdown.
 """
 
 from __future__ import annotations
@@ -31,13 +32,23 @@ _MAX_SEARCHED_TRACE_LINES = 4 * MAX_TRACE_LINES  # the failing frame may be belo
 MAX_REASON_LINES = 4  # maximum distance between two runtime messages from the same crash
 MAX_DYING_S = 3.0  # other threads keep logging briefly; logging for longer means that the process survived
 
+# Servers log in one of two formats:
+#   [2025/01/02 03:04:05.678 +00:00] [FATAL] [lib.rs:480] ["disk is full"] [location=store.rs:12]
+#   {"level":"FATAL","time":"2025/01/02 03:04:05.678 +00:00","caller":"lib.rs:480","message":"disk is full"}
 _TIMESTAMP = re.compile(r'(?:\[|\{.*?"time":")(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d)')
-_FATAL_TEXT = re.compile(r"(?:\[[^]]{0,40}\])? ?\[(?:FATAL|PANIC|Fatal)\] \[(?P<caller>[^]]*)\] (?P<rest>.*)")
+_FATAL_TEXT = re.compile(
+    r"(?:\[[^]]{0,40}\])? ?"  # the timestamp, if any
+    r"\[(?:FATAL|PANIC|Fatal)\] "
+    r"\[(?P<caller>[^]]*)\] "
+    r"(?P<rest>.*)"  # the message and the other fields
+)
 _FATAL_JSON = re.compile(r'\{.{0,80}?"level":"(?:FATAL|PANIC)"')
+# A string with escapes. The closing quote, like the closing bracket below, is missing if the line was truncated.
 _QUOTED = r'"(?>[^"\\]|\\.)*+"?'
+# `[name=value]`, or `[value]` for the message. The value may be quoted.
 _TEXT_FIELD = re.compile(rf"\[(?:(?P<name>[\w-]+)=)?(?P<value>{_QUOTED}|[^]]*+)\]?")
-_JSON_FIELD = re.compile(rf'"(?P<name>[\w-]+)":(?P<value>{_QUOTED})')
-_RUNTIME_END = re.compile(
+_JSON_FIELD = re.compile(rf'"(?P<name>[\w-]+)":(?P<value>{_QUOTED})')  # `"name":"value"`
+_RUNTIME_MESSAGE = re.compile(
     # A Go panic, or a fatal error of the Go or Rust runtime
     r"(?:panic|fatal error|fatal runtime error): (?P<message>.+)"
     # A Rust panic with its message on the next line
@@ -58,8 +69,14 @@ _GO_FRAME = re.compile(r"\s+(\S+\.go:\d+)")
 _GO_INTERNAL_FRAME = re.compile(r"(?:^|/)runtime/|/zap@|/pingcap/log@|/logutil/")
 # Any line that can be part of a stack trace, a register dump or the exit message that follows them.
 _TRACE_LINE = re.compile(
-    r"\s|$|goroutine \d|runtime[ :]|created by |\[(?:signal|originating) |\S+\(.*\)$|\.\.\.|exit status |PC=0x"
-    r"|\w{2,6} +0x[\da-f]+$|note: |stack backtrace:|Aborted|Segmentation fault|-----$|non-Go function"
+    r"\s|$"  # an indented or empty line
+    r"|goroutine \d|runtime[ :]|created by |\[(?:signal|originating) "  # Go: `goroutine 1 [running]:`
+    r"|\S+\(.*\)$|\.\.\."  # Go: a call such as `main.run(0x1)`, or `...additional frames elided...`
+    r"|exit status "
+    r"|PC=0x|\w{2,6} +0x[\da-f]+$"  # registers: `rax    0xca`
+    r"|note: |stack backtrace:"  # Rust
+    r"|Aborted|Segmentation fault"  # the shell that started the server
+    r"|-----$|non-Go function"  # Go: the separator between threads, and a C frame
 )
 # TiKV wraps an error message in its error types, and prefixes it with the source location.
 _WRAPPED_ERROR = re.compile(r'\("\[[^]\s]+:\d+\]: ((?:[^"\\]|\\.)+)"')
@@ -81,7 +98,7 @@ def find_crash_log(lines: Sequence[str], *, has_served: bool = False) -> CrashLo
     return _find_dump_without_reason(lines)
 
 
-def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
+def find_final_crash(lines: Sequence[str]) -> CrashLog | None:
     """Return the crash that ends a log, or None. Use this if the file may also hold output of earlier processes."""
     lines = select_last_run(lines)
     fatal_indexes = [index for index, line in enumerate(lines) if _is_fatal(line) and not _has_survived(lines, index)]
@@ -90,17 +107,26 @@ def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
     for index in fatal_indexes:
         if not is_runtime_end(lines[index]):  # a FATAL log line
             return _read_crash(lines, index)
+    return _find_final_runtime_crash(lines, fatal_indexes)
 
-    # Runtime messages have no timestamp, so they only count at the end. The next line may be the panic message.
-    *earlier_indexes, crash_index = fatal_indexes
-    if not all(_TRACE_LINE.match(line) for line in lines[crash_index + 2 :]):
+
+def _find_final_runtime_crash(lines: Sequence[str], message_indexes: Sequence[int]) -> CrashLog | None:
+    """Return the crash of the last runtime message, or None if anything but its trace follows it.
+
+    Runtime messages have no timestamp, so one in the middle of the log may be from an earlier process.
+    """
+    *earlier_indexes, last_index = message_indexes
+    trace_start = last_index + 2  # Rust prints the panic text, which can be anything, on the line after the message
+    if not all(_TRACE_LINE.match(line) for line in lines[trace_start:]):
         return None
-    # One crash can print several runtime messages, so go back to its first one.
+
+    # One crash can print several runtime messages, and the first one gives the cause.
+    first_index = last_index
     for index in reversed(earlier_indexes):
-        if not _is_same_crash(lines, index, crash_index):
+        if not _is_same_crash(lines, index, first_index):
             break
-        crash_index = index
-    return _read_crash(lines, crash_index)
+        first_index = index
+    return _read_crash(lines, first_index)
 
 
 def find_shutdown(lines: Sequence[str]) -> Shutdown | None:
@@ -155,11 +181,11 @@ def select_logged_since(lines: Sequence[str], since: float) -> list[str]:
 
 def is_runtime_end(line: str) -> bool:
     """Return whether a line is a panic or abort message from the Go, Rust or C++ runtime."""
-    return _RUNTIME_END.match(line) is not None
+    return _RUNTIME_MESSAGE.match(line) is not None
 
 
 def _is_fatal(line: str) -> bool:
-    return any(pattern.match(line) for pattern in (_FATAL_TEXT, _FATAL_JSON, _RUNTIME_END))
+    return any(pattern.match(line) for pattern in (_FATAL_TEXT, _FATAL_JSON, _RUNTIME_MESSAGE))
 
 
 def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
@@ -224,7 +250,7 @@ def _read_crash(lines: Sequence[str], index: int) -> CrashLog:
             place = _find_go_frame(trace) or place
     else:
         trace = list(lines[index + 1 : index + 1 + _MAX_SEARCHED_TRACE_LINES])
-        message, place = _read_runtime_end(line, trace)
+        message, place = _read_runtime_message(line, trace)
 
     excerpt_lines = [*before, line, *trace[:MAX_TRACE_LINES]]
     excerpt = [text[: caps.MAX_LINE_LENGTH].expandtabs(4) for text in excerpt_lines]
@@ -265,9 +291,9 @@ def _join_message(fields: dict[str, str]) -> str:
     return f"{message}: {cause}" if cause else message
 
 
-def _read_runtime_end(line: str, trace: Sequence[str]) -> tuple[str, str]:
+def _read_runtime_message(line: str, trace: Sequence[str]) -> tuple[str, str]:
     """Return the message and source location of a runtime panic or abort."""
-    match = _RUNTIME_END.match(line)
+    match = _RUNTIME_MESSAGE.match(line)
     next_line = trace[0].strip() if trace else ""
     if match is None:
         return DUMP_WITHOUT_REASON, ""

@@ -32,9 +32,10 @@ ROUTE_PERIOD_S = 1.0  # minimum interval between route refreshes for one region
 SCAN_LIMIT = 1024
 # Errors returned before a write is proposed. `region_not_found` and `stale_command` are excluded, because the proposal
 # may still be applied.
-_REFUSING_ERRORS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
+_NEVER_PROPOSED_ERRORS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
 _REPLICA_READ = {"replica_read": True}
 _ANSWER_FIELDS = "1 region_error Error, 2 error string"
+# Each message is a list of `NUMBER NAME TYPE` fields, and `TYPE[]` is repeated. `XAnswer` is the response to `X`.
 _RAW_MESSAGES = build_messages(
     {
         "Empty": "",
@@ -76,11 +77,20 @@ class RawResult(Struct, frozen=True):
     """The outcome of one request."""
 
     outcome: OperationOutcome
-    store: str = ""
-    # A 1-tuple with the result, if any: the value read, the actual value of a failed swap, or the keys of a scan.
+    store: str = ""  # the name of the store that the request was sent to
+    # Empty if the request returned no data. Otherwise a 1-tuple, so that None (no such key) can be a result:
+    #   get, read_replica   (value or None,)
+    #   swap                (actual value or None,), only if the comparison failed
+    #   scan, scan_range    (list of keys,)
+    #   read_checksum       (Checksum,)
     found: tuple[Any, ...] = ()
     error: str = ""  # why the request failed
     code: str = ""  # the error code of a SQL request (`model/error_codes.py`)
+
+
+class _Reply(NamedTuple):
+    result: RawResult
+    response: Any = None  # the protobuf response; None unless the request succeeded
 
 
 class RawClient:
@@ -134,7 +144,7 @@ class RawClient:
     def find_former_leader(self, key: bytes) -> int | None:
         """Return the previous leader of a key's region, if it has not yet confirmed that it lost leadership."""
         region = self._get_cached_region(key)
-        return None if region is None else region.former
+        return None if region is None else region.former_leader
 
     def _get_cached_region(self, key: bytes) -> RegionRoute | None:
         for region in self._regions:
@@ -276,46 +286,58 @@ class RawClient:
         region: RegionRoute | None = None,
         store: int | None = None,
         flags: Mapping[str, bool] | None = None,
-    ) -> tuple[RawResult, Any]:
-        """Send one request without retrying. Returns its outcome, and the response if it succeeded."""
-        region = region or await self.find_region(key)
-        if region is None:
-            return RawResult(OperationOutcome.NOT_DONE, error="PD returned no region for the key"), None
+    ) -> _Reply:
+        """Send one request without retrying, and update the cached route from its outcome.
 
-        is_to_leader = False
-        if store is None or store not in region.peers:
+        Args:
+            region: The route to use. By default, it is looked up by `key`.
+            store: The ID of the store to ask. The leader is asked if this is None or the store has no peer.
+            flags: Additional fields of the request's `Context`.
+        """
+        route = region or await self.find_region(key)
+        if route is None:
+            return _Reply(RawResult(OperationOutcome.NOT_DONE, error="PD returned no region for the key"))
+        if store is not None and store in route.peers:
+            target_store = store
+            is_to_leader = False
+        else:
+            target_store = route.leader
             is_to_leader = True
-            store = region.leader
-        peer = {"id": region.peers[store], "store_id": store}
-        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, **(flags or {})}
-        context["cluster_id"] = int(self._identity.cluster_id or 0)  # 0 disables the store's check
+        context = self._build_context(route, target_store, flags or {})
 
         try:
-            name, channel = await self.connect(store)
+            store_name, channel = await self.connect(target_store)
         except PlatformError as error:
-            _try_next_peer(region, store)
-            return RawResult(OperationOutcome.NOT_DONE, error=str(error)), None
-        self.sent[name] += 1
+            _try_next_peer(route, target_store)
+            return _Reply(RawResult(OperationOutcome.NOT_DONE, error=str(error)))
+
+        self.sent[store_name] += 1
         try:
             async with asyncio.timeout(DEADLINE_S):
                 response = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
         except CALL_ERRORS as error:
-            self._discard_channel(store, channel)  # the store may come back at another port
-            _try_next_peer(region, store)
-            if _is_id_refused(error):
-                await self._identity.note_refusal(name)
-                return RawResult(OperationOutcome.NOT_DONE, name, error=f"{name}: it belongs to another cluster"), None
-            return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
+            self._discard_channel(target_store, channel)  # the store may come back at another port
+            _try_next_peer(route, target_store)
+            return _Reply(await self._handle_call_error(error, store_name))
+        return _handle_response(response, route, target_store, store_name, is_to_leader=is_to_leader)
 
-        if response.HasField("region_error"):
-            if region.former == store and not is_to_leader:  # a store that rejects writes may still serve reads
-                region.former = None
-            return _read_refusal(response.region_error, region, store, name), None
-        if text := getattr(response, "error", ""):
-            return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {text[:200]}"), None
-        if is_to_leader:
-            region.note_leader(store)
-        return RawResult(OperationOutcome.DONE, name), response
+    def _build_context(self, region: RegionRoute, store: int, flags: Mapping[str, bool]) -> dict[str, Any]:
+        return {
+            "region_id": region.id,
+            "region_epoch": region.epoch,
+            "peer": {"id": region.peers[store], "store_id": store},
+            **flags,
+            "cluster_id": int(self._identity.cluster_id or 0),  # 0 disables the store's check
+        }
+
+    async def _handle_call_error(self, error: Exception, store_name: str) -> RawResult:
+        """Return the outcome of a failed gRPC call, and record it if the store rejected the cluster ID."""
+        if _is_id_refused(error):
+            await self._identity.note_refusal(store_name)
+            return RawResult(
+                OperationOutcome.NOT_DONE, store_name, error=f"{store_name}: it belongs to another cluster"
+            )
+        return RawResult(OperationOutcome.UNKNOWN, store_name, error=f"{store_name}: {describe_call_error(error)}")
 
     def _discard_channel(self, store: int, channel: Channel) -> None:
         """Close and forget a store's channel, unless a concurrent request has already discarded it."""
@@ -369,19 +391,33 @@ def _add_value(result: RawResult, response: Any) -> RawResult:
     return RawResult(OperationOutcome.DONE, result.store, (value,))
 
 
-def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> RawResult:
+def _handle_response(response: Any, region: RegionRoute, store: int, store_name: str, *, is_to_leader: bool) -> _Reply:
+    """Update the route after a store's response, and return the request's outcome."""
+    if response.HasField("region_error"):
+        if region.former_leader == store and not is_to_leader:  # a store that rejects writes may still serve reads
+            region.former_leader = None
+        return _Reply(_handle_region_error(response.region_error, region, store, store_name))
+    if error_text := getattr(response, "error", ""):
+        return _Reply(RawResult(OperationOutcome.UNKNOWN, store_name, error=f"{store_name}: {error_text[:200]}"))
+    if is_to_leader:
+        region.note_leader(store)
+    return _Reply(RawResult(OperationOutcome.DONE, store_name), response)
+
+
+def _handle_region_error(region_error: Any, region: RegionRoute, store: int, store_name: str) -> RawResult:
     """Update the route after a region error, and return the request's outcome."""
-    hinted_store = refusal.not_leader.leader.store_id
+    hinted_store = region_error.not_leader.leader.store_id
     if hinted_store in region.peers and hinted_store != store:
         region.leader = hinted_store
     else:
         _try_next_peer(region, store)
-    was_never_proposed = any(refusal.HasField(error) for error in _REFUSING_ERRORS)
+    was_never_proposed = any(region_error.HasField(error) for error in _NEVER_PROPOSED_ERRORS)
     outcome = OperationOutcome.NOT_DONE if was_never_proposed else OperationOutcome.UNKNOWN
-    return RawResult(outcome, name, error=f"{name}: {refusal.message[:200] or 'a region error'}")
+    return RawResult(outcome, store_name, error=f"{store_name}: {region_error.message[:200] or 'a region error'}")
 
 
 def _try_next_peer(region: RegionRoute, failed_store: int) -> None:
+    """Mark the route for a refresh. If its presumed leader failed, send the next request to another peer."""
     region.is_doubted = True
     if region.leader == failed_store:
         stores = list(region.peers)

@@ -31,13 +31,13 @@ class RegionRoute(Struct):
     read_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
     is_doubted: bool = False
     served_by: int | None = None  # the store that last responded as leader
-    former: int | None = None  # the previous leader, until it confirms that it lost leadership
+    former_leader: int | None = None  # the previous leader, until it confirms that it lost leadership
 
     def note_leader(self, store: int) -> None:
         """Record that a store has responded as the region's leader."""
         self.is_doubted = False
         if store != self.served_by:
-            self.former = self.served_by
+            self.former_leader = self.served_by
             self.served_by = store
 
     def holds(self, key: bytes) -> bool:

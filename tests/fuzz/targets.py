@@ -55,7 +55,7 @@ from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
 from console.sim.wire.tikv.metrics import render_tikv_metrics
 from console.tikv import region_responses
-from console.tikv.crash_log import find_closing_words, find_logged_end
+from console.tikv.crash_log import find_final_crash, find_logged_end
 from console.tikv.pd_client import decode_answer
 from console.tikv.pd_responses import ResponseError
 from console.util.safe_output import clean_line, strip_unprintable
@@ -204,7 +204,7 @@ def read_server_log(text: str) -> None:
         blocks = list(LogStream(io.BytesIO(text.encode(errors="surrogatepass"))).read_blocks())
     text = b"".join(blocks).decode(errors="replace")
     find_logged_end(text.split("\n"))
-    find_closing_words(text.split("\n"))
+    find_final_crash(text.split("\n"))
     summarize_log(text)
 
 

@@ -11,8 +11,8 @@ from console.boundary import caps
 from console.model.crash import Shutdown
 from console.tikv.crash_log import (
     MAX_EXCERPT_WIDTH,
-    find_closing_words,
     find_crash_log,
+    find_final_crash,
     find_logged_end,
     read_logged_end,
     select_logged_since,
@@ -89,8 +89,8 @@ def test_survived_error_is_no_crash(output: str) -> None:
 
 def test_in_a_file_of_several_processes_only_the_end_counts() -> None:
     for earlier in (SNAPSHOT_PANIC + log("19:32:07", "INFO", '["Welcome to TiKV"]'), GO_PANIC + "a later warning\n"):
-        assert find_closing_words(earlier.split("\n")) is None
-    assert find_closing_words((GO_PANIC.replace("nil map", "old") + GO_PANIC).split("\n")).summary == GO_WORDS
+        assert find_final_crash(earlier.split("\n")) is None
+    assert find_final_crash((GO_PANIC.replace("nil map", "old") + GO_PANIC).split("\n")).summary == GO_WORDS
 
 
 def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
@@ -111,7 +111,7 @@ def test_output_that_is_cut_anywhere_raises_nothing() -> None:
     for _ in range(300):
         text = chance.choice((SNAPSHOT_PANIC, GO_PANIC))
         first, last = sorted(chance.choices(range(len(text)), k=2))
-        for find in (find_crash_log, find_closing_words):
+        for find in (find_crash_log, find_final_crash):
             words = find((text[:first] + text[last:]).split("\n"))
             assert words is None or words.summary.isprintable()
 
@@ -123,7 +123,7 @@ SECOND_START = log("10:00:00", "INFO", '["Welcome to TiKV"]') + log(
 )
 
 
-@pytest.mark.parametrize("find", [find_crash_log, find_closing_words])
+@pytest.mark.parametrize("find", [find_crash_log, find_final_crash])
 @pytest.mark.parametrize(
     "output",
     [
@@ -168,10 +168,10 @@ def test_a_panic_is_found_in_a_log_without_times() -> None:
     ],
 )
 def test_of_two_messages_the_first_is_quoted(output: str) -> None:
-    assert find_closing_words(output.split("\n")).message == "first"
+    assert find_final_crash(output.split("\n")).message == "first"
 
 
-@pytest.mark.parametrize("find", [find_crash_log, find_closing_words])
+@pytest.mark.parametrize("find", [find_crash_log, find_final_crash])
 async def test_the_reason_before_a_long_dump_is_quoted(find) -> None:
     lines = ["fatal error: out of memory", *["", "goroutine 9 [IO wait]:", "main.run()", "\ta.go:1"] * 1300]
 

@@ -22,8 +22,8 @@ from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.crash_log import (
     MAX_DYING_S,
-    find_closing_words,
     find_crash_log,
+    find_final_crash,
     find_shutdown,
     read_logged_end,
     select_last_run,
@@ -194,7 +194,7 @@ def _find_after_mark(lines: Sequence[str]) -> LoggedEnd | None:
 
 
 def _find_at_end(lines: Sequence[str]) -> LoggedEnd | None:
-    return find_closing_words(lines) or find_shutdown(select_last_run(lines))
+    return find_final_crash(lines) or find_shutdown(select_last_run(lines))
 
 
 def _parse_seconds(text: str) -> float:
