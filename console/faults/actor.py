@@ -162,7 +162,7 @@ class Actor(LabControl):
         except (StorageError, OSError) as error:
             for injection in planned:
                 with contextlib.suppress(StorageError):
-                    await self.journal.move(injection, InjectionEvent.WITHDRAWN, "never started")
+                    await self.journal.transition(injection, InjectionEvent.WITHDRAWN, "never started")
                 self.registry.forget(injection.id)
             return Refusal(
                 RefusalCode.NO_JOURNAL,

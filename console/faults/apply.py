@@ -72,7 +72,7 @@ class Applier:
         try:
             await self._check_same_instance(injection)
             lands = read_boot_clock() + MAX_LANDING_S
-            injection = await self._registry.move(injection, InjectionEvent.CALL_BEGAN, lands_boot=lands)
+            injection = await self._registry.transition(injection, InjectionEvent.CALL_BEGAN, lands_boot=lands)
             if is_halted():
                 self._registry.put(replace(injection, lands_boot=0.0))
                 raise NotAppliedError("the kill switch was pressed")
@@ -134,7 +134,7 @@ class Applier:
         """Record the state transition, unless a revert is in progress and has taken over the state."""
         if injection.id in self._registry.reverts:
             return injection
-        return await self._registry.move(injection, event, note, lands_boot=injection.lands_boot)
+        return await self._registry.transition(injection, event, note, lands_boot=injection.lands_boot)
 
 
 def has_answered(call: asyncio.Task[None]) -> bool:

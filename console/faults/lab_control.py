@@ -181,7 +181,7 @@ class LabControl:
 
     async def refresh(self) -> None:
         """Reload the arming state and the journal, which other processes may have changed. Raises StorageError."""
-        if self.journal.behind:
+        if self.journal.has_pending_writes:
             with contextlib.suppress(StorageError):
                 await self.journal.write_pending()
         # Read both before updating any state, so that the guard cannot see the console as armed in between.

@@ -84,11 +84,11 @@ class Registry:
         if injection_id in self.calls and self.calls[injection_id].done():
             del self.calls[injection_id]
 
-    async def move(
+    async def transition(
         self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Unpack[InjectionChanges]
     ) -> Injection:
-        """Update an injection in the journal, then in the registry. See `Journal.move`. Raises StorageError."""
-        moved_injection = await self.journal.move(injection, event, note, **changes)
+        """Update an injection in the journal, then in the registry. See `Journal.transition`. Raises StorageError."""
+        moved_injection = await self.journal.transition(injection, event, note, **changes)
         self.put(moved_injection)
         return moved_injection
 

@@ -113,7 +113,7 @@ async def revert_one(
 
     if injection.state is InjectionState.INTENT:
         try:
-            await journal.move(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
+            await journal.transition(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
         except ConcurrentUpdateError:  # the owning console has just started applying it, so revert it after all
             injection = await recorder.reload_injection()
@@ -211,7 +211,7 @@ class _ResultRecorder:
     async def record_start(self) -> None:
         """Write the start of the revert to the journal. Raises ConcurrentUpdateError."""
         try:
-            self.injection = await self._journal.move(self.injection, InjectionEvent.REVERT_BEGAN, self._reason)
+            self.injection = await self._journal.transition(self.injection, InjectionEvent.REVERT_BEGAN, self._reason)
         except ConcurrentUpdateError:
             raise
         except StorageError:
@@ -366,7 +366,7 @@ async def close_removed(
     closed = []
     for injection in injections:
         if await is_instance_removed(lab, injection, with_data=with_data):
-            closed.append(await journal.move(injection, InjectionEvent.TARGET_REMOVED, note))
+            closed.append(await journal.transition(injection, InjectionEvent.TARGET_REMOVED, note))
     return closed
 
 

@@ -179,7 +179,7 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
             _log.error("giving up on %d injection(s): the platform has been unreachable for too long", len(unreverted))
             break  # the next console and `revert` continue from the journal
         # Unwritten results exist only in this process, so keep running much longer while there are any.
-        max_quiet_s = GIVE_UP_S if state.journal.behind else idle_s
+        max_quiet_s = GIVE_UP_S if state.journal.has_pending_writes else idle_s
         if time.monotonic() - quiet_since > max_quiet_s:
             break
         with contextlib.suppress(TimeoutError):

@@ -1,4 +1,7 @@
-"""The append-only audit log. Each row is written once, and signed with an HMAC that covers the previous row's.
+"""The append-only audit log. Each row is written once.
+
+A row's `hash` covers its fields and the previous row's hash, so the rows form a chain. A row is *sealed* if its hash is
+an HMAC under the data directory's key. Rows that predate the key are *unsealed*, and have a plain SHA-256 hash.
 
 `verify` uses the files in `audit_anchor.py` to detect a log that was modified, truncated, rewritten or deleted.
 """
@@ -29,7 +32,7 @@ from .database import Database
 from .migrations import AUDIT_TABLE
 
 LOG = logging.getLogger(__name__)
-_FREE_SEQ = 1 << 40
+_RENUMBER_OFFSET = 1 << 40  # larger than any row number
 
 
 @cache
@@ -42,8 +45,13 @@ def read_login() -> dict[str, str]:
         user = getpass.getuser()
     except (KeyError, OSError):
         user = str(os.getuid())
-    login = {"user": user, "sudo": os.environ.get("SUDO_USER", ""), "tty": _find_tty()}
-    return {k: v for k, v in {**login, "ssh": os.environ.get("SSH_CONNECTION", "")}.items() if v}
+    login = {
+        "user": user,
+        "sudo": os.environ.get("SUDO_USER", ""),
+        "tty": _find_tty(),
+        "ssh": os.environ.get("SSH_CONNECTION", ""),
+    }
+    return {name: value for name, value in login.items() if value}
 
 
 def _find_tty() -> str:
@@ -64,7 +72,7 @@ class AuditRow(Struct, frozen=True):
     actor: str
     action: str
     data: str  # canonical JSON, including the correlation ID and login
-    previous: str
+    previous: str  # the hash of the previous row
     hash: str
 
     def compute_hash(self, key: AuditKey | None) -> str:
@@ -76,7 +84,7 @@ class AuditCheck(Struct, frozen=True):
     """The result of verifying the audit log."""
 
     rows: int
-    fault: str | None  # a description of the problem, or None if the log is intact
+    fault: str | None  # the problem that was found (not an injected fault), or None if the log is intact
     unsealed: int = 0  # the number of rows that predate the key
 
 
@@ -87,32 +95,37 @@ def _hash_row(key: AuditKey | None, *fields: object) -> str:
 
 async def append(db: Database, actor: str, action: str, data: Mapping[str, Any]) -> None:
     """Append a row, with secrets redacted from its string values. Raises StorageError."""
-    correlation_id = get_correlation_id()
-    data = {**data, "login": read_login()}
-    text = json.dumps(
-        clean_structure({**data, **({"correlation": correlation_id} if correlation_id else {})}),
-        sort_keys=True,
-        default=str,
-        separators=(",", ":"),
-    )
+    text = _encode_data(data)
     anchors = Anchors(db.path.parent)
 
     def add_row(connection: Connection) -> tuple[AuditKey, Anchor, str]:
+        """Insert the row. Returns the key, the anchor of the new row, and the hash of the row before it."""
         rows = connection.execute("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1").fetchall()
-        seq, previous = (rows[0][0] + 1, rows[0][1]) if rows else (1, GENESIS_HASH)
-        key = anchors.ensure_key(seq - 1)
-        at = round(time.time(), 3)
-        seal = _hash_row(key, seq, at, actor, action, text, previous)
+        last_seq, previous_hash = rows[0] if rows else (0, GENESIS_HASH)
+        key = anchors.ensure_key(last_seq)
+        seq = last_seq + 1
+        at_wall = round(time.time(), 3)
+        row_hash = _hash_row(key, seq, at_wall, actor, action, text, previous_hash)
         connection.execute(
             "INSERT INTO audit (seq, at_wall, actor, action, data, previous, hash) VALUES (?, ?, ?, ?, ?, ?, ?)",
-            (seq, at, actor, action, text, previous, seal),
+            (seq, at_wall, actor, action, text, previous_hash, row_hash),
         )
-        return key, Anchor(seq, seal, at), previous
+        return key, Anchor(seq, row_hash, at_wall), previous_hash
 
     try:
-        await asyncio.to_thread(anchors.advance_head, *await db.transact(add_row))
+        key, new_head, previous_hash = await db.transact(add_row)
+        await asyncio.to_thread(anchors.advance_head, key, new_head, previous_hash)
     except (AnchorError, OSError) as error:
         raise StorageError(f"{db.path.parent}: {error}") from error
+
+
+def _encode_data(data: Mapping[str, Any]) -> str:
+    """Return a row's data as canonical JSON, with the login and correlation ID added and secrets redacted."""
+    correlation_id = get_correlation_id()
+    fields = {**data, "login": read_login()}
+    if correlation_id:
+        fields["correlation"] = correlation_id
+    return json.dumps(clean_structure(fields), sort_keys=True, default=str, separators=(",", ":"))
 
 
 class AuditTrail:
@@ -157,7 +170,7 @@ async def read_rows_after(db: Database, seq: int, limit: int) -> list[AuditRow]:
 
 
 async def verify(db: Database) -> AuditCheck:
-    """Verify that the log is intact and was signed with this data directory's key.
+    """Verify that the log is intact and was sealed with this data directory's key.
 
     Problems are reported in the result rather than raised.
     """
@@ -169,13 +182,15 @@ async def verify(db: Database) -> AuditCheck:
     try:
         key = await asyncio.to_thread(anchors.read_key)
         if key is None:
-            is_unsealed = not anchors.exist and _check_chain(rows, None) is None
-            fault = None if is_unsealed else f"{KEY_FILE} is missing, so the seals of this log cannot be checked"
-            return AuditCheck(len(rows), fault, len(rows))
-        fault = _check_chain(rows, key) or await asyncio.to_thread(_check_anchors, rows, anchors, key)
+            is_intact_without_key = not anchors.exist and _check_chain(rows, None) is None
+            problem = (
+                None if is_intact_without_key else f"{KEY_FILE} is missing, so the seals of this log cannot be checked"
+            )
+            return AuditCheck(len(rows), problem, len(rows))
+        problem = _check_chain(rows, key) or await asyncio.to_thread(_check_anchors, rows, anchors, key)
     except AnchorError as error:
         return AuditCheck(len(rows), str(error))
-    return AuditCheck(len(rows), fault, min(key.rows_before, len(rows)))
+    return AuditCheck(len(rows), problem, min(key.rows_before, len(rows)))
 
 
 def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str | None:
@@ -189,8 +204,8 @@ def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str
     for anchor in all_anchors:
         if anchor.count > len(rows):
             missing = anchor.count - len(rows)
-            cut = "the last one is missing" if missing == 1 else f"the last {missing} are missing"
-            message = "the database was deleted or replaced" if not rows else cut
+            truncation = "the last one is missing" if missing == 1 else f"the last {missing} are missing"
+            message = "the database was deleted or replaced" if not rows else truncation
             return f"expected {anchor.count} rows, found {len(rows)}: {message}"
         if not is_same_log(anchor, hashes):
             return f"row {anchor.count} does not match the original: the log was replaced"
@@ -198,18 +213,24 @@ def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str
 
 
 def _check_chain(rows: list[AuditRow], key: AuditKey | None) -> str | None:
-    """Describe the first row that breaks the hash chain, or return None."""
+    """Describe the first row that breaks the hash chain, or return None.
+
+    Sealed rows are checked with the key, and unsealed rows without it. After `accept_loss`, the rows that predate the
+    new key are known to be damaged, so only their numbering is checked.
+    """
+    unsealed_rows = len(rows) if key is None else key.rows_before
+    accepted_rows = key.rows_before if key is not None and key.accepted_reason else 0
     previous = GENESIS_HASH
     for number, row in enumerate(rows, 1):
         if row.seq != number:
             return f"row {number} is missing (the next one is {row.seq})"
-        is_sealed = key is not None and number > key.rows_before
-        if not is_sealed and key is not None and key.accepted_reason:
+        if number <= accepted_rows:
             previous = row.hash
             continue
         if row.previous != previous:
             return f"row {row.seq} does not follow the row before it"
-        if row.compute_hash(key if is_sealed else None) != row.hash:
+        row_key = None if number <= unsealed_rows else key
+        if row.compute_hash(row_key) != row.hash:
             return f"row {row.seq} was modified or forged"
         previous = row.hash
     return None
@@ -226,14 +247,14 @@ async def accept_loss(db: Database, actor: str, reason: str) -> AuditCheck:
         return verification
     anchors = Anchors(db.path.parent)
 
-    def begin_anew(connection: Connection) -> None:
+    def restart_chain(connection: Connection) -> None:
         _renumber_rows(connection)
         (count,) = connection.execute("SELECT count(*) FROM audit").fetchone()
         anchors.set_aside()
         anchors.ensure_key(count, reason)
 
     try:
-        await db.transact(begin_anew)
+        await db.transact(restart_chain)
     except (AnchorError, OSError) as error:
         raise StorageError(f"{db.path.parent}: {error}") from error
     await append(db, actor, "accept", {"reason": reason, "fault": verification.fault, "rows": verification.rows})
@@ -244,6 +265,6 @@ def _renumber_rows(connection: Connection) -> None:
     """Number the remaining rows from 1, and create the table if it is missing."""
     if not connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'audit'").fetchall():
         connection.execute(AUDIT_TABLE)
-    connection.execute("UPDATE audit SET seq = seq + ?", (_FREE_SEQ,))  # avoids collisions with the new numbers
+    connection.execute("UPDATE audit SET seq = seq + ?", (_RENUMBER_OFFSET,))  # avoids collisions with the new numbers
     numbers = [r[0] for r in connection.execute("SELECT seq FROM audit ORDER BY seq")]
     connection.executemany("UPDATE audit SET seq = ? WHERE seq = ?", list(enumerate(numbers, 1)))

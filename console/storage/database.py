@@ -117,13 +117,13 @@ class Database:
     """
 
     def __init__(
-        self, path: Path, connection: aiosqlite.Connection, lock: FolderLock | None, why_copy: str, repair: bool
+        self, path: Path, connection: aiosqlite.Connection, lock: FolderLock | None, copy_reason: str, repair: bool
     ) -> None:
         self.path = path
         self._repair = repair
         self._db = connection
         self._lock = lock
-        self._why_copy = why_copy  # why `_db` is an in-memory copy; empty if it is the file
+        self._copy_reason = copy_reason  # why `_db` is an in-memory copy; empty if it is the file
         self._is_closed = False
         self._data_version = 0
 
@@ -138,12 +138,12 @@ class Database:
         """
         try:
             connection, lock = await _open_locked(path, repair)
-            return Database(path, connection, lock, why_copy="", repair=repair)
+            return Database(path, connection, lock, copy_reason="", repair=repair)
         except (OSError, sqlite3.Error) as error:
             reason = _describe_error(error)
         try:
             copy = await _connect(partial(open_copy, path))
-            return Database(path, copy, lock=None, why_copy=reason, repair=repair)
+            return Database(path, copy, lock=None, copy_reason=reason, repair=repair)
         except (OSError, sqlite3.Error) as error:
             raise StorageError(f"{path}: {error}") from error
 
@@ -160,7 +160,12 @@ class Database:
             home: An empty directory.
         """
         path = home / DATABASE_FILE
-        return Database(path, _InlineConnection(open_copy(path)), lock=None, why_copy="", repair=False)
+        return Database(path, _InlineConnection(open_copy(path)), lock=None, copy_reason="", repair=False)
+
+    @property
+    def _is_copy(self) -> bool:
+        """Whether this is a read-only, in-memory copy, because the file could not be opened for writing."""
+        return bool(self._copy_reason)
 
     @property
     def unwritable(self) -> str:
@@ -168,21 +173,24 @@ class Database:
 
         This is set if the database is an in-memory copy, or if the disk is too full to record a revert.
         """
-        return self._why_copy or _describe_full_disk(self.path.parent)
+        return self._copy_reason or _describe_full_disk(self.path.parent)
 
     async def attach(self) -> bool:
-        """Try to switch from an in-memory copy back to the file. Returns whether the file is now open."""
-        if not self._why_copy:
+        """Try to reopen the file if this is an in-memory copy. Returns whether the file is now open.
+
+        This is unrelated to SQLite's ATTACH statement.
+        """
+        if not self._is_copy:
             return True
         try:
             connection, lock = await _open_locked(self.path, self._repair)
         except (OSError, sqlite3.Error, StorageError) as error:
-            self._why_copy = _describe_error(error)
+            self._copy_reason = _describe_error(error)
             return False
         copy = self._db
         self._db = connection
         self._lock = lock
-        self._why_copy = ""
+        self._copy_reason = ""
         await copy.close()
         return True
 
@@ -193,8 +201,8 @@ class Database:
         thread, so a busy event loop never prolongs the file lock.
         """
         self._check_open()
-        if self._why_copy:
-            raise StorageError(f"{self.path}: {self._why_copy}")
+        if self._is_copy:
+            raise StorageError(f"{self.path}: {self._copy_reason}")
         connection = self._db._conn
 
         def run_transaction() -> T:
@@ -273,8 +281,14 @@ async def open_database(home: Path, *, repair: bool = False) -> AsyncIterator[Da
 async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, FolderLock]:
     """Open the database file, repairing it if requested, and return the connection and the directory lock.
 
-    Opening needs a shared lock. Rebuilding a corrupt file, or finishing an interrupted rebuild, needs an exclusive one.
-    The loop alternates between the two until the file opens, and rebuilds it at most once.
+    Each pass of the loop has two steps:
+
+    1. Open the file under a shared lock. This is skipped if another process holds the exclusive lock, or if a rebuild
+       was interrupted.
+    2. If that did not succeed, take the exclusive lock. Rebuild the file if step 1 found it corrupt, and otherwise
+       finish the interrupted rebuild, if any. If the lock is busy, wait for up to `BUSY_TIMEOUT_S`.
+
+    A file that is still corrupt right after its rebuild is not rebuilt again.
 
     Raises OSError, sqlite3.Error or StorageError.
     """
@@ -284,20 +298,19 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
     has_rebuilt = False
     try:
         while True:
-            damage: sqlite3.Error | None = None
-            if lock.take_shared() and find_unfinished(path) is None:
+            damage: sqlite3.Error | None = None  # set only if this pass opens the file and finds it corrupt
+            can_open = lock.take_shared() and find_unfinished(path) is None
+            if can_open:
                 try:
                     return await _connect(partial(open_file, path)), lock
                 except sqlite3.Error as error:
-                    if not repair or has_rebuilt or not is_damage(error):
+                    may_rebuild = repair and not has_rebuilt
+                    if not may_rebuild or not is_damage(error):
                         raise
                     damage = error
 
             if lock.take_exclusive():
-                if damage is None:
-                    await asyncio.to_thread(finish_rebuild, path)
-                else:
-                    await asyncio.to_thread(rebuild_database, path, str(damage))
+                await asyncio.to_thread(_repair_file, path, damage)
                 has_rebuilt = damage is not None
             elif time.monotonic() > deadline:
                 if damage:
@@ -308,6 +321,14 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
     except BaseException:
         lock.release()
         raise
+
+
+def _repair_file(path: Path, damage: sqlite3.Error | None) -> None:
+    """Rebuild a file that was found corrupt, or else finish an interrupted rebuild. Needs the exclusive lock."""
+    if damage is None:
+        finish_rebuild(path)
+    else:
+        rebuild_database(path, str(damage))
 
 
 async def _connect(open_connection: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:

@@ -80,16 +80,16 @@ class RevertSteps(Struct, frozen=True):
 class InjectionChanges(TypedDict, total=False):
     """The fields of an injection that can change along with its state."""
 
-    lands_boot: float
+    lands_boot: float  # boot-clock time until which an unanswered inject call may still take effect; 0 if none
     verified: tuple[str, ...]
 
 
 class Journal:
     """The write-ahead log of the injections in one lab.
 
-    `begin` commits an injection and its revert plan before the fault is applied. `move` records each transition, and
-    `end` the result of the revert. Consoles, commands and the watchdog each create their own `Journal` on the shared
-    database, which is how they find faults that a crashed process left behind::
+    `begin` commits an injection and its revert plan before the fault is applied. `transition` records each state
+    change, and `end` the result of the revert. Consoles, commands and the watchdog each create their own `Journal` on
+    the shared database, which is how they find faults that a crashed process left behind::
 
         leftovers = await Journal(db, lab.id).list_live()
     """
@@ -111,7 +111,7 @@ class Journal:
 
         await self._db.transact(add_rows)
 
-    async def move(
+    async def transition(
         self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Unpack[InjectionChanges]
     ) -> Injection:
         """Durably record a state transition and `changes`, and return the updated injection.
@@ -124,7 +124,10 @@ class Journal:
         after = replace(injection, state=event.after, note=note or injection.note, **changes)
         # A change between live states must not reopen an injection that another process has closed.
         stays_live = after.state.live and injection.state.live
-        return await self._write_change(after, event.before, note, ("state", "note", *changes), only_live=stays_live)
+        changed_fields = ("state", "note", *changes)
+        return await self._write_change(
+            after, note, changed_fields, require_state=event.before, require_live=stays_live
+        )
 
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
         """Transfer an injection to a new owner, and return the updated injection.
@@ -134,37 +137,43 @@ class Journal:
             StorageError: The journal is not writable.
         """
         after = replace(injection, owner=owner, note=note)
-        return await self._write_change(after, injection.state, note, ("owner", "note"))
+        return await self._write_change(after, note, ("owner", "note"), require_state=injection.state)
 
     async def _write_change(
         self,
         new_injection: Injection,
-        old_state: InjectionState | None,
         note: str,
         changed_fields: tuple[str, ...],
         *,
-        only_live: bool = False,
+        require_state: InjectionState | None = None,
+        require_live: bool = False,
     ) -> Injection:
-        """Update the changed columns if the journaled state is `old_state`, and return the injection as written.
+        """Update the changed columns, add a step with `note`, and return the injection as written.
 
-        If `old_state` is None, any state is accepted, or any live state with `only_live`. Secrets are removed from an
-        injection that has ended.
+        Secrets are removed from an injection that has ended.
+
+        Args:
+            require_state: Raise ConcurrentUpdateError unless this is the journaled state.
+            require_live: Raise ConcurrentUpdateError unless the journaled state is live.
         """
-        drops_secrets = not new_injection.state.live and UNTIL_REVERTED in new_injection.undo
+        drops_secrets = not new_injection.state.live and _has_secrets(new_injection)
         if drops_secrets:
-            undo = {name: value for name, value in new_injection.undo.items() if name != UNTIL_REVERTED}
-            new_injection = replace(new_injection, undo=undo)
+            new_injection = _remove_secrets(new_injection)
             changed_fields = (*changed_fields, "undo")
         columns = {name: value for name, value in _build_row(new_injection).items() if name in changed_fields}
         assignments = ", ".join(f"{name}=?" for name in columns)
-        condition = f"id=? AND state=COALESCE(?, state) AND (? OR {LIVE_CONDITION})"
-        is_conditional = old_state is not None or only_live
+
+        condition = "id=?"
+        values = [*columns.values(), new_injection.id]
+        if require_state is not None:
+            condition += " AND state=?"
+            values.append(require_state.value)
+        if require_live:
+            condition += f" AND {LIVE_CONDITION}"
+        is_conditional = require_state is not None or require_live
 
         def change_row(db: Connection) -> None:
-            cursor = db.execute(
-                f"UPDATE injections SET {assignments} WHERE {condition}",  # noqa: S608 - names of our own
-                (*columns.values(), new_injection.id, old_state, not only_live),
-            )
+            cursor = db.execute(f"UPDATE injections SET {assignments} WHERE {condition}", values)  # noqa: S608 - names of our own
             if is_conditional and not cursor.rowcount:
                 raise ConcurrentUpdateError(
                     f"injection {new_injection.id} was changed by another process in the meantime"
@@ -174,11 +183,14 @@ class Journal:
         await self._db.transact(change_row)
         self._unwritten.pop(new_injection.id, None)
         if drops_secrets:
-            await self._erase_log(new_injection)
+            await self._erase_secrets_from_wal(new_injection)
         return new_injection
 
-    async def _erase_log(self, ended_injection: Injection) -> None:
-        """Truncate the WAL to erase old row versions. Failures are only logged, since the change is committed."""
+    async def _erase_secrets_from_wal(self, ended_injection: Injection) -> None:
+        """Truncate the WAL, whose old row versions still hold the command line that `_remove_secrets` dropped.
+
+        Failures are only logged, since the change is committed.
+        """
         try:
             if not await self._db.truncate_log():
                 LOG.warning(
@@ -195,7 +207,7 @@ class Journal:
         If the journal is not writable, the result is kept in memory until `write_pending` succeeds.
         """
         try:
-            await self.move(injection, event, note, **changes)
+            await self.transition(injection, event, note, **changes)
         except ConcurrentUpdateError:
             raise
         except StorageError:
@@ -203,7 +215,7 @@ class Journal:
             raise
 
     @property
-    def behind(self) -> bool:
+    def has_pending_writes(self) -> bool:
         """Whether there are revert results that have not been written yet."""
         return bool(self._unwritten)
 
@@ -214,7 +226,7 @@ class Journal:
     async def write_pending(self) -> None:
         """Retry writing the pending revert results. Raises StorageError if that still fails."""
         for injection in list(self._unwritten.values()):
-            await self._write_change(injection, None, injection.note, ("state", "note"))
+            await self._write_change(injection, injection.note, ("state", "note"))
 
     async def list_live(self) -> list[Injection]:
         """Return the injections that may still affect the system, oldest first. Raises StorageError."""
@@ -227,38 +239,50 @@ class Journal:
         sql = "SELECT * FROM injections WHERE lab=? ORDER BY began_wall DESC, id DESC LIMIT ?"
         return await self._read_injections(sql, self.lab, limit)
 
-    async def get(self, injection: str) -> Injection | None:
+    async def get(self, injection_id: str) -> Injection | None:
         """Return an injection by ID, or None. Raises StorageError."""
-        injections = await self._read_injections("SELECT * FROM injections WHERE lab=? AND id=?", self.lab, injection)
+        injections = await self._read_injections(
+            "SELECT * FROM injections WHERE lab=? AND id=?", self.lab, injection_id
+        )
         return injections[0] if injections else None
 
     async def _read_injections(self, sql: str, *values: Any) -> list[Injection]:
         injections = [_parse_injection(row) for row in await self._db.fetch_rows(sql, values)]
         return [self.get_latest(injection) for injection in injections]
 
-    async def was_applied(self, injection: str) -> bool:
+    async def was_applied(self, injection_id: str) -> bool:
         """Return whether the platform completed the call that applies an injection. Raises StorageError."""
         sql = "SELECT 1 FROM steps WHERE injection=? AND state=? LIMIT 1"
-        return bool(await self._db.fetch_rows(sql, (injection, InjectionState.APPLIED.value)))
+        return bool(await self._db.fetch_rows(sql, (injection_id, InjectionState.APPLIED.value)))
 
-    async def find_revert_reason(self, injection: str) -> str:
+    async def find_revert_reason(self, injection_id: str) -> str:
         """Return the reason for an injection's last revert, or an empty string if it is unknown."""
         sql = "SELECT note FROM steps WHERE injection=? AND state=? AND note != '' ORDER BY seq DESC LIMIT 1"
         try:
-            rows = await self._db.fetch_rows(sql, (injection, InjectionState.REVERTING.value))
+            rows = await self._db.fetch_rows(sql, (injection_id, InjectionState.REVERTING.value))
         except StorageError:
             return ""
         return str(rows[0]["note"]) if rows else ""
 
-    async def find_revert_steps(self, injection: str) -> RevertSteps | None:
+    async def find_revert_steps(self, injection_id: str) -> RevertSteps | None:
         """Return an injection's last revert, or None if it has none. Raises StorageError."""
         rows = await self._db.fetch_rows(
-            "SELECT state, at_wall FROM steps WHERE injection=? ORDER BY seq", (injection,)
+            "SELECT state, at_wall FROM steps WHERE injection=? ORDER BY seq", (injection_id,)
         )
         starts = [row["at_wall"] for row in rows if row["state"] == InjectionState.REVERTING.value]
         if not starts:
             return None
-        return RevertSteps(await self.find_revert_reason(injection), starts[-1], rows[-1]["at_wall"])
+        return RevertSteps(await self.find_revert_reason(injection_id), starts[-1], rows[-1]["at_wall"])
+
+
+def _has_secrets(injection: Injection) -> bool:
+    """Return whether the revert plan has the server's full command line, which may contain secrets."""
+    return UNTIL_REVERTED in injection.undo
+
+
+def _remove_secrets(injection: Injection) -> Injection:
+    undo = {name: value for name, value in injection.undo.items() if name != UNTIL_REVERTED}
+    return replace(injection, undo=undo)
 
 
 def _add_step(db: Connection, injection: Injection, note: str) -> None:

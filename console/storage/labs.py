@@ -109,7 +109,9 @@ async def close_ended_simulations(db: Database) -> int:
             continue
         journal = Journal(db, lab.id)
         for injection in await journal.list_live():
-            await journal.move(injection, InjectionEvent.TARGET_REMOVED, "the simulated cluster ended with its console")
+            await journal.transition(
+                injection, InjectionEvent.TARGET_REMOVED, "the simulated cluster ended with its console"
+            )
             closed_count += 1
     return closed_count
 

@@ -1,5 +1,19 @@
-"""The database schema, as a list of additive migrations. `PRAGMA user_version` is the number applied so far."""
+"""The database schema, as a list of additive migrations. `PRAGMA user_version` is the number applied so far.
 
+The SQL text is a stored format, so tables and columns are explained in the comment above each step, along with the
+module that queries them. These column names mean the same in every table:
+
+    *_wall    Unix seconds
+    *_boot    seconds on the boot clock, which wall clock changes do not affect; valid only during `boot`
+    *_s       a duration in seconds
+    boot      the host's boot ID
+    process   the start time of the process `pid`, which tells it from a later process with the same PID
+    lab       the lab ID
+    record    the path of a recording
+    who       the user or process that acted
+"""
+
+# The audit log (audit.py). `data` is JSON, and `previous` is the `hash` of the row before.
 AUDIT_TABLE = """
     CREATE TABLE audit (
         seq INTEGER PRIMARY KEY,
@@ -13,6 +27,13 @@ AUDIT_TABLE = """
     """
 
 MIGRATION_STEPS: tuple[str, ...] = (
+    # Version 1
+    # injections: The journal (journal.py). `targets`, `params`, `undo` (the revert plan) and `verified` (the checks
+    #     that passed after the revert) are JSON.
+    # steps: Every state change of an injection, numbered by `seq`.
+    # lever: The arming state of a lab (labs.py). `engaged` is 1 while the lab is disarmed.
+    # leases: Named locks that expire (leases.py). `renewed` and `expires` are on the boot clock.
+    # labs: The labs that this data directory has been used with (labs.py).
     """
     CREATE TABLE injections (
         id TEXT PRIMARY KEY,
@@ -64,6 +85,9 @@ MIGRATION_STEPS: tuple[str, ...] = (
     ) STRICT;
     """
     + AUDIT_TABLE,
+    # Version 2
+    # runs: Finished experiment runs (runs.py). `why` is the reason for `status`. `journal` is the Chaos Toolkit journal
+    #     as JSON, and is unrelated to the injection journal.
     """
     CREATE TABLE runs (
         id TEXT PRIMARY KEY,
@@ -86,6 +110,13 @@ MIGRATION_STEPS: tuple[str, ...] = (
     ) STRICT;
     CREATE INDEX runs_by_time ON runs (began_wall);
     """,
+    # Version 3
+    # runs_begun: Written before a run starts, so that unfinished runs can be found (started_runs.py). `broke` is why
+    #     the run ended early.
+    # campaigns: Batches of runs (campaigns.py). `budget`, `stop_on` and `options` are JSON.
+    # campaign_items: One row per attempt at a campaign's run. `axes` (its matrix values) and `raw` (its experiment
+    #     definition) are JSON. The budget it used is `spent_s` (cluster time), `bad_s` (time outside the SLO),
+    #     `blind_s` (time in which the SLO could not be measured) and `target_s` (fault time of all targets).
     """
     CREATE TABLE runs_begun (
         id TEXT PRIMARY KEY,
@@ -140,6 +171,10 @@ MIGRATION_STEPS: tuple[str, ...] = (
         PRIMARY KEY (campaign, seq, attempt)
     ) STRICT;
     """,
+    # Version 4
+    # injections.lands_boot: Until when an unanswered inject call may still take effect, or 0.
+    # damages: Corruption found in this database (journal.py). `said` is the error message, `file` is where the corrupt
+    #     file was moved, and `acknowledged` is "actor: reason" once a user has checked the cluster.
     """
     ALTER TABLE injections ADD COLUMN lands_boot REAL NOT NULL DEFAULT 0;
     CREATE TABLE damages (
@@ -149,6 +184,13 @@ MIGRATION_STEPS: tuple[str, ...] = (
         acknowledged TEXT NOT NULL DEFAULT ''
     ) STRICT;
     """,
+    # Version 5
+    # tickets: Incidents, grouped by cause (tickets.py). `count` is the number of occurrences. `began_wall` and
+    #     `over_wall` are the start and end of the latest one, and `over_wall` is NULL while it lasts. `evidence` and
+    #     `diagnosis` are JSON.
+    # ticket_entries: The history of a ticket. `what` is the event, state or action.
+    # reports: The report text of each run, for full-text search (runs.py).
+    # watched: The period in which a session monitored a lab (watch_log.py). `components` is JSON.
     """
     CREATE TABLE tickets (
         id TEXT PRIMARY KEY,
@@ -199,6 +241,12 @@ MIGRATION_STEPS: tuple[str, ...] = (
     ) STRICT;
     INSERT INTO reports SELECT NULL, id, experiment, ended_wall, status || ': ' || why FROM runs;
     """,
+    # Version 6
+    # repository_events: Events that `watch` passes to the consoles on this machine (watch_news.py).
+    # advice: The advisor's questions and answers, with their model cost (advice.py).
+    # store_space: Disk space per store, in bytes (watch_log.py). `hour` counts hours since the Unix epoch.
+    # drill_attempts: Drill scores (drill_attempts.py).
+    # trials: One row per failure mode in a trial (trials.py). `said` is the evidence for `result`.
     """
     CREATE TABLE repository_events (
         number INTEGER PRIMARY KEY,
@@ -256,6 +304,9 @@ MIGRATION_STEPS: tuple[str, ...] = (
         PRIMARY KEY (trial, scenario)
     ) STRICT;
     """,
+    # Version 7
+    # client_minutes: Client metrics per minute (watch_log.py). `minute` counts minutes since the Unix epoch, and
+    #     `answer_ms` is the mean latency.
     """
     CREATE TABLE client_minutes (
         lab TEXT NOT NULL,
@@ -267,6 +318,8 @@ MIGRATION_STEPS: tuple[str, ...] = (
         PRIMARY KEY (lab, minute)
     ) STRICT;
     """,
+    # Version 8
+    # answer_times: The response time of each service check (watch_log.py).
     """
     CREATE TABLE answer_times (
         at_wall REAL NOT NULL,
@@ -277,6 +330,9 @@ MIGRATION_STEPS: tuple[str, ...] = (
     ) STRICT;
     CREATE INDEX answer_times_by_time ON answer_times (at_wall);
     """,
+    # Version 9
+    # check_keys: Consistency checks whose keys have not been cleaned up yet (check_keys.py). `parts` is the number of
+    #     key ranges, or 0 for a TiDB database.
     """
     CREATE TABLE check_keys (
         lab TEXT NOT NULL,
@@ -288,5 +344,7 @@ MIGRATION_STEPS: tuple[str, ...] = (
         PRIMARY KEY (lab, run)
     ) STRICT;
     """,
+    # Version 10
+    # check_keys.cluster: The ID of the cluster that holds the keys.
     "ALTER TABLE check_keys ADD COLUMN cluster TEXT NOT NULL DEFAULT ''",
 )

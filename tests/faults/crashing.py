@@ -70,7 +70,7 @@ def kill_this_process() -> None:
 
 def arrange_crash(kind: str, step: str) -> None:
     """Patch the journal and the fault class so that the process dies at `step`."""
-    begin, move = Journal.begin, Journal.move
+    begin, move = Journal.begin, Journal.transition
     cls = type(KINDS[kind])
     apply, revert = cls.apply, cls.revert
 
@@ -97,7 +97,7 @@ def arrange_crash(kind: str, step: str) -> None:
         if step == "undone":
             kill_this_process()
 
-    Journal.begin, Journal.move = begin_then_die, move_then_die  # type: ignore[method-assign]
+    Journal.begin, Journal.transition = begin_then_die, move_then_die  # type: ignore[method-assign]
     cls.apply, cls.revert = apply_then_die, revert_then_die  # type: ignore[method-assign]
 
 

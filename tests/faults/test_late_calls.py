@@ -130,7 +130,7 @@ async def test_injection_closes_when_no_call_can_land(bed: Bed, hand: Hand, monk
     done = await hand.inject_or_fail("pause", "tikv1")
     await hand.actor.revert_injections([done.id])
     reverted = replace(done, state=InjectionState.REVERTED)
-    await hand.actor.journal.move(reverted, InjectionEvent.RECOVERED_EARLY, lands_boot=1.0)
+    await hand.actor.journal.transition(reverted, InjectionEvent.RECOVERED_EARLY, lands_boot=1.0)
     await hand.actor.refresh()
 
     async def is_ended() -> bool:

@@ -103,7 +103,7 @@ async def test_a_revert_sweeps_too(bed: Bed, lab: DockerLab, shell: Shell) -> No
 async def test_removed_container_does_not_block_injections(bed: Bed, hand: Hand, event: InjectionEvent) -> None:
     """If somebody removed the container, its failed revert no longer blocks other injections."""
     done = await hand.inject_or_fail("pause", "tikv1")
-    await hand.actor.journal.move(done, event, "it did not come back")
+    await hand.actor.journal.transition(done, event, "it did not come back")
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
     await hand.inject_or_fail("pause", "tikv2")
     assert map_states(hand.database)[done.id] == "gone-with-target"

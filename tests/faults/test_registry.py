@@ -34,7 +34,7 @@ class LaggingJournal(Journal):
     async def list_recent(self, limit: int = MAX_JOURNAL_ROWS) -> list[Injection]:
         """Return the rows from before the injection was reverted."""
         rows = await super().list_recent(limit)
-        await self.registry.move(self.registry[OWN_INJECTION.id], InjectionEvent.RECOVERED)
+        await self.registry.transition(self.registry[OWN_INJECTION.id], InjectionEvent.RECOVERED)
         return rows
 
 

@@ -90,7 +90,7 @@ async def test_intent_closed_first_is_not_applied(bed: Bed, hand: Hand, monkeypa
 
     async def begin_and_revert(self: Journal, injection: Any) -> None:
         await begin(self, injection)
-        await self.move(injection, InjectionEvent.WITHDRAWN, "by somebody else")
+        await self.transition(injection, InjectionEvent.WITHDRAWN, "by somebody else")
 
     monkeypatch.setattr(Journal, "begin", begin_and_revert)
     since = await bed.read_time()

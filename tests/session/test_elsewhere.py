@@ -112,8 +112,8 @@ async def test_foreign_injection_starts_the_timer_and_its_revert_stops_it(here: 
     timer = here.tracker.records[-1]
     assert timer is not None
     assert (timer.title, timer.before, timer.running) == ("kill tikv1", True, True)
-    await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN)
-    await here.theirs.move(theirs, InjectionEvent.RECOVERED)
+    await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN)
+    await here.theirs.transition(theirs, InjectionEvent.RECOVERED)
     await here.actor.refresh()
     here.tracker.update(here.actor.injections, (), None, Cluster())
     (record,) = here.tracker.records
@@ -126,9 +126,9 @@ async def test_foreign_revert_is_dated_from_the_journal_without_its_verification
     await here.theirs.begin(theirs)
     await here.actor.refresh()
     with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: theirs.began_wall + 18)):
-        await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN)
+        await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN)
     with mock.patch("console.storage.journal.time", SimpleNamespace(time=lambda: theirs.began_wall + 29)):
-        await here.theirs.move(theirs, InjectionEvent.RECOVERED)
+        await here.theirs.transition(theirs, InjectionEvent.RECOVERED)
     here.operations._resources.clock.wall = lambda: theirs.began_wall + 30
     await here.actor.refresh()
     here.tracker.update(here.actor.injections, (), None, Cluster())
@@ -140,10 +140,10 @@ async def test_foreign_injection_and_its_revert_are_in_the_flight_record(here: L
     theirs = build_injection(state=InjectionState.APPLIED)
     await here.theirs.begin(theirs)
     await here.actor.refresh()
-    await here.theirs.move(theirs, InjectionEvent.EFFECT_FOUND)
+    await here.theirs.transition(theirs, InjectionEvent.EFFECT_FOUND)
     await here.actor.refresh()
-    await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN, "its console exited, so the watchdog reverts it")
-    await here.theirs.move(theirs, InjectionEvent.RECOVERED, "put back")
+    await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN, "its console exited, so the watchdog reverts it")
+    await here.theirs.transition(theirs, InjectionEvent.RECOVERED, "put back")
     await here.actor.refresh()
     await here.actor.refresh()
     (begun,) = [e for e in here.reported.events if isinstance(e, RevertBegun)]
@@ -191,7 +191,7 @@ async def test_injection_between_two_journal_reads_is_reported_once(here: LocalS
     theirs = replace(build_injection(began_ago=1.0), kind=kind)
     await here.theirs.begin(theirs)
     for event in events:
-        theirs = await here.theirs.move(theirs, event)
+        theirs = await here.theirs.transition(theirs, event)
     await here.actor.refresh()
     await here.actor.refresh()
     here.tracker.update(here.actor.injections, (), None, Cluster())
@@ -204,7 +204,7 @@ async def test_stuck_injection_is_still_live(here: LocalSession) -> None:
     theirs = build_injection()
     await here.theirs.begin(theirs)
     await here.actor.refresh()
-    await here.theirs.move(theirs, InjectionEvent.NOT_RECOVERED, "its port stays silent")
+    await here.theirs.transition(theirs, InjectionEvent.NOT_RECOVERED, "its port stays silent")
     await here.actor.refresh()
     assert [i.state for i in here.actor.live] == [InjectionState.PARTIAL]
     assert [o.kind for o in here.list_recorded()] == ["inject", "injected"]
@@ -215,7 +215,7 @@ async def test_revert_of_another_process_gets_a_grace_period(here: LocalSession)
     theirs = build_injection()
     await here.theirs.begin(theirs)
     await here.actor.refresh()
-    await here.theirs.move(theirs, InjectionEvent.REVERT_BEGAN)
+    await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN)
     await here.actor.refresh()
     assert here.actor.list_due() == []
     here.actor._scheduler._retry_at["x1"] -= OTHER_PROCESS_GRACE_S

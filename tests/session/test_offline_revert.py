@@ -44,7 +44,7 @@ class TwoLabs:
         results = []
         for injection in due:
             self.undone.append(injection.id)
-            await journal.move(injection, InjectionEvent.RECOVERED)
+            await journal.transition(injection, InjectionEvent.RECOVERED)
             results.append(Revert(injection.id, "kill", "tikv1", Outcome.COMPLETE, "put back"))
         return tuple(results)
 

@@ -36,7 +36,7 @@ async def create_journal(folder: Path) -> bytearray:
         made = build_injection(f"i{number:02}", params={"percent": 10.5, "n": 3}, began_wall=float(number))
         await journal.begin(made)
         if number % 2:
-            await journal.move(made, InjectionEvent.RECOVERED, "back")
+            await journal.transition(made, InjectionEvent.RECOVERED, "back")
     await journal.begin(build_injection("large", params={"x" * 9000: 1.0}, began_wall=99.0))  # takes pages of its own
     await db.close()
     return bytearray((folder / DATABASE_FILE).read_bytes())

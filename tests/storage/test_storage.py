@@ -57,9 +57,9 @@ async def test_every_state_is_kept_with_its_time(db: Database) -> None:
         InjectionEvent.EFFECT_FOUND,
         InjectionEvent.REVERT_BEGAN,
     ):
-        i = await journal.move(i, event)
+        i = await journal.transition(i, event)
         assert [x.state for x in await journal.list_live()] == [event.after]
-    i = await journal.move(i, InjectionEvent.RECOVERED, "back", verified=("running",))
+    i = await journal.transition(i, InjectionEvent.RECOVERED, "back", verified=("running",))
     assert await journal.list_live() == []
     assert await journal.get("a1") == i
     assert list_steps(db.path, "a1") == [
@@ -71,12 +71,12 @@ async def test_a_late_revert_does_not_reopen_what_another_has_reverted(db: Datab
     """A process with an old view may neither begin a revert again nor call the fault stuck."""
     journal, stale = Journal(db, "lab/1"), build_injection(state=InjectionState.VERIFIED)
     await journal.begin(stale)
-    reverted = await journal.move(stale, InjectionEvent.RECOVERED)
+    reverted = await journal.transition(stale, InjectionEvent.RECOVERED)
     for event in (InjectionEvent.REVERT_BEGAN, InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_POSTPONED):
         with pytest.raises(ConcurrentUpdateError):
-            await journal.move(stale, event)
+            await journal.transition(stale, event)
     assert await journal.list_live() == []
-    assert (await journal.move(reverted, InjectionEvent.REVERT_BEGAN)).state.live, "who knows that may repeat it"
+    assert (await journal.transition(reverted, InjectionEvent.REVERT_BEGAN)).state.live, "who knows that may repeat it"
 
 
 async def test_a_busy_event_loop_does_not_lock_others_out(db: Database) -> None:
@@ -96,7 +96,7 @@ async def test_journal_allows_only_the_transitions_of_the_table(db: Database, ev
         await journal.begin(injection)
         allowed = event.before in (None, before)
         with contextlib.nullcontext() if allowed else pytest.raises(ConcurrentUpdateError):
-            assert (await journal.move(injection, event)).state is event.after
+            assert (await journal.transition(injection, event)).state is event.after
         stored = await journal.get(injection.id)
         assert stored is not None
         assert stored.state is (event.after if allowed else before)
@@ -120,7 +120,7 @@ async def test_a_damaged_state_ends_with_the_revert(db: Database) -> None:
     await db.execute("UPDATE injections SET state = 'reve'")
     (damaged,) = await journal.list_live()
     assert damaged.state.stuck
-    await journal.move(damaged, InjectionEvent.RECOVERED)
+    await journal.transition(damaged, InjectionEvent.RECOVERED)
     assert await journal.list_live() == []
 
 
@@ -133,7 +133,7 @@ async def test_parallel_transitions_do_not_mix(db: Database) -> None:
     journal = Journal(db, "lab/1")
     many = [build_injection(f"i{n}") for n in range(20)]
     await asyncio.gather(*(journal.begin(i) for i in many))
-    await asyncio.gather(*(journal.move(i, InjectionEvent.CALL_BEGAN) for i in many))
+    await asyncio.gather(*(journal.transition(i, InjectionEvent.CALL_BEGAN) for i in many))
     assert {i.state for i in await journal.list_live()} == {InjectionState.APPLYING}
     assert len(await journal.list_live()) == 20
 
@@ -269,7 +269,7 @@ async def test_a_secret_is_in_no_file_after_the_revert(tmp_path: Path) -> None:
     journal = Journal(db, "lab/1")
     injection = replace(build_injection(), undo={UNTIL_REVERTED: ["--password=hunter2"]})
     await journal.begin(injection)
-    await journal.move(injection, InjectionEvent.WITHDRAWN)
+    await journal.transition(injection, InjectionEvent.WITHDRAWN)
     holding = [file.name for file in (tmp_path / "own").glob("console.db*") if b"hunter2" in file.read_bytes()]
     await db.close()
     assert not holding

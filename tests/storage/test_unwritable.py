@@ -120,10 +120,10 @@ async def test_revert_result_is_kept_until_it_can_be_written(small_disk: SmallDi
     (live,) = await journal.list_live()
     with pytest.raises(StorageError, match="the disk is full"):
         await journal.end(live, InjectionEvent.RECOVERED, "put back")
-    assert (await journal.list_live(), journal.behind) == ([], True)
+    assert (await journal.list_live(), journal.has_pending_writes) == ([], True)
     small_disk.free()
     assert await db.attach()
     await journal.write_pending()
-    assert not journal.behind
+    assert not journal.has_pending_writes
     assert await Journal(db, "lab/1").list_live() == []
     await db.close()
