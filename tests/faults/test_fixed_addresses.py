@@ -125,7 +125,7 @@ async def test_another_failure_is_not_answered_with_names() -> None:
 
 async def test_cut_includes_the_fixed_address_of_a_stopped_peer() -> None:
     *members, store = await build_lab(StubEngine())
-    assert shaping.list_addresses(store, members, SPEC) == "172.18.0.2,172.18.0.3,172.18.0.4"
+    assert shaping.list_addresses(store, members, SPEC) == ["172.18.0.2", "172.18.0.3", "172.18.0.4"]
 
 
 async def test_blind_detection_knows_a_store_by_its_advertised_address_alone() -> None:

@@ -116,7 +116,7 @@ async def test_helper_created_too_late_is_removed(bed: Bed, door: Doorway, monke
     lab = await DockerLab.create(engine, bed.project)
     door.hold("create?name=chaos-console-once")
     with pytest.raises(EngineError, match="did not respond"):
-        await helper.run_once(lab, "late", ("probe",), helper.HelperSpec(join="", command=()))
+        await helper.run_once(lab, "late", ("probe",), helper.HelperSpec())
     door.let_go()
     (late,) = await bed.wait_until(bed.list_helpers, "the helper")
     assert [o.name for o, _ in await orphans.sweep_helpers(lab, ())] == [late]

@@ -6,12 +6,12 @@ import re
 
 import pytest
 
-from console.platforms.kubernetes.checks import OBJECT_KINDS
+from console.platforms.kubernetes.checks import CHAOS_MESH_FAULTS
 from console.platforms.kubernetes.faults.chaos_kinds import ChaosFault
 
 DOCKER_ONLY = re.compile(r"helper|engine|qdisc|aliases|code 137|does not resolve")
 
 
-@pytest.mark.parametrize("kind", OBJECT_KINDS, ids=lambda kind: kind.spec.kind)
+@pytest.mark.parametrize("kind", CHAOS_MESH_FAULTS, ids=lambda kind: kind.spec.kind)
 def test_signs_and_help_promise_nothing_of_docker(kind: ChaosFault) -> None:
     assert not DOCKER_ONLY.findall(f"{kind.spec.signature} {kind.spec.help}")

@@ -14,8 +14,8 @@ from console.consistency.key_space import KeySpace
 from console.faults.kind import InjectionSpec
 from console.model.platform import PlatformError
 from console.platforms.kubernetes.checks import (
+    CHAOS_MESH_FAULTS,
     NEEDED_PERMISSIONS,
-    OBJECT_KINDS,
     PROXY_PERMISSIONS,
     Permission,
     check_all,
@@ -44,7 +44,7 @@ async def test_complete_setup_passes_all_preconditions(lab: KubeLab) -> None:
     found = await check_all(lab)
     assert not [p for p in found if p.ok is False]
     (accepted,) = [p.message for p in found if p.name == "faults"]
-    assert accepted.count(",") == len(OBJECT_KINDS) - 1
+    assert accepted.count(",") == len(CHAOS_MESH_FAULTS) - 1
 
 
 @parametrize_first_quick(

@@ -83,7 +83,9 @@ async def test_members_with_one_id_are_one_cluster(servers: dict[str, TestServer
 
 def test_another_process_sees_only_the_chosen_members(servers: dict[str, TestServer]) -> None:
     containers = [c for side, server in servers.items() for c in build_side(side, server)]
-    seen = ComposeProject("shop:west-pd0,west-pd1", ()).adopt("", containers)
+    project = ComposeProject("shop:west-pd0,west-pd1", ())
+    project.record_listing("", containers)
+    seen = project.list_recorded()
     assert [c.service for c in seen if c.role is Role.PD] == ["west-pd0", "west-pd1"]
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from console.faults.platform import DoctorCheck
-from console.model.fault import Availability
 from console.model.lab_sizing import estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import DEFAULT_STORES
@@ -80,14 +79,14 @@ async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
     """Check the helper image used by network, disk and stress faults, and the kernel features it needs."""
 
     try:
-        abilities = await helper.read_kernel_abilities(lab)
+        features = await helper.read_kernel_features(lab)
     except PlatformError as error:
         return [DoctorCheck("fault helper", ok=False, message=str(error))]
-    if isinstance(abilities, Availability):
-        reason = f"{abilities.reason}: no network, disk or stress faults"
-        return [DoctorCheck("fault helper", None, reason, abilities.remedy)]
-    usable = ", ".join(name for name, reason in abilities.items() if not reason)
+    if features is None:
+        reason = f"{helper.IMAGE_MISSING.reason}: no network, disk or stress faults"
+        return [DoctorCheck("fault helper", None, reason, helper.IMAGE_MISSING.remedy)]
+    usable = ", ".join(features.supported)
     lines = [DoctorCheck("fault helper", ok=True, message=f"{helper.HELPER_IMAGE} can use {usable or 'nothing'}")]
     return lines + [
-        DoctorCheck(name, None, f"not in the engine's kernel: {reason}") for name, reason in abilities.items() if reason
+        DoctorCheck(name, None, f"not in the engine's kernel: {reason}") for name, reason in features.errors.items()
     ]

@@ -137,7 +137,7 @@ class DockerLab(Lab):
         return await self.compose.list_containers()
 
     async def list_reachable(self) -> list[InstanceFacts]:
-        return await self.compose.list_containers(reachable=True)
+        return await self.compose.list_containers(skip_unreachable=True)
 
     async def inspect_instance(self, container: str) -> InstanceFacts | None:
         return await self.compose.inspect_container(container, self.compose.engines.get(self.host))
@@ -152,7 +152,7 @@ class DockerLab(Lab):
         await DockerSource(self.compose, sink.directory, sink.clock, sink.emit, sink.pace).run()
 
     async def describe_instance(self, container: str) -> tuple[InstanceFacts, dict[str, Any]]:
-        inspection = await self.compose.inspect(container)
+        inspection = await self.compose.inspect_raw(container)
         return parse_container(inspection, EngineEndpoint("", "")), inspection
 
     async def repair_instance(self, repair: str, container: InstanceFacts) -> str:
@@ -209,7 +209,7 @@ class DockerLab(Lab):
             helpers += await engine.list_containers({HELPER_LABEL: None})
         snapshot: dict[str, Any] = {"helpers": sorted(str(row["Id"]) for row in helpers)}
         for container in await self.list_instances():
-            snapshot[container.service] = _build_container_snapshot(await self.compose.inspect(container.id))
+            snapshot[container.service] = _build_container_snapshot(await self.compose.inspect_raw(container.id))
         return snapshot
 
     async def disconnect(self) -> None:

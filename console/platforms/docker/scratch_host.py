@@ -25,7 +25,7 @@ from console.util.structs import replace
 from . import preflight, scratch_proxy
 from .engine import Engine, EngineError, find_endpoint
 from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
-from .engine.project import ComposeProject, inspect_container
+from .engine.project import ComposeProject, read_container_facts
 from .faults.helper import HelperSpec, run_once
 from .fixed_addresses import provide_network
 from .images import provide_helper, pull_missing
@@ -113,7 +113,9 @@ class DockerScratchHost(ScratchHost):
     async def list_exits(self, record: ScratchRecord) -> list[ServerExit]:
         servers = record.spec.process_names
         async with _open_engine(record.address) as engine:
-            containers = await asyncio.gather(*(inspect_container(engine, _name_container(record, s)) for s in servers))
+            containers = await asyncio.gather(
+                *(read_container_facts(engine, _name_container(record, s)) for s in servers)
+            )
         pairs = zip(servers, containers, strict=True)
         return [preflight.read_exit(server, facts) for server, facts in pairs if facts is None or not facts.running]
 
@@ -125,8 +127,6 @@ class DockerScratchHost(ScratchHost):
         kind = get_kind(server)
         script = f"/{kind}-server --config-check --config={VOLUME}/config.toml --data-dir={VOLUME}/config-check || true"
         spec = HelperSpec(
-            join="",
-            command=(script,),
             capabilities=(),
             volumes_from=_name_container(record, server),
             shell_image=record.programs[kind],
@@ -134,7 +134,7 @@ class DockerScratchHost(ScratchHost):
         )
         async with _open_engine(record.address) as engine:
             lab = DockerLab(record.name, ComposeProject(record.name, [engine]))
-            return await run_once(lab, record.name, spec.command, spec)
+            return await run_once(lab, record.name, (script,), spec)
 
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         async with _open_engine(record.address) as engine:
@@ -158,8 +158,8 @@ class DockerScratchHost(ScratchHost):
                 code, output = await lab.execute(container, ["/bin/sh", "-c", in_folder])
                 if not code:
                     return output
-        spec = HelperSpec("", (in_folder,), (), volumes_from=container, shell_image=record.programs["tikv"])
-        return await run_once(lab, record.name, spec.command, spec)
+        spec = HelperSpec(capabilities=(), volumes_from=container, shell_image=record.programs["tikv"])
+        return await run_once(lab, record.name, (in_folder,), spec)
 
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
         return FULL_FOLDER

@@ -33,7 +33,7 @@ async def find_lab(selector: LabSelector) -> DockerLab:
     except PlatformError as error:
         raise OpenError(str(error), ExitCode.USAGE) from error
     is_named = bool(selector.project) or selector.must_be_live or any(w.is_explicit for w in engine_choices)
-    is_chosen = is_named or engine_choices[0].chosen
+    is_chosen = is_named or engine_choices[0].is_configured
     if not is_named:
         _check_local_socket(engine_choices[0])
     engines = [Engine(w) for w in engine_choices]

@@ -36,12 +36,12 @@ class DockerSource:
         directory: ComponentAddresses,
         clock: Clock,
         emit: Emit,
-        probes: Pace = FIXED_PACE,
+        probe_pace: Pace = FIXED_PACE,
     ) -> None:
         """Create the source.
 
         Args:
-            probes: The polling pace of the health probes, which slows down while the cluster is healthy.
+            probe_pace: The polling pace of the health probe_pace, which slows down while the cluster is healthy.
         """
         self._project = project
         self._directory = directory
@@ -50,7 +50,13 @@ class DockerSource:
         self._unreachable: set[str] = set()  # hosts whose engine is unreachable, in a multi-engine project
         self._watches = [
             _EngineWatch(
-                engine=engine, project=project, directory=directory, clock=clock, emit=emit, probes=probes, source=self
+                engine=engine,
+                project=project,
+                directory=directory,
+                clock=clock,
+                emit=emit,
+                probe_pace=probe_pace,
+                source=self,
             )
             for engine in project.engines.values()
         ]
@@ -64,7 +70,8 @@ class DockerSource:
     def publish(self, host: str, containers: Sequence[InstanceFacts], report_ok: Callable[[], None]) -> None:
         """Emit a host's current containers, together with the last known containers of the other hosts."""
         self._unreachable.discard(host)
-        named_containers = self._project.adopt(host, containers)
+        self._project.record_listing(host, containers)
+        named_containers = self._project.list_recorded()
         self._directory.update(named_containers)
         report_ok()  # report health first, because consumers check it before acting on an observation
         self._emit_containers(named_containers)
@@ -95,7 +102,7 @@ class _EngineWatch:
         directory: ComponentAddresses,
         clock: Clock,
         emit: Emit,
-        probes: Pace,
+        probe_pace: Pace,
         source: DockerSource,
     ) -> None:
         self._engine = engine
@@ -109,14 +116,14 @@ class _EngineWatch:
         self._list_health = HealthReporter(name, emit, clock, PERIODS[Poll.INSTANCES].full)
         self._event_health = HealthReporter(f"{name} events", emit, clock, PERIODS[Poll.INSTANCES].full)
         self._stats_health = HealthReporter(f"{name} stats", emit, clock, PERIODS[Poll.STATISTICS].full)
-        self._pace = Pace(lambda: len(directory.instances))
-        self._probes = probes
+        self._size_pace = Pace(lambda: len(directory.instances))  # used only by `_get_size_factor`
+        self._probe_pace = probe_pace
         self._inspect_semaphore = asyncio.Semaphore(MAX_PARALLEL_CALLS)
         self._sample_semaphore = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
         self._change_event = asyncio.Event()  # set when an engine event calls for a new listing
         self._responding_event = asyncio.Event()  # set while the engine is responding
         self._is_stream_connected = False  # whether the event stream is connected
-        self._all_sampled = False  # whether the last stats read succeeded; if not, batching is disabled
+        self._last_stats_read_ok = False  # after a failure, stats are read one container at a time
         self._containers: list[InstanceFacts] = []  # the result of the last inspection
         self._inspected_at = -INSPECT_PERIOD_S
 
@@ -131,7 +138,12 @@ class _EngineWatch:
         await repeat_every(self._clock, self._get_stats_period, self._read_stats)
 
     def _get_stats_period(self) -> float:
-        return self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share())
+        """Return the stats interval. It is longer while the cluster is healthy, and in a large cluster."""
+        return self._probe_pace.get_period(Poll.STATISTICS, share=self._get_size_factor())
+
+    def _get_size_factor(self) -> float:
+        """Return the factor, at least 1, that stretches intervals in a large cluster to limit the engine's load."""
+        return self._size_pace.get_share()
 
     async def _list_repeatedly(self) -> None:
         """List the containers after each engine event, and at least once per polling period."""
@@ -147,7 +159,7 @@ class _EngineWatch:
             self._responding_event.set()
 
             if self._is_stream_connected:
-                self._list_health.period_s = self._probes.get_period(Poll.INSTANCES)
+                self._list_health.period_s = self._probe_pace.get_period(Poll.INSTANCES)
             else:  # without the event stream, polling is the only way to detect changes
                 self._list_health.period_s = PERIODS[Poll.INSTANCES].full
             try:
@@ -158,9 +170,9 @@ class _EngineWatch:
             except TimeoutError:
                 has_changed = False
 
-    async def _list_instances(self, changed: bool) -> None:
+    async def _list_instances(self, has_changed: bool) -> None:
         listed_containers = await list_project_containers(self._engine, self._project.name, self._project.mapping)
-        if changed or not self._is_unchanged(listed_containers):
+        if has_changed or not self._is_unchanged(listed_containers):
             responses = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed_containers))
             self._containers = [container for container in responses if container is not None]
             self._inspected_at = self._clock.now()
@@ -174,7 +186,7 @@ class _EngineWatch:
         if not self._is_stream_connected:
             return False
         cache_age_s = self._clock.now() - self._inspected_at
-        if cache_age_s > INSPECT_PERIOD_S * self._pace.get_share():
+        if cache_age_s > INSPECT_PERIOD_S * self._get_size_factor():
             return False
         cached_states = {(container.id, container.state) for container in self._containers}
         listed_states = {(str(row["Id"]), str(row.get("State"))) for row in listed_containers}
@@ -199,7 +211,7 @@ class _EngineWatch:
                 if self._is_from_project(event):
                     self._emit(Observation(self._clock.now(), DOCKER, "event", _trim_event(event, self._host)))
                     self._change_event.set()
-                    self._probes.resume_full_pace()
+                    self._probe_pace.resume_full_pace()
                 self._event_health.report_ok()
         finally:
             self._is_stream_connected = False
@@ -209,7 +221,7 @@ class _EngineWatch:
         actor = read_mapping(event.get("Actor"))
         attributes = read_mapping(actor.get("Attributes"))
         if event.get("Type") == "network":
-            container_id = read_network_event(event)[0]
+            container_id, _network_name = read_network_event(event)
             return self._is_known_container(container_id)
         if HELPER_LABEL in attributes or str(event.get("Action", "")).startswith("exec_"):
             return False
@@ -222,13 +234,13 @@ class _EngineWatch:
 
     async def _read_stats(self) -> None:
         running = [c for c in self._directory.instances.values() if c.running and c.host == self._host]
-        can_batch = self._all_sampled and self._engine.samples_at_once
+        can_batch = self._last_stats_read_ok and self._engine.samples_at_once
         batch_size = SAMPLES_PER_CALL if can_batch else 1
         batches = [running[start : start + batch_size] for start in range(0, len(running), batch_size)]
 
-        self._all_sampled = False  # stays False if a read fails
+        self._last_stats_read_ok = False  # stays False if a read fails
         await asyncio.gather(*(self._read_samples(batch) for batch in batches))
-        self._all_sampled = True
+        self._last_stats_read_ok = True
         self._stats_health.period_s = self._get_stats_period()
         self._stats_health.report_ok()
 

@@ -1,4 +1,8 @@
-"""`doctor` checks for Kubernetes. Permissions are tested with access reviews, and faults with dry runs."""
+"""`doctor` checks for Kubernetes. Permissions are tested with access reviews, and faults with dry runs.
+
+*Permissions* are RBAC rules, and *consent* is the namespace label that allows faults. A check with `ok=None` is a
+note, which does not fail `doctor`.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,10 @@ REVIEWS_PATH = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 DAEMON_NAMESPACE = "chaos-mesh"
 ROLE_FILE = "docs/kubernetes-role.yaml"
 CHAOS_GROUP = "chaos-mesh.org"
-TRIED_DURATION_S = 60.0
+DRY_RUN_DURATION_S = 60.0
+# The names of two checks, as printed by `doctor`.
+_RBAC_CHECK = "rights"
+_CONSENT_CHECK = "permission"
 _NO_WEBHOOK = "the API server cannot reach the Chaos Mesh webhook, so its faults cannot be injected or reverted"
 
 
@@ -48,8 +55,8 @@ def _build_chaos_permissions(resources: Iterable[str], verbs: Sequence[str], pur
     return tuple(permissions)
 
 
-OBJECT_KINDS = (*CHAOS_KINDS, PodClockSkew())
-_CHAOS_RESOURCES = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in OBJECT_KINDS})
+CHAOS_MESH_FAULTS = (*CHAOS_KINDS, PodClockSkew())
+_CHAOS_RESOURCES = sorted({RESOURCE_BY_KIND[fault.object_kind] for fault in CHAOS_MESH_FAULTS})
 _CHAOS_VERBS = ("get", "list", "create", "patch", "delete")
 NEEDED_PERMISSIONS: tuple[Permission, ...] = (
     *(Permission(verb, "pods", "cannot observe the cluster") for verb in ("get", "list", "watch")),
@@ -87,7 +94,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     if missing:
         checks += _describe_permissions(missing)
     else:
-        checks.append(DoctorCheck("rights", ok=True, message=f"all {len(permissions)} required permissions granted"))
+        checks.append(DoctorCheck(_RBAC_CHECK, ok=True, message=f"all {len(permissions)} required permissions granted"))
     cannot_read_pods = any(permission.resource == "pods" and permission.verb != "delete" for permission in missing)
     if cannot_read_pods:
         return checks
@@ -101,9 +108,9 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     return [
         *checks,
         DoctorCheck("pods", ok=True, message=pods_text),
-        _check_allow_label(lab),
+        _check_consent(lab),
         _check_zones(pods),
-        *await _check_kinds(lab, pods),
+        *await _check_faults(lab, pods),
         await _check_runtime(lab),
         *await _check_namespace_filter(lab),
     ]
@@ -150,7 +157,7 @@ def _describe_permissions(missing_permissions: Sequence[Permission]) -> list[Doc
         is_optional = permissions[0] in _OPTIONAL_PERMISSIONS
         checks.append(
             DoctorCheck(
-                "rights",
+                _RBAC_CHECK,
                 ok=None if is_optional else False,
                 message=f"{purpose}: missing permission to {verbs} {resource}",
                 remedy=f'{{apiGroups: ["{group}"], resources: [{resource}], verbs: [{verbs}]}}; all: {ROLE_FILE}',
@@ -178,13 +185,16 @@ async def _explain_missing_pods(lab: KubeLab, pods_text: str) -> DoctorCheck:
     )
 
 
-def _check_allow_label(lab: KubeLab) -> DoctorCheck:
+def _check_consent(lab: KubeLab) -> DoctorCheck:
     label = to_kube_label(ALLOW_LABEL)
-    if lab.pods.permissions.get(ALLOW_LABEL, "").lower() == "true":
-        return DoctorCheck("permission", ok=True, message=f"the namespace has the label {label}=true")
+    if lab.pods.namespace_labels.get(ALLOW_LABEL, "").lower() == "true":
+        return DoctorCheck(_CONSENT_CHECK, ok=True, message=f"the namespace has the label {label}=true")
     remedy = f"kubectl label namespace {lab.pods.namespace} {label}=true"
     return DoctorCheck(
-        "permission", None, f"the namespace has no label {label}=true, so faults are not allowed", remedy
+        _CONSENT_CHECK,
+        ok=None,
+        message=f"the namespace has no label {label}=true, so faults are not allowed",
+        remedy=remedy,
     )
 
 
@@ -192,42 +202,43 @@ def _check_zones(pods: Sequence[InstanceFacts]) -> DoctorCheck:
     if zones := sorted({p.zone for p in pods if p.zone}):
         return DoctorCheck("zones", ok=True, message=", ".join(zones))
     remedy = "label the nodes and grant a ClusterRole that can list nodes"
-    return DoctorCheck("zones", None, f"no {ZONE_LABEL} found on any pod or node", remedy)
+    return DoctorCheck("zones", ok=None, message=f"no {ZONE_LABEL} found on any pod or node", remedy=remedy)
 
 
-async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[DoctorCheck]:
+async def _check_faults(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[DoctorCheck]:
     """Submit a Chaos Mesh object for each fault type as a dry run. Nothing is injected."""
     stores = [pod for pod in pods if pod.role is Role.STORE]
     if not stores:
         return []
     target = stores[0]
 
-    async def try_kind(kind: ChaosFault) -> str:
-        defaults = {param.name: param.default for param in kind.spec.params}
+    async def dry_run(fault: ChaosFault) -> str:
+        defaults = {param.name: param.default for param in fault.spec.params}
         try:
-            await kind.plan(lab, target, InjectionSpec("doctor", defaults, TRIED_DURATION_S, pods))
+            await fault.plan(lab, target, InjectionSpec("doctor", defaults, DRY_RUN_DURATION_S, pods))
         except PlatformError as error:
             return _NO_WEBHOOK if "failed calling webhook" in str(error) else str(error)
         return ""
 
-    errors = await asyncio.gather(*(try_kind(kind) for kind in OBJECT_KINDS))
-    accepted_kinds = []
-    kinds_by_error: dict[str, list[str]] = {}
-    for kind, error in zip(OBJECT_KINDS, errors, strict=True):
+    errors = await asyncio.gather(*(dry_run(fault) for fault in CHAOS_MESH_FAULTS))
+    accepted_names = []
+    names_by_error: dict[str, list[str]] = {}
+    for fault, error in zip(CHAOS_MESH_FAULTS, errors, strict=True):
+        name = fault.spec.kind  # such as "latency"
         if error:
-            kinds_by_error.setdefault(error, []).append(kind.spec.kind)
+            names_by_error.setdefault(error, []).append(name)
         else:
-            accepted_kinds.append(kind.spec.kind)
+            accepted_names.append(name)
 
     checks = []
-    if accepted_kinds:
-        checks.append(DoctorCheck("faults", ok=True, message=f"accepted in a dry run: {', '.join(accepted_kinds)}"))
-    if _NO_WEBHOOK in kinds_by_error:
+    if accepted_names:
+        checks.append(DoctorCheck("faults", ok=True, message=f"accepted in a dry run: {', '.join(accepted_names)}"))
+    if _NO_WEBHOOK in names_by_error:
         remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
         checks.append(DoctorCheck("faults", ok=False, message=_NO_WEBHOOK, remedy=remedy))
-    for error, kinds in kinds_by_error.items():
+    for error, names in names_by_error.items():
         if error != _NO_WEBHOOK:
-            checks.append(DoctorCheck("faults", ok=None, message=f"{', '.join(kinds)}: {error}"))
+            checks.append(DoctorCheck("faults", ok=None, message=f"{', '.join(names)}: {error}"))
     return checks
 
 
@@ -239,7 +250,7 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
         daemon = read_mapping(await lab.pods.api.request("GET", path))
     except PlatformError:
         hint = "comparing it with the node runtime requires permissions on nodes and its namespace"
-        return DoctorCheck("chaos-daemon", None, hint)
+        return DoctorCheck("chaos-daemon", ok=None, message=hint)
     runtimes = _list_node_runtimes(nodes)
     expected = _read_expected_runtime(daemon)
     text = f"it expects {expected}, the nodes run {', '.join(runtimes) or 'an unknown runtime'}"

@@ -72,7 +72,7 @@ class KubeLab(Lab):
 
     async def describe_instance(self, container: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
         inspection = await self.pods.inspect(container)
-        return parse_pod(inspection, self.pods.permissions), inspection
+        return parse_pod(inspection, self.pods.namespace_labels), inspection
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.pods.read_log_tail(container, lines)

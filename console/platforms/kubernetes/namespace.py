@@ -23,6 +23,8 @@ from .pods import ZONE_LABEL, get_container_name, list_ports, parse_pod, to_kube
 LOG_LINE_LIMIT = 64_000
 NAMES_ONLY = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}  # omits the large node spec
 
+_CacheKey = tuple[str, ...]
+
 
 def parse_kube_address(address: str) -> tuple[str, str, str]:
     """Split an address into its context, namespace and cluster."""
@@ -41,14 +43,14 @@ class KubePods:
         self.cluster = cluster
         self.namespace = api.access.namespace
         self.path = f"/api/v1/namespaces/{self.namespace}/pods"
-        self.permissions: dict[str, str] = {}  # the console's labels on the namespace
+        self.namespace_labels: dict[str, str] = {}  # only the console's allow and environment labels
         self._labels_by_node: dict[str, Mapping[str, Any]] = {}
         self._may_list_nodes = True
         self.watched: list[InstanceFacts] = []  # the cluster's pods while a watch is active, otherwise empty
         self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last response of `list_pods`
         self.bridge = PortBridge(api)
-        self._pods: dict[str, Mapping[str, Any]] = {}  # the last listing, by UID
-        self._facts: dict[tuple[str, ...], InstanceFacts] = {}  # parsed pods, cached by `_get_key`
+        self._manifests: dict[str, Mapping[str, Any]] = {}  # the last listing, by UID
+        self._facts_cache: dict[_CacheKey, InstanceFacts] = {}  # parsed pods, by `_build_cache_key`
 
     @staticmethod
     def find(address: str) -> KubePods:
@@ -64,7 +66,7 @@ class KubePods:
         """The address that another process with the same kubeconfig can use to find these pods."""
         return format_kube_address(self.api.access.context, self.namespace, self.cluster)
 
-    async def read_permissions(self) -> None:
+    async def refresh_namespace_labels(self) -> None:
         """Read the console's labels from the namespace.
 
         If reading the namespace is forbidden, faults are not allowed. Raises PlatformError if the API server does not
@@ -77,7 +79,7 @@ class KubePods:
                 raise
             response = {}
         labels = read_mapping(read_mapping(response.get("metadata")).get("labels"))
-        self.permissions = {n: str(labels.get(to_kube_label(n), "")) for n in (ALLOW_LABEL, ENVIRONMENT_LABEL)}
+        self.namespace_labels = {n: str(labels.get(to_kube_label(n), "")) for n in (ALLOW_LABEL, ENVIRONMENT_LABEL)}
 
     async def read_node_labels(self, node: str) -> Mapping[str, Any]:
         """Return a node's labels, or an empty mapping if listing nodes is forbidden. The result is cached."""
@@ -100,38 +102,46 @@ class KubePods:
         self.last_list = pods, str(read_mapping(response.get("metadata")).get("resourceVersion", ""))
         return self.last_list
 
-    async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[InstanceFacts]:
+    async def record_listing(self, pods: Iterable[Mapping[str, Any]]) -> list[InstanceFacts]:
         """Parse and cache a pod list, and return this cluster's pods sorted by name.
 
         A local port is opened for each pod's health port.
         """
-        pods_by_key = {self._get_key(pod): pod for pod in pods}
-        own_pods = {}
-        for key, pod in pods_by_key.items():
-            facts = self._facts.get(key) or parse_pod(pod, self.permissions)
-            if facts.role is not Role.OTHER and self.cluster in ("", facts.project):
-                own_pods[key] = facts
-        self._pods = {facts.id: pods_by_key[key] for key, facts in own_pods.items()}
-        allow_files_for(len(own_pods))
+        listed_manifests = {self._build_cache_key(pod): pod for pod in pods}
+        cluster_pods = self._parse_cluster_pods(listed_manifests)
+        self._manifests = {facts.id: listed_manifests[key] for key, facts in cluster_pods.items()}
+        allow_files_for(len(cluster_pods))
+        await self._read_missing_node_labels(cluster_pods.values())
 
-        nodes_without_zone = {facts.host for facts in own_pods.values() if not facts.zone}
+        for key, facts in cluster_pods.items():
+            if not facts.published or not facts.zone:
+                cluster_pods[key] = await self._open_ports_and_add_zone(facts)
+        self._facts_cache = cluster_pods
+        return sorted(cluster_pods.values(), key=lambda facts: natural_sort_key(facts.service))
+
+    def _parse_cluster_pods(self, manifests: Mapping[_CacheKey, Mapping[str, Any]]) -> dict[_CacheKey, InstanceFacts]:
+        """Return the facts of the pods that belong to this cluster. Unchanged pods are not parsed again."""
+        cluster_pods = {}
+        for key, manifest in manifests.items():
+            facts = self._facts_cache.get(key) or parse_pod(manifest, self.namespace_labels)
+            if facts.role is not Role.OTHER and self.cluster in ("", facts.project):
+                cluster_pods[key] = facts
+        return cluster_pods
+
+    async def _read_missing_node_labels(self, pods: Iterable[InstanceFacts]) -> None:
+        """Cache the node labels of the pods that have no zone label of their own."""
+        nodes_without_zone = {facts.host for facts in pods if not facts.zone}
         for node in nodes_without_zone - self._labels_by_node.keys():
             if not await self.read_node_labels(node):
                 break  # the remaining lookups would fail too
 
-        published_pods = {}
-        for key, facts in own_pods.items():
-            is_complete = facts.published and facts.zone
-            published_pods[key] = facts if is_complete else await self._publish(facts)
-        self._facts = published_pods
-        return sorted(self._facts.values(), key=lambda facts: natural_sort_key(facts.service))
-
-    def _get_key(self, pod: Mapping[str, Any]) -> tuple[str, ...]:
+    def _build_cache_key(self, pod: Mapping[str, Any]) -> _CacheKey:
         """Return a cache key that changes whenever the pod or the namespace's labels change."""
         metadata = read_mapping(pod.get("metadata"))
-        return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.permissions.values()
+        return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.namespace_labels.values()
 
-    async def _publish(self, facts: InstanceFacts) -> InstanceFacts:
+    async def _open_ports_and_add_zone(self, facts: InstanceFacts) -> InstanceFacts:
+        """Return the facts with local ports for the pod's ports, and with its node's zone if it has none."""
         path = f"{self.path}/{facts.name}"
         ports = {}
         if facts.host:  # an unscheduled pod has no open ports
@@ -145,8 +155,8 @@ class KubePods:
 
         Raises PlatformError.
         """
-        (pods, _), _ = await asyncio.gather(self.list_pods(), self.read_permissions())
-        return await self.adopt(pods)
+        (pods, _), _ = await asyncio.gather(self.list_pods(), self.refresh_namespace_labels())
+        return await self.record_listing(pods)
 
     async def find_pod(self, name: str) -> InstanceFacts | None:
         """Return the current pod with this name, which may be a replacement, or None if there is none."""
@@ -156,7 +166,7 @@ class KubePods:
             if error.missing:
                 return None
             raise
-        return await self._publish(parse_pod(pod, self.permissions))
+        return await self._open_ports_and_add_zone(parse_pod(pod, self.namespace_labels))
 
     async def delete_pod(self, name: str, uid: str, grace_s: int) -> None:
         """Delete a pod only if its UID matches, so that a replacement is never deleted. Raises PlatformError."""
@@ -165,45 +175,45 @@ class KubePods:
             "DELETE", f"{self.path}/{name}", {"apiVersion": "v1", "kind": "DeleteOptions", **options}
         )
 
-    def get_pod(self, uid: str) -> Mapping[str, Any]:
-        """Return a pod from the last listing. Raises PlatformError if the UID is unknown."""
-        if uid not in self._pods:
+    def get_manifest(self, uid: str) -> Mapping[str, Any]:
+        """Return a pod's manifest from the last listing. Raises PlatformError if the UID is unknown."""
+        if uid not in self._manifests:
             raise PlatformError(f"no pod found with UID {uid[:40]}", 404)
-        return self._pods[uid]
+        return self._manifests[uid]
 
     def find_name(self, uid: str) -> str | None:
         """Return a pod's name from the last listing, or None if the UID is unknown."""
-        return _get_name(self._pods[uid]) if uid in self._pods else None
+        return _get_name(self._manifests[uid]) if uid in self._manifests else None
 
-    async def inspect(self, container: str) -> Mapping[str, Any]:
+    async def inspect(self, uid: str) -> Mapping[str, Any]:
         """Fetch a pod's full manifest from the API server."""
-        name = _get_name(self.get_pod(container))
+        name = _get_name(self.get_manifest(uid))
         return read_mapping(await self.api.request("GET", f"{self.path}/{name}"))
 
-    async def read_log_tail(self, container: str, lines: int) -> str:
+    async def read_log_tail(self, uid: str, lines: int) -> str:
         """Return the last lines of the main container's output."""
-        return "\n".join(await self._read_end(container, replace(caps.KUBE_OBJECT, most_items=lines), previous=False))
+        return "\n".join(await self._read_tail(uid, replace(caps.KUBE_OBJECT, most_items=lines), previous=False))
 
     async def read_last_output(self, ended_instance: InstanceFacts, cap: caps.Cap) -> list[str]:
         """Return the last log lines of an exited process, or an empty list if its pod has been deleted."""
         try:
             if not await self._is_restarted(ended_instance):
-                lines = await self._read_end(ended_instance.id, cap, previous=False)
+                lines = await self._read_tail(ended_instance.id, cap, previous=False)
                 if not await self._is_restarted(ended_instance):  # otherwise the lines may be from the new process
                     return lines
-            return await self._read_end(ended_instance.id, cap, previous=True)
+            return await self._read_tail(ended_instance.id, cap, previous=True)
         except PlatformError as error:
             if error.missing:
                 return []
             raise
 
     async def _is_restarted(self, ended_instance: InstanceFacts) -> bool:
-        present = parse_pod(await self.inspect(ended_instance.id), self.permissions)
-        if present.id != ended_instance.id:
+        current = parse_pod(await self.inspect(ended_instance.id), self.namespace_labels)
+        if current.id != ended_instance.id:
             raise PlatformError(f"the pod {ended_instance.name} was replaced", 404)
-        return present.started_at != ended_instance.started_at
+        return current.started_at != ended_instance.started_at
 
-    async def _read_end(self, uid: str, cap: caps.Cap, *, previous: bool) -> list[str]:
+    async def _read_tail(self, uid: str, cap: caps.Cap, *, previous: bool) -> list[str]:
         limit = max(cap, caps.KUBE_OBJECT, key=lambda each: each.most_bytes)
         lines = []
         size = 0
@@ -214,12 +224,12 @@ class KubePods:
                 raise PlatformError(f"the log tail exceeds {limit.size_text}")
         return lines
 
-    def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
+    def follow_log(self, uid: str, tail: int) -> AsyncIterator[str]:
         """Stream the main container's log until it ends."""
-        return self._read_log(container, tail, follow=True)
+        return self._read_log(uid, tail, follow=True)
 
     async def _read_log(self, uid: str, lines: int, *, follow: bool, previous: bool = False) -> AsyncIterator[str]:
-        pod = self.get_pod(uid)
+        pod = self.get_manifest(uid)
         name = _get_name(pod)
         query = {"container": get_container_name(pod), "tailLines": str(lines), "follow": str(follow).lower()}
         if previous:
@@ -231,14 +241,11 @@ class KubePods:
                 )
             partial_line = b""
             async for piece in response.aiter_raw():
-                *whole, partial_line = (partial_line + piece).split(b"\n")
-                for line in whole:
+                *complete_lines, partial_line = (partial_line + piece).split(b"\n")
+                for line in complete_lines:
                     yield line.decode("utf-8", "replace")
-                # Keep both ends of a long line, because a panic has its message first and its location last.
                 if len(partial_line) > LOG_LINE_LIMIT:
-                    partial_line = partial_line[: LOG_LINE_LIMIT // 2] + partial_line[-LOG_LINE_LIMIT // 2 :].lstrip(
-                        b'\\"'
-                    )
+                    partial_line = _cut_middle(partial_line)
             if partial_line:
                 yield partial_line.decode("utf-8", "replace")
 
@@ -246,6 +253,14 @@ class KubePods:
         """Close the ports and the connections to the API server."""
         await self.bridge.close()
         await self.api.close()
+
+
+def _cut_middle(line: bytes) -> bytes:
+    """Shorten a long log line. Both ends are kept, because a panic has its message first and its location last."""
+    head = line[: LOG_LINE_LIMIT // 2]
+    tail = line[-LOG_LINE_LIMIT // 2 :]
+    # The cut may split an escape sequence, and its remainder could then end the quoted log field early.
+    return head + tail.lstrip(b'\\"')
 
 
 def _get_name(pod: Mapping[str, Any]) -> str:

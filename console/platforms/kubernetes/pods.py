@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import ROLE_BY_CLIENT_PORT, ROLE_BY_FAMILY, Role
@@ -22,7 +22,7 @@ _PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
 # etcd and the PD microservices use the same port number as PD.
 _OTHER_SERVER = re.compile(r"(etcd|tso|scheduling|resource-manager|router)([:@].*)?")
 MAX_REASON_LENGTH = 300
-_BASELINE_WAITS = ("CrashLoopBackOff", "ContainerCreating", "PodInitializing")
+_NORMAL_WAIT_REASONS = ("CrashLoopBackOff", "ContainerCreating", "PodInitializing")
 _QUANTITY_PATTERN = re.compile(r"(\d{1,15}(?:\.\d{1,9})?)([mkMGT]|[KMGT]i)?")
 _FACTOR_BY_SUFFIX = {
     "m": 1e-3,
@@ -37,57 +37,81 @@ _FACTOR_BY_SUFFIX = {
 }
 
 
-def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> InstanceFacts:
+class _ContainerState(NamedTuple):
+    """The `state` and `lastState` of a container status. A state that does not apply is an empty mapping."""
+
+    running: Mapping[str, Any]
+    waiting: Mapping[str, Any]
+    is_terminated: bool
+    last_termination: Mapping[str, Any]  # the current `terminated` state, or else the previous one
+
+    @property
+    def docker_state(self) -> str:
+        """The equivalent Docker state."""
+        if self.running:
+            return "running"
+        if self.is_terminated:
+            return "exited"
+        if self.waiting and self.last_termination:
+            return "restarting"
+        return "created"
+
+
+def _parse_container_state(container_status: Mapping[str, Any]) -> _ContainerState:
+    state = read_mapping(container_status.get("state"))
+    running = read_mapping(state.get("running"))
+    waiting = read_mapping(state.get("waiting"))
+    terminated = read_mapping(state.get("terminated"))
+    last_termination = terminated or read_mapping(read_mapping(container_status.get("lastState")).get("terminated"))
+
+    if running and _PAUSE_IMAGE.search(str(container_status.get("image"))):
+        # The container runs the pause image instead of the server, so report the server as terminated.
+        return _ContainerState(running={}, waiting=waiting, is_terminated=True, last_termination=last_termination)
+    return _ContainerState(running, waiting, is_terminated=bool(terminated), last_termination=last_termination)
+
+
+def parse_pod(pod: Mapping[str, Any], namespace_labels: Mapping[str, str]) -> InstanceFacts:
     """Parse a pod manifest.
 
     Args:
-        permissions: The console's labels on the namespace. The pod's labels can restrict them further.
+        namespace_labels: The console's labels on the namespace. The pod's labels can restrict them further.
     """
     metadata = read_mapping(pod.get("metadata"))
     spec = read_mapping(pod.get("spec"))
-    status = read_mapping(pod.get("status"))
+    pod_status = read_mapping(pod.get("status"))
     labels = {str(k): str(v) for k, v in read_mapping(metadata.get("labels")).items()}
     name = str(metadata.get("name", ""))
     role, container = _find_main_container(labels, read_list(spec.get("containers")))
     command = _read_command(container)
-    state = _find_status(status, str(container.get("name", "")))
-    present = read_mapping(state.get("state"))
-    running = read_mapping(present.get("running"))
-    terminated_state = read_mapping(present.get("terminated"))
-    waiting_state = read_mapping(present.get("waiting"))
-    last = terminated_state or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
-    if running and _PAUSE_IMAGE.search(str(state.get("image"))):
-        terminated_state = last or running
-        running = {}
-    reason = "" if running else _find_reason(status, container, waiting_state, last)
+    container_status = _find_container_status(pod_status, str(container.get("name", "")))
+    state = _parse_container_state(container_status)
+    reason = "" if state.running else _explain_not_running(pod_status, container, state)
     return InstanceFacts(
         id=str(metadata.get("uid", "")),
         name=name,
         service=name,
         role=role,
         project=labels.get(CLUSTER_LABEL, ""),
-        image=str(state.get("image") or container.get("image") or ""),
+        image=str(container_status.get("image") or container.get("image") or ""),
         command=command,
-        state=_name_state(
-            is_running=bool(running), has_ended=bool(terminated_state), waits_again=bool(waiting_state and last)
-        ),
-        running=bool(running),
+        state=state.docker_state,
+        running=bool(state.running),
         paused=False,
-        exit_code=parse_int(last.get("exitCode")) or 0,
-        oom=last.get("reason") == "OOMKilled",
-        started_at=str(running.get("startedAt") or last.get("startedAt") or ""),
-        restart_count=parse_int(state.get("restartCount")) or 0,
+        exit_code=parse_int(state.last_termination.get("exitCode")) or 0,
+        oom=state.last_termination.get("reason") == "OOMKilled",
+        started_at=str(state.running.get("startedAt") or state.last_termination.get("startedAt") or ""),
+        restart_count=parse_int(container_status.get("restartCount")) or 0,
         restart_policy=str(spec.get("restartPolicy", "")),
         pid=0,
         network_mode="host" if spec.get("hostNetwork") is True else "",
-        labels={**labels, **_read_permissions(labels, permissions)},
-        networks={"pods": {"IPAddress": str(status.get("podIP", ""))}},
+        labels={**labels, **_read_console_labels(labels, namespace_labels)},
+        networks={"pods": {"IPAddress": str(pod_status.get("podIP", ""))}},
         host=str(spec.get("nodeName", "")),
         zone=labels.get(ZONE_LABEL, ""),
         namespace=str(metadata.get("namespace", "")),
         reason=clean_line(reason, MAX_REASON_LENGTH),
         limits=_read_limits(container),
-        addresses=_list_addresses(name, metadata, spec, status, command),
+        addresses=_list_addresses(name, metadata, spec, pod_status, command),
     )
 
 
@@ -96,32 +120,27 @@ def _read_command(container: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(str(word) for word in words)
 
 
-def _find_reason(
-    status: Mapping[str, Any],
-    container: Mapping[str, Any],
-    waiting_state: Mapping[str, Any],
-    last_state: Mapping[str, Any],
-) -> str:
+def _explain_not_running(pod_status: Mapping[str, Any], container: Mapping[str, Any], state: _ContainerState) -> str:
     """Return why a container is not running, or an empty string if its program simply exited."""
     if _PAUSE_IMAGE.search(str(container.get("image"))):  # the exit code only shows that it failed to start
         return "was switched to a pause image"
-    unscheduled_condition = _find_unscheduled_condition(status)
+    unscheduled_condition = _find_unscheduled_condition(pod_status)
     if unscheduled_condition.get("reason"):
         return _describe_cause("is Pending", unscheduled_condition)
-    if status.get("phase") == "Failed" and status.get("reason"):
-        return _describe_cause("was terminated", status)
-    waiting_reason = waiting_state.get("reason")
-    if waiting_reason and waiting_reason not in _BASELINE_WAITS:
-        return _describe_cause("cannot start", waiting_state)
-    if last_state.get("reason") in ("StartError", "ContainerCannotRun"):
-        return _describe_cause("cannot start", last_state)
-    if status.get("phase") == "Pending" and not last_state:
+    if pod_status.get("phase") == "Failed" and pod_status.get("reason"):
+        return _describe_cause("was terminated", pod_status)
+    waiting_reason = state.waiting.get("reason")
+    if waiting_reason and waiting_reason not in _NORMAL_WAIT_REASONS:
+        return _describe_cause("cannot start", state.waiting)
+    if state.last_termination.get("reason") in ("StartError", "ContainerCannotRun"):
+        return _describe_cause("cannot start", state.last_termination)
+    if pod_status.get("phase") == "Pending" and not state.last_termination:
         return "is Pending"
     return ""
 
 
-def _find_unscheduled_condition(status: Mapping[str, Any]) -> Mapping[str, Any]:
-    for entry in read_list(status.get("conditions")):
+def _find_unscheduled_condition(pod_status: Mapping[str, Any]) -> Mapping[str, Any]:
+    for entry in read_list(pod_status.get("conditions")):
         condition = read_mapping(entry)
         if condition.get("type") == "PodScheduled" and condition.get("status") == "False":
             return condition
@@ -137,11 +156,11 @@ def _describe_cause(summary: str, cause: Mapping[str, Any]) -> str:
 def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:
     """Return a container's resource limits, using Docker's names."""
     limits = read_mapping(read_mapping(container.get("resources")).get("limits"))
-    found = {}
+    docker_limits = {}
     for resource, name, unit in (("cpu", "NanoCpus", 1e9), ("memory", "Memory", 1)):
         if quantity := _QUANTITY_PATTERN.fullmatch(str(limits.get(resource))):
-            found[name] = round(float(quantity[1]) * _FACTOR_BY_SUFFIX.get(quantity[2], 1) * unit)
-    return found
+            docker_limits[name] = round(float(quantity[1]) * _FACTOR_BY_SUFFIX.get(quantity[2], 1) * unit)
+    return docker_limits
 
 
 def get_container_name(pod: Mapping[str, Any]) -> str:
@@ -181,31 +200,23 @@ def _find_by_name(entries: Sequence[Mapping[str, Any]], name: str) -> Mapping[st
     return {}
 
 
-def _find_status(status: Mapping[str, Any], container: str) -> Mapping[str, Any]:
-    states = [read_mapping(s) for s in read_list(status.get("containerStatuses"))]
-    return _find_by_name(states, container)
+def _find_container_status(pod_status: Mapping[str, Any], container: str) -> Mapping[str, Any]:
+    statuses = [read_mapping(s) for s in read_list(pod_status.get("containerStatuses"))]
+    return _find_by_name(statuses, container)
 
 
-def _read_permissions(labels: Mapping[str, str], permissions: Mapping[str, str]) -> dict[str, str]:
+def _read_console_labels(labels: Mapping[str, str], namespace_labels: Mapping[str, str]) -> dict[str, str]:
     """Return a pod's effective allow and environment labels.
 
     Faults are allowed if the namespace has the allow label and the pod does not opt out.
     """
     allow_values = {labels.get(name, "true").lower() for name in (ALLOW_LABEL, to_kube_label(ALLOW_LABEL))}
-    permission = permissions.get(ALLOW_LABEL, "").lower()
+    namespace_allow_value = namespace_labels.get(ALLOW_LABEL, "").lower()
     return {
-        ALLOW_LABEL: "true" if permission == "true" and allow_values == {"true"} else "false",
-        ENVIRONMENT_LABEL: permissions.get(ENVIRONMENT_LABEL, "") or labels.get(to_kube_label(ENVIRONMENT_LABEL), ""),
+        ALLOW_LABEL: "true" if namespace_allow_value == "true" and allow_values == {"true"} else "false",
+        ENVIRONMENT_LABEL: namespace_labels.get(ENVIRONMENT_LABEL, "")
+        or labels.get(to_kube_label(ENVIRONMENT_LABEL), ""),
     }
-
-
-def _name_state(*, is_running: bool, has_ended: bool, waits_again: bool) -> str:
-    """Map a container's status to the equivalent Docker state."""
-    if is_running:
-        return "running"
-    if has_ended:
-        return "exited"
-    return "restarting" if waits_again else "created"
 
 
 def to_kube_label(label: str) -> str:
@@ -214,17 +225,21 @@ def to_kube_label(label: str) -> str:
 
 
 def _list_addresses(
-    name: str, metadata: Mapping[str, Any], spec: Mapping[str, Any], status: Mapping[str, Any], command: Sequence[str]
+    name: str,
+    metadata: Mapping[str, Any],
+    spec: Mapping[str, Any],
+    pod_status: Mapping[str, Any],
+    command: Sequence[str],
 ) -> tuple[str, ...]:
     """Return all names and addresses of the pod, including the headless service names that PD and TiKV use."""
     namespace = metadata.get("namespace", "")
     host = spec.get("hostname") or name
-    group = spec.get("subdomain")
-    full = []
-    if group:
-        in_namespace = f"{host}.{group}.{namespace}"
-        full = [f"{host}.{group}", in_namespace, f"{in_namespace}.svc", f"{in_namespace}.svc.cluster.local"]
-    all_names = (name, *full, str(status.get("podIP", "")), *list_advertised_addresses(command))
+    subdomain = spec.get("subdomain")
+    dns_names = []
+    if subdomain:
+        in_namespace = f"{host}.{subdomain}.{namespace}"
+        dns_names = [f"{host}.{subdomain}", in_namespace, f"{in_namespace}.svc", f"{in_namespace}.svc.cluster.local"]
+    all_names = (name, *dns_names, str(pod_status.get("podIP", "")), *list_advertised_addresses(command))
     return tuple(dict.fromkeys(a for a in all_names if a))
 
 

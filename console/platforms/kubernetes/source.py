@@ -51,7 +51,7 @@ class PodSource:
         pod_list = self._first_list
         self._first_list = None
         if pod_list is None:
-            await self._pods.read_permissions()
+            await self._pods.refresh_namespace_labels()
         pods, version = pod_list or await self._pods.list_pods()
         self._is_watching = True
         self._known_pods = {_get_name(p): p for p in pods}
@@ -134,7 +134,7 @@ class PodSource:
             await self._change_event.wait()
             await self._clock.sleep(SETTLE_S if self._publisher.last else 0)
             self._change_event.clear()
-            facts = await self._pods.adopt(list(self._known_pods.values()))
+            facts = await self._pods.record_listing(list(self._known_pods.values()))
             self._pods.watched = facts if self._is_watching else []
             self._publisher.publish(facts)
 

@@ -1,7 +1,7 @@
-"""Resolves engine addresses from an argument, the environment, the Docker CLI context, or the default socket.
+"""Resolves engine endpoints from an argument, the environment, the Docker CLI context, or the default socket.
 
-A value such as `a=ssh://root@one b=two` specifies several engines. Each entry maps a host name to an address or a
-Docker context.
+An *address* is the value of `--docker-host`. It is either the URL of one engine, or a list of engines such as
+`a=ssh://root@one b=two`. Each entry of a list maps a short *host* name to a URL or a Docker context.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from console.util.structs import replace
 
 from .errors import EngineError
 
-DEFAULT_SOCKET = "default socket"
+_DEFAULT_SOURCE = "default socket"  # the `EngineEndpoint.source` if nothing selects an engine
 DEFAULT_URL = "unix:///var/run/docker.sock"
 DESKTOP_SOCKET = ".docker/run/docker.sock"  # relative to the home directory; the /var/run symlink is optional
 UNIX_SCHEMES = ("unix", "http+unix")
@@ -52,14 +52,14 @@ class EngineTls(Struct, frozen=True):
 
 
 class EngineEndpoint(Struct, frozen=True):
-    """The address and connection settings of one engine."""
+    """The URL and connection settings of one engine."""
 
     url: str
-    source: str  # where the address comes from, for messages
+    source: str  # where the URL comes from, for messages, such as "DOCKER_HOST" or "context colima"
     remote: bool = False  # its published ports are on another machine
     tls: EngineTls | None = None
     deadline_s: float = DEADLINE_S  # per request
-    host: str = ""  # the host name if there are several engines, otherwise empty
+    host: str = ""  # its name in a list of engines, as in `InstanceFacts.host`; empty for a single engine
     is_current_context: bool = False  # taken from the docker CLI's config file
 
     @property
@@ -68,19 +68,19 @@ class EngineEndpoint(Struct, frozen=True):
         return f"the engine on {self.host}" if self.host else "the engine"
 
     @property
-    def chosen(self) -> bool:
-        """Whether the address comes from an argument, the environment or a context, instead of the default socket."""
-        return self.source != DEFAULT_SOCKET
+    def is_configured(self) -> bool:
+        """Whether the URL comes from an argument, the environment or a context, instead of being the default."""
+        return self.source != _DEFAULT_SOURCE
 
     @property
     def is_explicit(self) -> bool:
         """Whether the user requested this engine, in which case the console must not fall back to the simulator.
 
-        A local current context does not count, because Docker Desktop, Colima and rootless Docker set one
-        automatically.
+        This is `is_configured`, except that a local current context does not count: Docker Desktop, Colima and rootless
+        Docker set one automatically.
         """
         is_local_current_context = self.is_current_context and bool(self.socket_path)
-        return self.chosen and not is_local_current_context
+        return self.is_configured and not is_local_current_context
 
     @property
     def socket_path(self) -> str:
@@ -89,24 +89,24 @@ class EngineEndpoint(Struct, frozen=True):
         return path if scheme in UNIX_SCHEMES else ""
 
 
-_HOST_NAME = re.compile(r"(?P<host>[A-Za-z0-9][\w.-]{0,30})=(?P<location>\S+)", re.ASCII)
+_HOST_ENTRY = re.compile(r"(?P<host>[A-Za-z0-9][\w.-]{0,30})=(?P<url_or_context>\S+)", re.ASCII)
 
 
 def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
     """Return the endpoints of all engines in an address. Raises EngineError."""
     words = (address or "").split()
-    name_matches = [_HOST_NAME.fullmatch(word) for word in words]
-    if not any(name_matches):
+    entry_matches = [_HOST_ENTRY.fullmatch(word) for word in words]
+    if not any(entry_matches):
         return (find_endpoint(address),)
     endpoints: dict[str, EngineEndpoint] = {}
-    for word, match in zip(words, name_matches, strict=True):
+    for word, match in zip(words, entry_matches, strict=True):
         if match is None:
             raise EngineError(f"{word[:80]!r} must have the form NAME=CONTEXT or NAME=ADDRESS, with a short plain name")
         host = match["host"]
-        location = match["location"]
+        url_or_context = match["url_or_context"]
         if host in endpoints:
             raise EngineError(f"duplicate engine name {host}")
-        endpoint = find_endpoint(location) if "://" in location else _find_in_context(location)
+        endpoint = find_endpoint(url_or_context) if "://" in url_or_context else _find_in_context(url_or_context)
         endpoints[host] = replace(endpoint, host=host, source=f"engine {host}", deadline_s=_read_deadline())
     return tuple(endpoints.values())
 
@@ -119,13 +119,13 @@ def format_addresses(endpoints: Iterable[EngineEndpoint]) -> str:
     return " ".join(words)
 
 
-def find_endpoint(host: str | None = None) -> EngineEndpoint:
+def find_endpoint(url: str | None = None) -> EngineEndpoint:
     """Return the engine that the Docker CLI would use. Raises EngineError for an invalid context or timeout.
 
-    If the address matches a context, that context's certificates are used, so that a process that only knows the
-    address can also connect.
+    If the URL matches a context, that context's certificates are used, so that a process that only knows the URL
+    can also connect.
     """
-    return replace(_find_address(host), deadline_s=_read_deadline())
+    return replace(_resolve_endpoint(url), deadline_s=_read_deadline())
 
 
 def _read_deadline() -> float:
@@ -139,15 +139,16 @@ def _read_deadline() -> float:
     return min(float(digits), MAX_DEADLINE_S)
 
 
-def _find_address(host: str | None) -> EngineEndpoint:
-    if host:
-        register_credentials(host)
-        return EngineEndpoint(host, "--docker-host", _is_remote(host), _find_tls(host))
-    if url := os.environ.get("DOCKER_HOST"):
-        return EngineEndpoint(url, "DOCKER_HOST", _is_remote(url), _find_tls(url))
-    name = os.environ.get("DOCKER_CONTEXT")
-    endpoint = _build_context_endpoint(_read_context(name))
-    return replace(endpoint, is_current_context=endpoint.chosen and not name)
+def _resolve_endpoint(url: str | None) -> EngineEndpoint:
+    """Return the first that is set of `url`, DOCKER_HOST, DOCKER_CONTEXT, the current context and the default."""
+    if url:
+        register_credentials(url)
+        return EngineEndpoint(url, "--docker-host", _is_remote(url), _find_tls(url))
+    if environment_url := os.environ.get("DOCKER_HOST"):
+        return EngineEndpoint(environment_url, "DOCKER_HOST", _is_remote(environment_url), _find_tls(environment_url))
+    context_name = os.environ.get("DOCKER_CONTEXT")
+    endpoint = _build_context_endpoint(_read_context(context_name))
+    return replace(endpoint, is_current_context=endpoint.is_configured and not context_name)
 
 
 def _find_in_context(name: str) -> EngineEndpoint:
@@ -161,7 +162,7 @@ def _build_context_endpoint(context: Any) -> EngineEndpoint:
         if tls is not None and url.startswith("http://"):  # the SDK does this if the context skips verification
             url = url.replace("http://", "https://", 1)
         return EngineEndpoint(url, f"context {context.Name}", _is_remote(url), tls)
-    return EngineEndpoint(_find_default_url(), DEFAULT_SOCKET)
+    return EngineEndpoint(_find_default_url(), _DEFAULT_SOURCE)
 
 
 def _find_default_url() -> str:
@@ -220,7 +221,7 @@ def _read_context_tls(context: Any) -> EngineTls | None:
 
 
 def _find_tls(url: str) -> EngineTls | None:
-    """Return the certificates for a TCP address from a matching context or the environment, or None without TLS."""
+    """Return the certificates for a TCP URL from a matching context or the environment, or None without TLS."""
     if not url.startswith(("tcp://", "https://")):
         return None
     return _find_context_tls(url) or _read_environment_tls(url)

@@ -3,6 +3,9 @@
 A cluster is a Compose project. Containers without Compose labels (from `docker run`) that run PD, TiKV or go-ycsb form
 one additional cluster. A component is named after its service. A service scaled to three containers becomes `tikv-1`,
 `tikv-2` and `tikv-3`, and a service on several hosts becomes `a/tikv` and `b/tikv`.
+
+`InstanceFacts.service` holds the Compose service when a container is parsed, and the component name once it has passed
+through `name_components`. `ComposeProject` returns only the latter.
 """
 
 from __future__ import annotations
@@ -66,8 +69,8 @@ class ComposeProject:
     If a project contains several clusters, the name includes the PD members, as in `shop:pd0,pd1,pd2`, so that a revert
     in another process uses the same PD.
 
-    The project is stateful. Every listing goes through `adopt`, which records the host and component name of each
-    container. `has_listed`, `find_engine` and `inspect_container` depend on those records.
+    The project is stateful. Every listing goes through `record_listing`, which stores the host and component name of
+    each container. `has_listed`, `find_engine` and `inspect_container` depend on those records.
     """
 
     def __init__(self, name: str, engines: Iterable[Engine], mapping: ComponentMap = NO_MAP) -> None:
@@ -78,6 +81,7 @@ class ComposeProject:
         self.hidden: frozenset[str] = frozenset()  # components that belong to other clusters
         self.engines = {e.where.host: e for e in engines}
         self._containers: dict[str, list[InstanceFacts]] = {}  # the latest listing, by host
+        self._named_containers: list[InstanceFacts] = []  # those of all hosts, with their component names
         self._placements: dict[str, _Placement] = {}  # by container ID; removed containers stay listed
 
     @property
@@ -85,23 +89,25 @@ class ComposeProject:
         """The engine addresses, in the format that `find_endpoints` parses."""
         return format_addresses(e.where for e in self.engines.values())
 
-    def adopt(self, host: str, containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
-        """Record a host's current containers, and return the containers of all hosts with component names.
+    def record_listing(self, host: str, containers: Iterable[InstanceFacts]) -> None:
+        """Record a host's current containers, and recompute the component names of all hosts.
 
         Other hosts keep their last listing, so names stay stable while an engine is unreachable. PD members of other
-        clusters are added to `hidden`, and hidden components are not returned.
+        clusters are added to `hidden`.
         """
         self._containers[host] = list(containers)
         all_containers = itertools.chain.from_iterable(self._containers.values())
-        named_containers = name_components(all_containers, self.mapping)
+        self._named_containers = name_components(all_containers, self.mapping)
 
-        for container in named_containers:
+        for container in self._named_containers:
             self._placements[container.id] = _Placement(container.host, container.service)
         if self._members:
-            pd_members = {container.service for container in named_containers if container.role is Role.PD}
+            pd_members = {container.service for container in self._named_containers if container.role is Role.PD}
             self.hidden |= pd_members - set(self._members)
 
-        return [container for container in named_containers if container.service not in self.hidden]
+    def list_recorded(self) -> list[InstanceFacts]:
+        """Return the last recorded containers of all hosts, sorted by component, except for the hidden ones."""
+        return [container for container in self._named_containers if container.service not in self.hidden]
 
     async def may_have_several_clusters(self) -> bool:
         """Return whether the project may contain several clusters, judging only by the PD command lines."""
@@ -121,14 +127,13 @@ class ComposeProject:
         member_count = initial_cluster.count("=")  # each member is listed as NAME=URL
         return member_count < len(pd_rows)
 
-    async def list_containers(self, *, reachable: bool = False) -> list[InstanceFacts]:
-        """Return all containers, sorted by component, and record each engine's listing with `adopt`.
+    async def list_containers(self, *, skip_unreachable: bool = False) -> list[InstanceFacts]:
+        """Return all containers, sorted by component, and record each engine's listing.
 
-        Raises EngineError if an engine is unreachable. With `reachable`, that engine's containers are omitted instead,
-        unless all engines are unreachable.
+        Raises EngineError if an engine is unreachable. With `skip_unreachable`, that engine's containers are omitted
+        instead, unless all engines are unreachable.
         """
         responses = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
-        all_containers = []
         errors_by_host: dict[str, EngineError] = {}
         for host, response in zip(self.engines, responses, strict=True):
             if isinstance(response, EngineError):
@@ -136,24 +141,23 @@ class ComposeProject:
             elif isinstance(response, BaseException):
                 raise response
             else:
-                # `adopt` returns the containers of all hosts, so the last result is the complete one.
-                all_containers = self.adopt(host, response)
+                self.record_listing(host, response)
 
         errors = list(errors_by_host.values())
-        may_omit_hosts = reachable and len(errors) < len(self.engines)
+        may_omit_hosts = skip_unreachable and len(errors) < len(self.engines)
         if errors and not may_omit_hosts:
             raise errors[0]
-        return [container for container in all_containers if container.host not in errors_by_host]
+        return [container for container in self.list_recorded() if container.host not in errors_by_host]
 
     async def _list_host(self, host: str) -> list[InstanceFacts]:
         engine = self.engines[host]
         rows = await list_project_containers(engine, self.name, self.mapping)
-        results = await asyncio.gather(*(inspect_container(engine, str(r["Id"])) for r in rows))
+        results = await asyncio.gather(*(read_container_facts(engine, str(r["Id"])) for r in rows))
         return [c for c in results if c is not None]  # skip containers removed since the listing
 
     async def inspect_container(self, container: str, engine: Engine | None = None) -> InstanceFacts | None:
         """Return a container's current state with its component name, or None if it does not exist."""
-        facts = await inspect_container(engine or self.find_engine(container), container)
+        facts = await read_container_facts(engine or self.find_engine(container), container)
         if facts is None:
             return None
         placement = self._placements.get(facts.id)
@@ -172,7 +176,7 @@ class ComposeProject:
             raise EngineError(f"container {shorten_id(container)} not found on any engine")
         return self.engines[self._placements[container].host]
 
-    async def inspect(self, container: str) -> dict[str, Any]:
+    async def inspect_raw(self, container: str) -> dict[str, Any]:
         """Return a container's full inspect response."""
         return await self.find_engine(container).inspect(container)
 
@@ -181,8 +185,8 @@ class ComposeProject:
         await asyncio.gather(*(e.close() for e in self.engines.values()))
 
 
-async def inspect_container(engine: Engine, container: str) -> InstanceFacts | None:
-    """Return a container's current state, or None if it does not exist. Raises EngineError."""
+async def read_container_facts(engine: Engine, container: str) -> InstanceFacts | None:
+    """Return a container's current state with no component name, or None if it does not exist. Raises EngineError."""
     try:
         return parse_container(await engine.inspect(container, urgent=True), engine.where)
     except EngineError as error:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections.abc import Sequence
 from typing import Any, NotRequired
 
 from msgspec import Struct
@@ -28,6 +29,9 @@ EXTRA_LIFETIME_S = 8.0  # the helper exits this long after its injection expires
 ONE_SHOT_TIMEOUT_S = 8.0
 REMOVAL_GRACE_S = 20.0  # time for the owner to remove a finished helper before it counts as abandoned
 _MEMORY_BYTES = 96 << 20
+IMAGE_MISSING = Availability(
+    ok=False, reason=f"the helper image {HELPER_IMAGE} is not on this engine", remedy=BUILD_IMAGE_HINT
+)
 _log = logging.getLogger(__name__)
 
 
@@ -49,10 +53,9 @@ def is_one_shot(container: str) -> bool:
 
 
 class HelperSpec(Struct, frozen=True):
-    """A helper container's command, and its access to the target and the host."""
+    """A helper container's access to the target and the host."""
 
-    join: str  # the container whose network namespace to join; empty for no network
-    command: tuple[str, ...]
+    network_of: str = ""  # the container whose network namespace to join; empty for no network
     capabilities: tuple[str, ...] = ("NET_ADMIN",)
     volumes_from: str = ""
     binds: tuple[str, ...] = ()
@@ -75,7 +78,7 @@ def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool =
 
 def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[str, Any]:
     host_config: dict[str, Any] = {
-        "NetworkMode": f"container:{spec.join}" if spec.join else "none",
+        "NetworkMode": f"container:{spec.network_of}" if spec.network_of else "none",
         "CapAdd": list(spec.capabilities),
         "Memory": spec.memory_bytes,
         "MemorySwap": spec.memory_bytes,
@@ -100,12 +103,17 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
     return config
 
 
-async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> None:
-    """Start the helper and wait until it has applied its fault. Raises EngineError with the last line of its log."""
+async def start_helper(lab: DockerLab, undo: HelperUndo, fault_arguments: Sequence[str], spec: HelperSpec) -> None:
+    """Start the helper and wait until it has applied its fault. Raises EngineError with the last line of its log.
+
+    Args:
+        fault_arguments: The `FAULT ARGS..` of `chx hold ID SECONDS FAULT ARGS..`, as listed in nettools/chx.
+    """
     engine = lab.engine
     name = build_helper_name(undo["id"])
     labels = build_labels(lab, undo["id"], float(undo["seconds"]))
-    await engine.create(name, HELPER_IMAGE, list(spec.command), _build_container_config(spec, labels))
+    command = ["hold", undo["id"], str(undo["seconds"]), *fault_arguments]
+    await engine.create(name, HELPER_IMAGE, command, _build_container_config(spec, labels))
     await engine.start(name)
     deadline = time.monotonic() + READY_TIMEOUT_S
     while time.monotonic() < deadline:
@@ -179,7 +187,7 @@ async def is_process_alive(lab: DockerLab, undo: InstanceUndo) -> bool:
     return facts is not None and facts.running and facts.started_at == undo["started_at"]
 
 
-async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
+async def require_private_pid_namespace(lab: DockerLab, target: InstanceFacts) -> None:
     """Raise EngineError if the target shares its PID namespace, since a helper would affect other processes."""
     host_config = (await lab.engine.inspect(target.id)).get("HostConfig") or {}
     mode = str(host_config.get("PidMode") or "")
@@ -201,45 +209,49 @@ async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:
     return str(volumes[0]["Name"])
 
 
-async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:
-    """Check that the helper image is present and that the engine's kernel has the required features.
+class KernelFeatures(Struct, frozen=True):
+    """What a helper can use on one engine, as reported by `chx probe`."""
 
-    Each item of `needs` is a tuple of features, at least one of which must be supported.
-    """
-    kernel_abilities = await read_kernel_abilities(lab)
-    if isinstance(kernel_abilities, Availability):
-        return kernel_abilities
+    supported: list[str]
+    errors: dict[str, str]  # why each of the other features is unavailable
+
+
+def any_of(*features: str) -> tuple[str, ...]:
+    """Return a requirement for `check_kernel_support` that any one of these features meets."""
+    return features
+
+
+async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:
+    """Check that the helper image is present and that the engine's kernel meets every `any_of` requirement."""
+    features = await read_kernel_features(lab)
+    if features is None:
+        return IMAGE_MISSING
     for alternatives in needs:
-        is_supported = any(kernel_abilities.get(feature) == "" for feature in alternatives)
-        if not is_supported:
-            feature = alternatives[0]
-            error = kernel_abilities.get(feature, "not probed")
-            return Availability(ok=False, reason=f"the engine's kernel has no {feature}: {error}")
+        if not any(feature in features.supported for feature in alternatives):
+            preferred = alternatives[0]
+            error = features.errors.get(preferred, "not probed")
+            return Availability(ok=False, reason=f"the engine's kernel has no {preferred}: {error}")
     return Availability(ok=True)
 
 
-async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability:
-    """Return the `chx probe` results, mapping each feature to an error, or an empty string if it is supported.
-
-    Returns an `Availability` if the helper image is missing. The result is cached per lab and host.
-    """
+async def read_kernel_features(lab: DockerLab) -> KernelFeatures | None:
+    """Probe the engine's kernel, or return None if the helper image is missing. The probe is cached per host."""
     if await lab.engine.find_image(HELPER_IMAGE) is None:
-        return Availability(
-            ok=False, reason=f"the helper image {HELPER_IMAGE} is not on this engine", remedy=BUILD_IMAGE_HINT
-        )
+        return None
     return await lab.request_once(f"what the kernel can do {lab.host}", lambda: _probe_kernel(lab))
 
 
-async def _probe_kernel(lab: DockerLab) -> dict[str, str]:
-    """Run `chx probe`, which prints `FEATURE ok` or `FEATURE no REASON` for each feature."""
+async def _probe_kernel(lab: DockerLab) -> KernelFeatures:
+    """Run `chx probe`, which prints `FEATURE ok` or `FEATURE no REASON` once for each feature."""
     probe_id = f"probe{time.monotonic_ns() % 10**6}"
-    output = await run_once(lab, probe_id, ("probe",), HelperSpec(join="", command=("probe",)))
-    kernel_abilities = {}
+    output = await run_once(lab, probe_id, ("probe",), HelperSpec())
+    supported = []
+    errors = {}
     for line in output.splitlines():
         feature, _, rest = line.partition(" ")
         verdict, _, reason = rest.partition(" ")
         if verdict == "ok":
-            kernel_abilities[feature] = ""
+            supported.append(feature)
         elif verdict == "no":
-            kernel_abilities[feature] = reason or "refused"
-    return kernel_abilities
+            errors[feature] = reason or "refused"
+    return KernelFeatures(supported, errors)

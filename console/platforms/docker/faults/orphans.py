@@ -1,8 +1,10 @@
-"""Finds and removes tagged leftovers of crashed consoles: helpers, iptables rules, qdiscs and files.
+"""Finds and removes *orphans*: the helpers, iptables rules, qdiscs and files that crashed consoles left behind.
 
-This needs no journal. A leftover is removed only if it belongs to no live injection and is not owned by another data
-directory (`helper_owner.py`). Untagged changes, such as a paused container, a changed limit or a PD scheduler, can only
-be reverted from the journal.
+The console tags these resources, so this needs no journal. A tagged resource is an orphan if it belongs to no live
+injection and is not owned by another data directory (`helper_owner.py`). Untagged changes, such as a paused container,
+a changed limit or a PD scheduler, can only be reverted from the journal.
+
+A container that could not be scanned is reported as an `Orphan` too, with `unchecked_reason` set.
 """
 
 from __future__ import annotations
@@ -11,7 +13,8 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import Any, TypeVar
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
 
 from console.faults import helper_owner
 from console.faults.platform import Orphan, Sweep
@@ -27,28 +30,33 @@ HELPER_GRACE_S = 20.0  # a new helper may belong to a console that is about to w
 MAX_PARALLEL_SCANS = 8
 LARGE_LAB_CONTAINERS = 16
 MAX_PARALLEL_SCANS_LARGE_LAB = 2  # lower, to avoid adding load to a large lab
-SCAN_MARK = "scan"  # used as the injection ID on scan helpers
+SCAN_ID = "scan"  # used where an injection ID is required, but the scan has none
 _CLOCK_TOLERANCE_S = 1  # a helper may appear to have been created this far in the future
 T = TypeVar("T")
 
 
-async def sweep(lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
-    """Remove every leftover that belongs to no injection in `live_ids`.
+class _Exemptions(NamedTuple):
+    """What a scan must leave alone."""
 
-    Returns each leftover with its removal error, if any.
+    injection_ids: set[str]
+    container_ids: set[str]
+
+
+async def sweep(lab: DockerLab, live_ids: Collection[str], skipped_container_ids: Collection[str]) -> Sweep:
+    """Remove every orphan, and return each with its removal error, if any.
 
     Args:
-        containers: IDs of the containers that have live injections. These are not scanned.
+        live_ids: The live injections, whose resources are not orphans.
+        skipped_container_ids: The containers that have live injections. These are not scanned.
     """
-    swept = await sweep_helpers(lab, live_ids)
-    injections, joined_containers = await _find_owned_elsewhere(lab)
-    live_ids = {*live_ids, *injections}
-    containers = {*containers, *joined_containers}
-    return swept + await _scan_containers(lab, containers, lambda container: _sweep_container(lab, container, live_ids))
+    swept_helpers = await sweep_helpers(lab, live_ids)
+    exempt = await _read_exemptions(lab, live_ids, skipped_container_ids)
+    sweep_container = partial(_sweep_container, lab, exempt.injection_ids)
+    return swept_helpers + await _scan_containers(lab, exempt.container_ids, sweep_container)
 
 
 async def sweep_helpers(lab: DockerLab, live_ids: Collection[str]) -> Sweep:
-    """Remove only leftover helper containers, which takes a single query. Raises EngineError.
+    """Remove only orphaned helper containers, which takes a single query. Raises EngineError.
 
     These are helpers that the engine created late, or whose creator crashed.
     """
@@ -61,18 +69,14 @@ async def sweep_helpers(lab: DockerLab, live_ids: Collection[str]) -> Sweep:
     return swept
 
 
-async def list_orphans(lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> list[Orphan]:
+async def list_orphans(
+    lab: DockerLab, live_ids: Collection[str], skipped_container_ids: Collection[str]
+) -> list[Orphan]:
     """Return what `sweep` would remove, without removing it. Raises EngineError."""
-    injections, joined_containers = await _find_owned_elsewhere(lab)
-    live_ids = {*live_ids, *injections}
-    containers = {*containers, *joined_containers}
-
-    async def find_unknown_marks(container: InstanceFacts) -> list[Orphan]:
-        return [mark for mark in await _find_marks(lab, container) if mark.injection not in live_ids]
-
-    helpers = await list_orphaned_helpers(lab, live_ids)
-    marks = await _scan_containers(lab, containers, find_unknown_marks)
-    return helpers + marks
+    exempt = await _read_exemptions(lab, live_ids, skipped_container_ids)
+    helpers = await list_orphaned_helpers(lab, exempt.injection_ids)
+    find_in_container = partial(_find_container_orphans, lab, exempt.injection_ids)
+    return helpers + await _scan_containers(lab, exempt.container_ids, find_in_container)
 
 
 async def _scan_containers(
@@ -147,8 +151,10 @@ def _may_be_in_use(row: Mapping[str, Any], clock_lead_s: float) -> bool:
     return may_be_needed and is_recent and helper_owner.is_maker_alive(_read_labels(row))
 
 
-async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
-    """Return the IDs of injections that belong to other data directories, and of the containers that they target."""
+async def _read_exemptions(
+    lab: DockerLab, live_ids: Collection[str], skipped_container_ids: Collection[str]
+) -> _Exemptions:
+    """Return the given IDs, plus the injections of other data directories and the containers that those target."""
     injection_ids = set()
     container_ids = set()
     for row in await _list_helper_rows(lab):
@@ -159,14 +165,15 @@ async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
         network_mode = str(host_config.get("NetworkMode", ""))
         if network_mode.startswith("container:"):
             container_ids.add(network_mode.removeprefix("container:"))
-    return injection_ids, container_ids
+    return _Exemptions({*live_ids, *injection_ids}, {*skipped_container_ids, *container_ids})
 
 
-async def _sweep_container(lab: DockerLab, container: InstanceFacts, live_ids: Collection[str]) -> Sweep:
-    marks = [mark for mark in await _find_marks(lab, container) if mark.injection not in live_ids]
-    orphans = [mark for mark in marks if not mark.unchecked_reason]
-    if not orphans:  # the container is clean, or its scan failed
-        return [(mark, mark.unchecked_reason) for mark in marks]
+async def _sweep_container(lab: DockerLab, live_ids: Collection[str], container: InstanceFacts) -> Sweep:
+    orphans = await _find_container_orphans(lab, live_ids, container)
+    if not orphans:
+        return []
+    if scan_error := orphans[0].unchecked_reason:  # a failed scan has no other results
+        return [(orphans[0], scan_error)]
     try:
         spec = await _build_scan_spec(lab, container)
     except EngineError as spec_error:
@@ -174,47 +181,52 @@ async def _sweep_container(lab: DockerLab, container: InstanceFacts, live_ids: C
 
     orphans_by_injection: dict[str, list[Orphan]] = {}
     for orphan in orphans:
-        injection = orphan.injection or SCAN_MARK  # a qdisc has no injection ID
+        injection = orphan.injection or SCAN_ID  # a qdisc has no injection ID
         orphans_by_injection.setdefault(injection, []).append(orphan)
 
     swept: Sweep = []
     for injection in sorted(orphans_by_injection):
-        error = await _try_removal(helper.run_once(lab, SCAN_MARK, ("undo", injection), spec))
+        error = await _try_removal(helper.run_once(lab, SCAN_ID, ("undo", injection), spec))
         swept += [(orphan, error) for orphan in orphans_by_injection[injection]]
     return swept
 
 
-async def _find_marks(lab: DockerLab, container: InstanceFacts) -> list[Orphan]:
-    """Return all resources tagged by the console in a container's namespaces and on its volume."""
+async def _find_container_orphans(lab: DockerLab, live_ids: Collection[str], container: InstanceFacts) -> list[Orphan]:
+    resources = await _list_tagged_resources(lab, container)
+    return [resource for resource in resources if resource.injection not in live_ids]
+
+
+async def _list_tagged_resources(lab: DockerLab, container: InstanceFacts) -> list[Orphan]:
+    """Return the tagged resources in a container's namespaces and on its volume, or one entry for a failed scan."""
     try:
         spec = await _build_scan_spec(lab, container)
-        output = await helper.run_once(lab, SCAN_MARK, ("marks",), spec)
+        output = await helper.run_once(lab, SCAN_ID, ("marks",), spec)
     except EngineError as error:
         with contextlib.suppress(EngineError):
             current = await lab.inspect_instance(container.id)
             if current is None or not current.running or current.started_at != container.started_at:
                 return []  # the container exited during the scan, which removed its namespace
         return [Orphan("unseen", container.id, container.service, unchecked_reason=str(error))]
-    return _parse_marks(output, container)
+    return _parse_tagged_resources(output, container)
 
 
-def _parse_marks(output: str, container: InstanceFacts) -> list[Orphan]:
+def _parse_tagged_resources(output: str, container: InstanceFacts) -> list[Orphan]:
     """Parse the output of `chx marks`. Each line is an injection ID, `qdisc`, or `file ID`."""
-    orphans = []
+    resources = []
     for line in output.splitlines():
         words = line.split()
         if not words:
             continue
-        leftover_kind = words[0] if words[0] in ("qdisc", "file") else "rules"
-        injection = words[-1] if leftover_kind != "qdisc" else ""
-        orphans.append(Orphan(leftover_kind, container.id, container.service, injection))
-    return orphans
+        resource_type = words[0] if words[0] in ("qdisc", "file") else "rules"
+        injection = words[-1] if resource_type != "qdisc" else ""
+        resources.append(Orphan(resource_type, container.id, container.service, injection))
+    return resources
 
 
 async def _build_scan_spec(lab: DockerLab, container: InstanceFacts) -> helper.HelperSpec:
     """Return a helper spec that joins the container's network namespace and mounts its data volume, if any."""
     volume = await helper.find_data_volume(lab, container)
-    return helper.HelperSpec(join=container.id, command=(), binds=(f"{volume}:/fill",) if volume else ())
+    return helper.HelperSpec(network_of=container.id, binds=(f"{volume}:/fill",) if volume else ())
 
 
 async def _try_removal(removal: Awaitable[object]) -> str:

@@ -1,6 +1,7 @@
 """Resource faults that a helper container applies: CPU stress, and slow or full disks.
 
-`RESOURCE_KINDS` also includes the CPU and memory limits from `limits.py`.
+`RESOURCE_KINDS` also includes the CPU and memory limits from `limits.py`. The `chx` commands are listed in
+nettools/chx. The keys of the revert plans are stored in the journal, so they cannot be renamed.
 """
 
 from __future__ import annotations
@@ -23,7 +24,6 @@ from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
-from console.util.structs import replace
 
 from ..lab import DockerLab
 from . import held_fault, helper
@@ -31,9 +31,7 @@ from .held_fault import HeldFault
 from .helper import HelperUndo
 from .limits import CpuQuota, MemoryLimit
 
-_CGROUP_HELPER = helper.HelperSpec(
-    join="", command=(), capabilities=(), binds=("/sys/fs/cgroup:/cgroup:rw",), sees_control_groups=True
-)
+_CGROUP_HELPER = helper.HelperSpec(capabilities=(), binds=("/sys/fs/cgroup:/cgroup:rw",), sees_control_groups=True)
 
 HelperUndoT = TypeVar("HelperUndoT", bound=HelperUndo)
 
@@ -41,9 +39,9 @@ HelperUndoT = TypeVar("HelperUndoT", bound=HelperUndo)
 class StressUndo(HelperUndo):
     """The revert plan of CPU stress. Exactly one of `group` and `members` is set."""
 
-    words: list[str]  # the arguments of `chx hold`
+    words: list[str]  # the fault arguments of `chx hold`: `burn WORKERS [PROCS_FILE]`
     group: NotRequired[str]  # the helper's parent cgroup
-    members: NotRequired[str]  # the `cgroup.procs` file that each busy loop adds itself to
+    members: NotRequired[str]  # the path of the `cgroup.procs` file that each busy loop adds itself to
 
 
 class FillUndo(HelperUndo):
@@ -59,8 +57,8 @@ class ThrottleUndo(HelperUndo):
     volume: str
     rate: int  # bytes per second
     file: str  # the cgroup file that the limit is written to
-    device: str  # the text before the rate in that file
-    none: str  # the rate that means "no limit"
+    device: str  # the text before the rate in that file: "8:0 " for cgroup v1, "8:0 wbps=" for v2
+    none: str  # the rate that means "no limit": "0" for cgroup v1, "max" for v2
 
 
 class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
@@ -71,12 +69,16 @@ class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await helper.check_kernel_support(lab)
 
+    def build_fault_arguments(self, undo: HelperUndoT) -> list[str]:
+        """Return the fault and its arguments for `chx hold`."""
+        raise NotImplementedError
+
     def build_helper_spec(self, undo: HelperUndoT) -> helper.HelperSpec:
-        """Return the spec of the helper that applies the fault."""
+        """Return the access that the helper needs to apply the fault."""
         raise NotImplementedError
 
     async def apply(self, lab: DockerLab, undo: HelperUndoT) -> None:
-        await helper.start_helper(lab, undo, self.build_helper_spec(undo))
+        await helper.start_helper(lab, undo, self.build_fault_arguments(undo), self.build_helper_spec(undo))
 
     async def _check_helper_removed(self, lab: DockerLab, undo: HelperUndoT) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
@@ -149,19 +151,21 @@ class CpuStress(_HelperFault[StressUndo]):
         info = await lab.engine.read_info()
         group = await _find_control_group(lab, target)
         undo = _plan_helper(target, spec)
-        words = ["burn", f"{int(spec.params['workers'])}"]
+        arguments = ["burn", f"{int(spec.params['workers'])}"]
         is_version_2 = str(info.get("CgroupVersion")) == "2"
         if not is_version_2 and info.get("CgroupDriver") == "cgroupfs":
-            return {**undo, "words": words, "group": group}
+            return {**undo, "words": arguments, "group": group}
         hierarchy = "/cgroup" if is_version_2 else "/cgroup/cpu"
-        members = f"{hierarchy}{group}/cgroup.procs"
-        return {**undo, "words": [*words, members], "members": members}
+        procs_file = f"{hierarchy}{group}/cgroup.procs"
+        return {**undo, "words": [*arguments, procs_file], "members": procs_file}
+
+    def build_fault_arguments(self, undo: StressUndo) -> list[str]:
+        return undo["words"]
 
     def build_helper_spec(self, undo: StressUndo) -> helper.HelperSpec:
-        command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
         if "members" in undo:
-            return replace(_CGROUP_HELPER, command=command)
-        return helper.HelperSpec(join="", command=command, cgroup_parent=undo["group"])
+            return _CGROUP_HELPER
+        return helper.HelperSpec(cgroup_parent=undo["group"])
 
     async def check_effect(self, lab: DockerLab, undo: StressUndo) -> str:
         if not await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
@@ -174,7 +178,7 @@ class CpuStress(_HelperFault[StressUndo]):
                 raise NoEffectError(
                     f"no stress process joined the cgroup; if the image is old, {helper.BUILD_IMAGE_HINT}"
                 )
-        workers = undo["words"][1]  # the words are `burn WORKERS [MEMBERS]`
+        _burn, workers, *_ = undo["words"]
         return f"{workers} busy loops in the cgroup of {undo['service']}"
 
     async def find_end(self, lab: DockerLab, undo: StressUndo) -> str:
@@ -204,20 +208,25 @@ class DiskFill(_HelperFault[FillUndo]):
         volume = await _require_data_volume(lab, target)
         size_mb = int(spec.params["megabytes"])
         undo: FillUndo = {**_plan_helper(target, spec), "volume": volume, "megabytes": size_mb}
-        if spec.id != "preview":
+        if not spec.is_preview:  # measuring free space starts a helper container
             remaining_mb = await _read_free_mb(lab, undo) - size_mb
             if remaining_mb < MIN_FREE_MB:
                 raise EngineError(f"{size_mb} MB would leave {remaining_mb} MB free; the minimum is {MIN_FREE_MB} MB")
         return undo
 
+    def build_fault_arguments(self, undo: FillUndo) -> list[str]:
+        return ["fill", f"/fill/.chaos-console-fill-{undo['id']}", str(undo["megabytes"])]
+
     def build_helper_spec(self, undo: FillUndo) -> helper.HelperSpec:
-        file = f"/fill/.chaos-console-fill-{undo['id']}"
-        command = ("hold", undo["id"], str(undo["seconds"]), "fill", file, str(undo["megabytes"]))
-        return helper.HelperSpec(join="", command=command, capabilities=(), binds=(f"{undo['volume']}:/fill",))
+        return helper.HelperSpec(capabilities=(), binds=(f"{undo['volume']}:/fill",))
 
     def _build_held_fault(self, undo: FillUndo) -> HeldFault:
-        spec = helper.HelperSpec(join="", command=(), capabilities=(), binds=(f"{undo['volume']}:/fill",))
-        return HeldFault(show=("show", undo["id"]), revert=("undo", undo["id"]), spec=spec, find_traces=_list_files)
+        return HeldFault(
+            show=("show", undo["id"]),
+            revert=("undo", undo["id"]),
+            spec=self.build_helper_spec(undo),
+            find_traces=_list_files,
+        )
 
     async def check_effect(self, lab: DockerLab, undo: FillUndo) -> str:
         await held_fault.check_effect(lab, undo, self._build_held_fault(undo), "the fill file is missing")
@@ -247,8 +256,8 @@ async def _require_data_volume(lab: DockerLab, target: InstanceFacts) -> str:
 
 
 async def _read_free_mb(lab: DockerLab, undo: FillUndo) -> int:
-    spec = helper.HelperSpec(join="", command=(), capabilities=(), binds=(f"{undo['volume']}:/fill:ro",))
-    output = await helper.run_once(lab, undo["id"], ("free", "/fill"), spec)
+    helper_spec = helper.HelperSpec(capabilities=(), binds=(f"{undo['volume']}:/fill:ro",))
+    output = await helper.run_once(lab, undo["id"], ("free", "/fill"), helper_spec)
     try:
         return int(output.strip().splitlines()[-1])
     except (ValueError, IndexError) as error:
@@ -276,29 +285,28 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ThrottleUndo:
         volume = await _require_data_volume(lab, target)
-        helper_spec = helper.HelperSpec(
-            join="", command=(), capabilities=(), binds=(f"{volume}:/fill:ro", *_CGROUP_HELPER.binds)
-        )
+        helper_spec = helper.HelperSpec(capabilities=(), binds=(f"{volume}:/fill:ro", *_CGROUP_HELPER.binds))
         cgroup = await _find_control_group(lab, target)
         output = (await helper.run_once(lab, spec.id, ("device", "/fill", cgroup), helper_spec)).strip()
         fields = output.splitlines()[-1].split("\t") if output else []
         if len(fields) != 3:
             raise EngineError(f"{target.service}'s data is not on a device that supports throttling: {output[:100]}")
-        file, device, no_limit = fields
+        limit_file, rate_prefix, unlimited_rate = fields
         rate = int(spec.params["kilobytes"] * 1024)
         return {
             **_plan_helper(target, spec),
             "volume": volume,
             "rate": rate,
-            "file": file,
-            "device": device,
-            "none": no_limit,
+            "file": limit_file,
+            "device": rate_prefix,
+            "none": unlimited_rate,
         }
 
+    def build_fault_arguments(self, undo: ThrottleUndo) -> list[str]:
+        return ["write", undo["file"], _format_limit(undo), _format_no_limit(undo)]
+
     def build_helper_spec(self, undo: ThrottleUndo) -> helper.HelperSpec:
-        write = ("write", undo["file"], f"{undo['device']}{undo['rate']}", f"{undo['device']}{undo['none']}")
-        command = ("hold", undo["id"], str(undo["seconds"]), *write)
-        return replace(_CGROUP_HELPER, command=command)
+        return _CGROUP_HELPER
 
     def _build_held_fault(self, undo: ThrottleUndo) -> HeldFault:
         def list_limits(output: str) -> list[str]:
@@ -306,7 +314,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
             rate = str(undo["rate"])
             return [line for line in output.splitlines() if line.startswith(device) and rate in line]
 
-        revert = ("off", undo["file"], f"{undo['device']}{undo['none']}")
+        revert = ("off", undo["file"], _format_no_limit(undo))
         return HeldFault(show=("read", undo["file"]), revert=revert, spec=_CGROUP_HELPER, find_traces=list_limits)
 
     async def check_effect(self, lab: DockerLab, undo: ThrottleUndo) -> str:
@@ -327,6 +335,16 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
 
     def describe_revert(self, undo: ThrottleUndo) -> str:
         return f"removing the write limit on device {_get_device_number(undo)} from the container's cgroup"
+
+
+def _format_limit(undo: ThrottleUndo) -> str:
+    """Return the line of the cgroup file that sets the limit."""
+    return f"{undo['device']}{undo['rate']}"
+
+
+def _format_no_limit(undo: ThrottleUndo) -> str:
+    """Return the line of the cgroup file that removes the limit."""
+    return f"{undo['device']}{undo['none']}"
 
 
 def _get_device_number(undo: ThrottleUndo) -> str:

@@ -1,4 +1,15 @@
-"""Network faults that a helper applies in the target's namespace: partitions, loss, latency, limits and flapping."""
+"""Network faults that a helper applies in the target's namespace: partitions, loss, latency, limits and flapping.
+
+Each fault type builds the `FAULT ARGS..` of `chx hold` (nettools/chx):
+
+    drop DIRECTION IPS          IPS is a comma-separated list, or `all`
+    loss DIRECTION PERCENT
+    netem ARGS..                passed to tc-netem(8)
+    delay MS JITTER_MS REORDER_PERCENT
+    rate KBIT
+    flap ON_S OFF_S
+    dns
+"""
 
 from __future__ import annotations
 
@@ -29,23 +40,27 @@ from console.tikv.command_line import list_advertised_addresses
 from ..lab import DockerLab
 from . import held_fault, helper
 from .held_fault import HeldFault
+from .helper import any_of
 
 _DROP_MECHANISM = "iptables DROP to and from {}, in the target's namespace"
 _DIRECTION_WORDS = ("in", "out", "both")
 _LOCAL_ADDRESSES = ("127.0.0.1", "0.0.0.0", "::1", "::")  # noqa: S104 - these never identify another host
+_REORDER_CORRELATION = "50%"  # how much netem's decision for a packet depends on that for the previous one
+
+_Needs = tuple[tuple[str, ...], ...]  # `any_of` requirements, all of which must be met
 
 
 class ShapingUndo(helper.HelperUndo):
     """The revert plan of a network namespace fault."""
 
-    words: list[str]  # the arguments of `chx hold`
+    words: list[str]  # the fault arguments of `chx hold`
 
 
 class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
     """Base class for faults confined to one network namespace. Subclasses provide the `chx hold` arguments."""
 
     ends_by_itself: ClassVar[bool] = True
-    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("comment",))
+    needs: ClassVar[_Needs] = (any_of("iptables"), any_of("comment"))  # kernel features
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await helper.check_kernel_support(lab, *self.needs)
@@ -55,13 +70,12 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
         raise NotImplementedError
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ShapingUndo:
-        words = await self.build_arguments(lab, target, spec)
+        arguments = await self.build_arguments(lab, target, spec)
         seconds = int(spec.duration_s + helper.EXTRA_LIFETIME_S)
-        return {**build_undo(target), "id": spec.id, "words": words, "seconds": seconds}
+        return {**build_undo(target), "id": spec.id, "words": arguments, "seconds": seconds}
 
     async def apply(self, lab: DockerLab, undo: ShapingUndo) -> None:
-        command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
-        await helper.start_helper(lab, undo, helper.HelperSpec(join=undo["container"], command=command))
+        await helper.start_helper(lab, undo, undo["words"], helper.HelperSpec(network_of=undo["container"]))
 
     async def check_effect(self, lab: DockerLab, undo: ShapingUndo) -> str:
         absent_message = "no fault rules found in the target's namespace"
@@ -91,7 +105,7 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
 
 
 def _build_held_fault(undo: ShapingUndo) -> HeldFault:
-    spec = helper.HelperSpec(join=undo["container"], command=())
+    spec = helper.HelperSpec(network_of=undo["container"])
     return HeldFault(show=("show", undo["id"]), revert=("undo", undo["id"]), spec=spec)
 
 
@@ -99,15 +113,15 @@ def _get_direction(spec: InjectionSpec) -> str:
     return _DIRECTION_WORDS[int(spec.params["direction"])]
 
 
-def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFacts], spec: InjectionSpec) -> str:
-    """Return the comma-separated IP addresses at which the target reaches the given instances.
+def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFacts], spec: InjectionSpec) -> list[str]:
+    """Return the sorted IP addresses at which the target reaches the given instances.
 
     Raises PlatformError if there are none, if the address of an instance on another host is unknown, or if an address
     is shared with a container that should not be affected.
     """
     peers = [instance for instance in other_instances if instance.id != target.id]
     for peer in peers:
-        if peer.running and peer.host != target.host and not _list_reached(target, peer):
+        if peer.running and peer.host != target.host and not _find_peer_ips(target, peer):
             raise EngineError(
                 f"cannot partition {target.service} from {peer.service} on {peer.host}, whose address is unknown: "
                 f"advertise an IP address, or add it to the extra_hosts of {target.service}"
@@ -115,22 +129,22 @@ def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFact
 
     addresses: set[str] = set()
     for peer in peers:
-        addresses |= _list_reached(target, peer)
+        addresses |= _find_peer_ips(target, peer)
     if not addresses:
         raise EngineError(f"no container to partition {target.service} from: none has an address on its networks")
 
     peer_ids = {peer.id for peer in peers}
     bystanders = [other for other in spec.others if other.id != target.id and other.id not in peer_ids]
     for bystander in bystanders:
-        if shared_addresses := addresses & _list_reached(target, bystander):
+        if shared_addresses := addresses & _find_peer_ips(target, bystander):
             raise EngineError(
                 f"{target.service} reaches {bystander.service} at {min(shared_addresses)} too, so it would be "
                 "partitioned as well"
             )
-    return ",".join(sorted(addresses))
+    return sorted(addresses)
 
 
-def _list_reached(target: InstanceFacts, peer: InstanceFacts) -> set[str]:
+def _find_peer_ips(target: InstanceFacts, peer: InstanceFacts) -> set[str]:
     """Return the IP addresses at which the target reaches another container.
 
     These are its addresses on shared networks. For a container on another host, they are its advertised addresses,
@@ -162,7 +176,7 @@ class Cut(NamespaceFault):
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         direction = _get_direction(spec) if self.spec.kind == FaultWord.ONE_WAY else "both"
         far_side = list_cut_off(self.spec.kind, target, spec)
-        return ["drop", direction, list_addresses(target, far_side, spec)]
+        return ["drop", direction, ",".join(list_addresses(target, far_side, spec))]
 
 
 class DomainPartition(NamespaceFault):
@@ -178,7 +192,7 @@ class DomainPartition(NamespaceFault):
         peers = [instance for instance in inside if instance.id != target.id]
         if not peers:
             return ["drop", "both", "all"]
-        peer_addresses = list_addresses(target, peers, spec).split(",")
+        peer_addresses = list_addresses(target, peers, spec)
         return ["drop", "both", ",".join(exclude_addresses(peer_addresses))]
 
 
@@ -203,7 +217,7 @@ def exclude_addresses(addresses: Iterable[str]) -> list[str]:
 class PacketLoss(NamespaceFault):
     """Drops a percentage of packets at random."""
 
-    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
+    needs: ClassVar[_Needs] = (any_of("iptables"), any_of("statistic"))
     spec = FAULTS[FaultWord.LOSS].with_mechanism("iptables statistic match, random DROP")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
@@ -213,7 +227,8 @@ class PacketLoss(NamespaceFault):
 class Latency(NamespaceFault):
     """Delays every packet that the target sends."""
 
-    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem", "nfqueue"), ("netem", "python"))
+    # Without netem, the fallback needs both NFQUEUE and Python.
+    needs: ClassVar[_Needs] = (any_of("netem", "nfqueue"), any_of("netem", "python"))
     spec = FAULTS[FaultWord.LATENCY].with_mechanism(
         "netem if available, otherwise an NFQUEUE delay helper (up to about 2,000 packets/s)"
     )
@@ -223,13 +238,13 @@ class Latency(NamespaceFault):
         jitter = spec.params["jitter"]
         if await _has_netem(lab):
             return ["netem", "delay", f"{delay:g}ms", f"{jitter:g}ms"]
-        return ["delay", f"{delay:g}", f"{jitter:g}", "0"]
+        return _build_nfqueue_arguments(delay, jitter_ms=jitter)
 
 
 class Reorder(NamespaceFault):
     """Reorders packets by delaying most of them."""
 
-    needs: ClassVar[tuple[tuple[str, ...], ...]] = Latency.needs
+    needs: ClassVar[_Needs] = Latency.needs
     spec = FAULTS[FaultWord.REORDER].with_mechanism(
         "netem reorder if available, otherwise NFQUEUE delay of only some packets"
     )
@@ -238,14 +253,14 @@ class Reorder(NamespaceFault):
         percent = spec.params["percent"]
         delay = spec.params["delay"]
         if await _has_netem(lab):
-            return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%", "50%"]
-        return ["delay", f"{delay:g}", "0", f"{percent:g}"]
+            return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%", _REORDER_CORRELATION]
+        return _build_nfqueue_arguments(delay, reorder_percent=percent)
 
 
 class NetemOnly(NamespaceFault):
     """A percentage-based packet fault that requires netem. The fault name is also the netem option name."""
 
-    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem",),)
+    needs: ClassVar[_Needs] = (any_of("netem"),)
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["netem", str(self.spec.kind), f"{spec.params['percent']:g}%"]
@@ -254,7 +269,7 @@ class NetemOnly(NamespaceFault):
 class Bandwidth(NamespaceFault):
     """Limits the target's outbound bandwidth."""
 
-    needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
+    needs: ClassVar[_Needs] = (any_of("tbf"),)
     spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism("tc tbf on the target's egress")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
@@ -292,9 +307,14 @@ class Flapping(NamespaceFault):
         return ["flap", f"{int(spec.params['on'])}", f"{int(spec.params['off'])}"]
 
 
+def _build_nfqueue_arguments(delay_ms: float, *, jitter_ms: float = 0, reorder_percent: float = 0) -> list[str]:
+    """Return the arguments for delaying packets without netem. `reorder_percent` of them skip the delay."""
+    return ["delay", f"{delay_ms:g}", f"{jitter_ms:g}", f"{reorder_percent:g}"]
+
+
 async def _has_netem(lab: DockerLab) -> bool:
-    abilities = await helper.read_kernel_abilities(lab)
-    return isinstance(abilities, dict) and abilities.get("netem") == ""
+    features = await helper.read_kernel_features(lab)
+    return features is not None and "netem" in features.supported
 
 
 SHAPING_KINDS: tuple[NamespaceFault, ...] = (

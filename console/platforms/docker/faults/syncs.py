@@ -44,23 +44,22 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
         """Return when the target is expected to exit under this fault."""
 
     async def check_availability(self, lab: DockerLab) -> Availability:
-        abilities = await helper.read_kernel_abilities(lab)
-        if isinstance(abilities, Availability):
-            return abilities
-        if abilities.get(self.ability) != "":
+        features = await helper.read_kernel_features(lab)
+        if features is None:
+            return helper.IMAGE_MISSING
+        if self.ability not in features.supported:
             reason = f"the helper image {helper.HELPER_IMAGE} has no {self.ability}"
             return Availability(ok=False, reason=reason, remedy=helper.BUILD_IMAGE_HINT)
         return Availability(ok=True)
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerSyncUndo:
         seconds = int(spec.duration_s + helper.EXTRA_LIFETIME_S)
-        await helper.require_own_processes(lab, target)
+        await helper.require_private_pid_namespace(lab, target)
         return {**build_undo(target), "id": spec.id, "seconds": seconds, **await self.plan_self_end(lab, target)}
 
     async def apply(self, lab: DockerLab, undo: ContainerSyncUndo) -> None:
-        command = ("hold", undo["id"], str(undo["seconds"]), *self.build_arguments(undo))
-        spec = helper.HelperSpec("", command, capabilities=("SYS_PTRACE",), sees_processes_of=undo["container"])
-        await helper.start_helper(lab, undo, spec)
+        spec = helper.HelperSpec(capabilities=("SYS_PTRACE",), sees_processes_of=undo["container"])
+        await helper.start_helper(lab, undo, self.build_arguments(undo), spec)
 
     async def check_effect(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
         """Check that the helper is still running. `apply` has already waited for strace to attach."""

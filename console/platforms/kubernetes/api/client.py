@@ -7,6 +7,7 @@ import contextlib
 import random
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
@@ -23,8 +24,8 @@ from .credentials import Credentials
 from .failures import (
     ApiResponse,
     describe_connection_error,
-    describe_foreign_answer,
-    may_be_foreign,
+    describe_gateway_response,
+    may_be_from_gateway,
     read_status_message,
 )
 from .login import KubeLogin
@@ -77,33 +78,40 @@ class KubeApi:
         against the deadline.
         """
         operation = f"{method} {path}"
-        status = None
-        loop = asyncio.get_running_loop()
-
-        async def log_in() -> Credentials:
-            left_s = (deadline.when() or 0.0) - loop.time()
-            deadline.reschedule(None)
-            credentials = await self._login.wait_for_credentials()
-            deadline.reschedule(loop.time() + left_s)
-            return credentials
-
+        was_throttled = False
+        deadline = asyncio.timeout(deadline_s)
+        log_in = partial(self._log_in_with_paused_deadline, deadline)
         try:
-            async with asyncio.timeout(deadline_s) as deadline:
+            async with deadline:
                 while True:
                     async with self._open(method, path, body, parameters, headers=headers, log_in=log_in) as response:
                         raw = await http_body.read_body(response, caps.KUBE_RESPONSE)
                     if response.status_code != TOO_MANY_REQUESTS:
-                        return self._read_answer(response, raw, operation)
-                    status = response.status_code
+                        return self._decode_response(response, raw, operation)
+                    was_throttled = True
                     await wait_as_asked(response)
         except TimeoutError as error:
-            failure = f"was too busy (HTTP {status}) for" if status else "did not respond within"
-            way = f" behind the proxy {describe_proxy(self.access.proxy)}" if self.access.proxy else ""
-            raise PlatformError(
-                f"the API server{way} {failure} {deadline_s:g}s: {operation}", status, retryable=True
-            ) from error
+            raise self._build_timeout_error(operation, deadline_s, was_throttled=was_throttled) from error
         except caps.ExcessError as error:
             raise PlatformError(f"{operation}: {error}") from error
+
+    async def _log_in_with_paused_deadline(self, deadline: asyncio.Timeout) -> Credentials:
+        """Wait for credentials, and postpone the deadline by the time that this takes."""
+        loop = asyncio.get_running_loop()
+        remaining_s = (deadline.when() or 0.0) - loop.time()
+        deadline.reschedule(None)
+        credentials = await self._login.wait_for_credentials()
+        deadline.reschedule(loop.time() + remaining_s)
+        return credentials
+
+    def _build_timeout_error(self, operation: str, deadline_s: float, *, was_throttled: bool) -> PlatformError:
+        server = "the API server"
+        if self.access.proxy:
+            server += f" behind the proxy {describe_proxy(self.access.proxy)}"
+        if was_throttled:
+            message = f"{server} was too busy (HTTP {TOO_MANY_REQUESTS}) for {deadline_s:g}s: {operation}"
+            return PlatformError(message, TOO_MANY_REQUESTS, retryable=True)
+        return PlatformError(f"{server} did not respond within {deadline_s:g}s: {operation}", None, retryable=True)
 
     def open(
         self,
@@ -138,6 +146,7 @@ class KubeApi:
         headers: Mapping[str, str] | None,
         log_in: LogIn,
     ) -> AsyncIterator[Response]:
+        """Implement `open`. After a 401, the request is sent once more if a new login gives different credentials."""
         content = b""
         request_headers = {"Accept": "*/*"}
         if body is not None:
@@ -148,7 +157,7 @@ class KubeApi:
         query = separator + urlencode(parameters) if parameters else ""
         credentials = await log_in()
         try:
-            for is_last in (False, True):
+            for is_first_attempt in (True, False):
                 async with self._pool.stream(
                     method,
                     self.access.server + path + query,
@@ -159,24 +168,26 @@ class KubeApi:
                     context=self._choose_context(credentials),
                     name=self.access.cluster.tls_server_name or "",
                 ) as response:
-                    if response.status_code != UNAUTHORIZED_STATUS and not may_be_foreign(response):
+                    if response.status_code != UNAUTHORIZED_STATUS and not may_be_from_gateway(response):
                         self._login.note_acceptance(credentials)
                         yield response
                         return
                     refusal = await self._read_refusal(response, credentials, f"{method} {path}")
                 if response.status_code != UNAUTHORIZED_STATUS:
-                    raise refusal
+                    raise refusal  # a gateway responded
+
                 self._login.note_refusal(credentials)
-                refused_credentials = credentials
-                if not is_last:
+                if is_first_attempt:
+                    refused_credentials = credentials
                     credentials = await log_in()
-                if credentials == refused_credentials:  # Retry only with different credentials.
-                    reason = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
-                    raise PlatformError(reason, UNAUTHORIZED_STATUS, retryable=True)
+                    if credentials != refused_credentials:
+                        continue
+                reason = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
+                raise PlatformError(reason, UNAUTHORIZED_STATUS, retryable=True)
         except (HttpError, OSError) as error:
             raise self._build_failure(error, credentials) from error
 
-    async def _read_refusal(self, response: ApiResponse, credentials: Credentials, what: str) -> PlatformError:
+    async def _read_refusal(self, response: ApiResponse, credentials: Credentials, operation: str) -> PlatformError:
         """Build the error for a 401, a gateway response or a rejected WebSocket.
 
         Other than a 401, a gateway's status code is omitted, so that callers do not mistake it for the API server's.
@@ -184,7 +195,7 @@ class KubeApi:
         raw = await read_refusal_body(response)
         message = read_status_message(raw)
         if response.status_code == UNAUTHORIZED_STATUS:
-            responder = "a gateway" if may_be_foreign(response) else "the API server"
+            responder = "a gateway" if may_be_from_gateway(response) else "the API server"
             reason = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
             return PlatformError(
                 f"{responder} rejected {clean_line(credentials.origin)} ({reason})",
@@ -192,23 +203,32 @@ class KubeApi:
                 retryable=True,
             )
         if message is not None:
-            return PlatformError(f"{what}: {message}", response.status_code)
-        return PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
+            return PlatformError(f"{operation}: {message}", response.status_code)
+        return self._build_gateway_error(response, raw)
 
-    def _read_answer(self, response: ApiResponse, raw: bytes, what: str) -> Any:
+    def _decode_response(self, response: ApiResponse, raw: bytes, operation: str) -> Any:
         """Return the decoded body. For an error response, raise PlatformError with the server's message."""
-        if response.status_code < 400:
-            try:
-                return json_text.decode_json(raw, caps.KUBE_RESPONSE) if raw else None
-            except caps.ExcessError:
-                raise
-            except ValueError:
-                pass
-        elif (message := read_status_message(raw)) is not None:
-            raise PlatformError(f"{what}: {message}", response.status_code)
-        elif response.status_code == NOT_FOUND_STATUS:  # unknown paths return a 404 without a Status object
-            raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", response.status_code)
-        raise PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
+        if response.status_code >= 400:
+            raise self._build_status_error(response, raw, operation)
+        if not raw:
+            return None
+        try:
+            return json_text.decode_json(raw, caps.KUBE_RESPONSE)
+        except caps.ExcessError:  # a ValueError that `request` reports
+            raise
+        except ValueError:  # not JSON, so it is not from the API server
+            raise self._build_gateway_error(response, raw) from None
+
+    def _build_status_error(self, response: ApiResponse, raw: bytes, operation: str) -> PlatformError:
+        message = read_status_message(raw)
+        if message is not None:
+            return PlatformError(f"{operation}: {message}", response.status_code)
+        if response.status_code == NOT_FOUND_STATUS:  # unknown paths return a 404 without a Status object
+            return PlatformError(f"{operation}: {quote_body(raw) or 'HTTP 404'}", response.status_code)
+        return self._build_gateway_error(response, raw)
+
+    def _build_gateway_error(self, response: ApiResponse, raw: bytes) -> PlatformError:
+        return PlatformError(describe_gateway_response(self.access, response, raw), retryable=True)
 
     @contextlib.asynccontextmanager
     async def connect(
@@ -222,7 +242,8 @@ class KubeApi:
         try:
             async with self._websockets.connect(path, parameters, protocol, credentials) as connection:
                 yield connection
-        except NoUpgradeError as response:
+        except NoUpgradeError as error:
+            response = error  # it wraps the HTTP response that was sent instead of an upgrade
             with contextlib.closing(response):
                 refusal = await self._read_refusal(response, credentials, path)
             if response.status_code == UNAUTHORIZED_STATUS:

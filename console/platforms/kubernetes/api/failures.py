@@ -37,14 +37,14 @@ def read_status_message(raw: bytes) -> str | None:
     return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
 
 
-def may_be_foreign(response: ApiResponse) -> bool:
+def may_be_from_gateway(response: ApiResponse) -> bool:
     """Return whether a response may be from a gateway: a redirect, an HTML page, or a proxy error status."""
     is_redirect = 300 <= response.status_code < 400
     is_page = "html" in response.headers.get("content-type", "").partition(";")[0].lower()
     return is_redirect or is_page or response.status_code in (PROXY_LOGIN_STATUS, *_GATEWAY_STATUSES)
 
 
-def describe_foreign_answer(access: KubeAccess, response: ApiResponse, raw: bytes) -> str:
+def describe_gateway_response(access: KubeAccess, response: ApiResponse, raw: bytes) -> str:
     """Describe a response that came from a proxy or gateway instead of the API server."""
     if location := response.headers.get("location"):
         content = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"

@@ -28,6 +28,7 @@ ERROR_CHANNEL = 1
 PIECE_SIZE = 64 * 1024
 MAX_WAITING_PIECES = 8
 HANDSHAKE_DEADLINE_S = 8.0  # includes opening the port-forward; a slower port counts as unresponsive
+_WAKE_UP = b""  # queued to wake the reader when the port-forward opens or closes
 _CLOSED_BY_SERVER = 1000  # the WebSocket close code for a normal closure
 
 
@@ -37,6 +38,9 @@ class PodTunnel:
     Methods raise ConnectionError if the pod closed the connection, PlatformError if the API server did, and
     ssl.SSLError for TLS failures. Always close a tunnel, because a store's status port blocks other clients while a
     handshake is pending.
+
+    TLS runs in memory. A background task, `_pump`, queues the encrypted bytes from the WebSocket in `_pieces`.
+    `_receive_piece` moves them into the TLS engine, and `_flush` sends what the engine has produced.
     """
 
     def __init__(self, api: KubeApi, pod_path: str, port: int, context: ssl.SSLContext, name: str) -> None:
@@ -44,13 +48,13 @@ class PodTunnel:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
-        self.is_answering = False  # whether a response is still pending or partly unread
+        self.has_unread_response = False  # whether a response is still pending or partly unread
         self._response = ResponseParser()
         self._is_reusable = True
         self._socket: aiohttp.ClientWebSocketResponse | None = None
-        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(MAX_WAITING_PIECES)  # an empty chunk only wakes the reader
-        self._end: Exception | None = None
-        self._carrier = asyncio.create_task(self._carry_bytes(api, pod_path, port), name="port-forward")
+        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(MAX_WAITING_PIECES)
+        self._close_reason: Exception | None = None  # raised once `_pieces` is drained; None while the tunnel is open
+        self._pump_task = asyncio.create_task(self._pump(api, pod_path, port), name="port-forward")
 
     @property
     def is_forwarded(self) -> bool:
@@ -60,18 +64,18 @@ class PodTunnel:
     @property
     def is_ready(self) -> bool:
         """Whether the tunnel can accept a request."""
-        return self._end is None and self._is_reusable
+        return self._close_reason is None and self._is_reusable
 
     async def shake_hands(self) -> None:
         """Wait for the port-forward, and do the TLS handshake."""
         while True:
-            await self._receive_piece()
+            await self._receive_piece()  # the first piece is the `_WAKE_UP` for the opened port-forward
             try:
                 self._tls.do_handshake()
                 return
             except ssl.SSLWantReadError:
                 continue
-            finally:
+            finally:  # every outcome can have bytes to send: the next message, the last one, or an alert
                 await self._flush()
 
     async def send_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> ResponseParser:
@@ -79,7 +83,7 @@ class PodTunnel:
         self._tls.write(encode_request(method, target, self._host, headers.items(), body))
         self._response = ResponseParser(method)
         self._is_reusable = False
-        self.is_answering = True
+        self.has_unread_response = True
         await self._flush()
         while not self._response.status_code:
             await self._parse_next_bytes()
@@ -87,11 +91,11 @@ class PodTunnel:
 
     async def read_body(self) -> AsyncIterator[bytes]:
         """Yield the rest of the response body."""
-        while self.is_answering:
+        while self.has_unread_response:
             if self._response.unread_bytes:
                 yield self._response.take_body()
             elif self._response.is_complete:
-                self.is_answering = False
+                self.has_unread_response = False
                 self._is_reusable = self._response.keeps_alive
             else:
                 await self._parse_next_bytes()
@@ -105,54 +109,56 @@ class PodTunnel:
         except ssl.SSLWantReadError:
             await self._receive_piece()
         except (DisconnectedError, MalformedResponseError) as error:
-            self.is_answering = False
+            self.has_unread_response = False
             raise ConnectionResetError(str(error)) from error
 
     async def _receive_piece(self) -> None:
-        if self._end is not None and self._pieces.empty():
-            raise self._end
+        if self._close_reason is not None and self._pieces.empty():
+            raise self._close_reason
         self._incoming.write(await self._pieces.get())
 
     async def _flush(self) -> None:
-        if self._socket is not None and self._end is None and (data := self._outgoing.read()):
+        if self._socket is not None and self._close_reason is None and (data := self._outgoing.read()):
             with contextlib.suppress(ConnectionError):  # the next read reports which side closed
                 await self._socket.send_bytes(bytes([DATA_CHANNEL]) + data)
 
-    async def _carry_bytes(self, api: KubeApi, pod_path: str, port: int) -> None:
+    async def _pump(self, api: KubeApi, pod_path: str, port: int) -> None:
         try:
-            async with api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL) as self._socket:
-                self._pieces.put_nowait(b"")
-                self._set_end(await _receive_messages(self._socket, self._pieces.put, self._host))
+            async with api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL) as socket:
+                self._socket = socket
+                self._pieces.put_nowait(_WAKE_UP)
+                reason = await _receive_messages(socket, self._pieces.put, self._host)
+                self._mark_closed(reason)
         except PlatformError as error:
-            self._set_end(error)
+            self._mark_closed(error)
 
-    def _set_end(self, reason: Exception) -> None:
-        self._end = self._end or reason
+    def _mark_closed(self, reason: Exception) -> None:
+        self._close_reason = self._close_reason or reason
         with contextlib.suppress(asyncio.QueueFull):
-            self._pieces.put_nowait(b"")
+            self._pieces.put_nowait(_WAKE_UP)
 
     def close(self) -> asyncio.Task[None]:
         """Close the port-forward, and return a task that completes when it is closed."""
-        self._set_end(PlatformError("the port-forward was closed", retryable=True))
-        if not self._carrier.cancelling():
-            self._carrier.cancel()
-        return self._carrier
+        self._mark_closed(PlatformError("the port-forward was closed", retryable=True))
+        if not self._pump_task.cancelling():
+            self._pump_task.cancel()
+        return self._pump_task
 
 
 async def _receive_messages(
-    socket: aiohttp.ClientWebSocketResponse, take: Callable[[bytes], Awaitable[None]], host: str
+    socket: aiohttp.ClientWebSocketResponse, on_data: Callable[[bytes], Awaitable[None]], host: str
 ) -> Exception:
-    """Pass the pod's data to `take` until the stream ends, and return the reason as an exception."""
+    """Pass the pod's data to `on_data` until the stream ends, and return the reason as an exception."""
     opened_channels: set[int] = set()
     async for message in socket:
         if not isinstance(message.data, bytes) or not message.data:
             continue
         channel = message.data[0]
         piece = message.data[1:]
-        if channel not in opened_channels:
+        if channel not in opened_channels:  # its first message is only the port number
             opened_channels.add(channel)
         elif channel == DATA_CHANNEL:
-            await take(piece)
+            await on_data(piece)
         elif channel == ERROR_CHANNEL:
             return ConnectionResetError(piece[:200].decode("utf-8", "replace"))
     if opened_channels and socket.close_code == _CLOSED_BY_SERVER:

@@ -12,11 +12,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from console.boundary import caps
 from console.boundary.listener import close_listener
@@ -33,7 +32,8 @@ from .tunnel_pool import NO_POD_STATUSES, TunnelPool
 if TYPE_CHECKING:
     from aiohttp import web
 
-    PassOn = Callable[[web.BaseRequest, Mapping[str, str], bytes], Awaitable[web.StreamResponse]]
+    # Forwards a request to a pod, given the headers to pass on and the body, and returns the response for the client.
+    Forward = Callable[[web.BaseRequest, Mapping[str, str], bytes], Awaitable[web.StreamResponse]]
 
 MAX_SILENCE_S = 60.0
 # How long a request waits for a tunnel to open. Probes wait less, because they are timed and limited to 0.5s.
@@ -42,9 +42,17 @@ TIMEOUT_S = 1.5
 TLS_CHECK_PERIOD_S = 60.0
 TLS_CHECK_WAIT_S = 0.3
 _NOT_REACHED = "error trying to reach service"  # the API server's error for an unreachable pod
-_CLOSED_WORDS = ("connection refused", "connection reset", "EOF", "malformed HTTP response")
+_PORT_CLOSED_ERRORS = ("connection refused", "connection reset", "EOF", "malformed HTTP response")
 _PASSED_HEADERS = ("content-type", "pd-allow-follower-handle")
 _RETURNED_HEADERS = ("content-type", "date")
+
+
+class _HttpPort(NamedTuple):
+    """A local HTTP port that forwards to one pod port."""
+
+    number: int
+    server: web.Server
+    listener: asyncio.Server
 
 
 class PortBridge:
@@ -53,9 +61,9 @@ class PortBridge:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
         self.tls = NO_TLS  # for the pods' ports; set before the first `open`
-        self._servers: dict[tuple[str, int], tuple[int, web.Server, asyncio.Server]] = {}
-        self._forwards: dict[tuple[str, int], asyncio.Server] = {}
-        self._ways: list[TunnelPool | _ProxyWay] = []
+        self._http_ports: dict[tuple[str, int], _HttpPort] = {}  # by pod path and port
+        self._tcp_listeners: dict[tuple[str, int], asyncio.Server] = {}
+        self._forwarders: list[TunnelPool | _ProxyForwarder] = []
 
     async def open(self, pod_path: str, port: int, names: Iterable[str] = ()) -> int:
         """Return a local HTTP port for a pod's port. The mapping is stable until `close`.
@@ -68,14 +76,15 @@ class PortBridge:
 
         url = f"https://127.0.0.1:{port}{pod_path}"
         self.tls.add_names(url, names)
-        if (pod_path, port) not in self._servers:
-            handle = partial(_handle_request, self._choose_way(pod_path, port, url))
+        if (pod_path, port) not in self._http_ports:
+            handle = partial(_handle_request, self._add_forwarder(pod_path, port, url))
             server = web.Server(handle, access_log=None, handler_cancellation=True)
             listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
-            bridge = (listener.sockets[0].getsockname()[1], server, listener)
-            if self._servers.setdefault((pod_path, port), bridge) is not bridge:
-                listener.close()  # a concurrent call already opened this port
-        return self._servers[pod_path, port][0]
+            if (pod_path, port) in self._http_ports:  # a concurrent call opened it in the meantime
+                listener.close()
+            else:
+                self._http_ports[pod_path, port] = _HttpPort(_get_port_number(listener), server, listener)
+        return self._http_ports[pod_path, port].number
 
     async def forward(self, pod_path: str, port: int) -> int:
         """Return a local port that forwards raw TCP, with one port-forward per connection.
@@ -84,34 +93,43 @@ class PortBridge:
         """
         async with self._api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL):
             pass  # fail early, because a client would only see a closed connection
-        if (pod_path, port) not in self._forwards:
-            carry = partial(forward_connection, self._api, pod_path, port)
-            self._forwards[pod_path, port] = await asyncio.start_server(carry, "127.0.0.1", 0)
-        return int(self._forwards[pod_path, port].sockets[0].getsockname()[1])
+        if (pod_path, port) not in self._tcp_listeners:
+            handle = partial(forward_connection, self._api, pod_path, port)
+            self._tcp_listeners[pod_path, port] = await asyncio.start_server(handle, "127.0.0.1", 0)
+        return _get_port_number(self._tcp_listeners[pod_path, port])
 
-    def _choose_way(self, pod_path: str, port: int, url: str) -> PassOn:
+    def _add_forwarder(self, pod_path: str, port: int, url: str) -> Forward:
+        """Create the forwarder for a pod's port: the API server's proxy, or a pool of tunnels with TLS."""
         if self.tls.context is None:
-            self._ways.append(way := _ProxyWay(self._api, pod_path, port))
-            return way.pass_on
-        self._ways.append(pool := TunnelPool(self._api, pod_path, port, self.tls, url))
-        return partial(_pass_by_tunnel, pool)
+            proxy = _ProxyForwarder(self._api, pod_path, port)
+            self._forwarders.append(proxy)
+            return proxy.forward
+        pool = TunnelPool(self._api, pod_path, port, self.tls, url)
+        self._forwarders.append(pool)
+        return partial(_forward_through_tunnel, pool)
 
     async def close(self) -> None:
         """Close all ports and tunnels."""
-        while self._servers:
-            _, server, listener = self._servers.popitem()[1]
-            await close_listener(listener)
+        while self._http_ports:
+            _, http_port = self._http_ports.popitem()
+            await close_listener(http_port.listener)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(1):
-                    await server.shutdown(timeout=0.1)
-        while self._forwards:
-            await close_listener(self._forwards.popitem()[1])
-        ways = self._ways
-        self._ways = []
-        await asyncio.gather(*(way.close() for way in ways))
+                    await http_port.server.shutdown(timeout=0.1)
+        while self._tcp_listeners:
+            _, listener = self._tcp_listeners.popitem()
+            await close_listener(listener)
+        forwarders = self._forwarders
+        self._forwarders = []
+        await asyncio.gather(*(forwarder.close() for forwarder in forwarders))
 
 
-async def _handle_request(pass_on: PassOn, request: web.BaseRequest) -> web.StreamResponse:
+def _get_port_number(listener: asyncio.Server) -> int:
+    _host, port = listener.sockets[0].getsockname()
+    return int(port)
+
+
+async def _handle_request(forward: Forward, request: web.BaseRequest) -> web.StreamResponse:
     from aiohttp import web
 
     if request.transport is None or is_foreign_user(request.transport.get_extra_info("socket")):
@@ -122,9 +140,10 @@ async def _handle_request(pass_on: PassOn, request: web.BaseRequest) -> web.Stre
         return web.Response(status=400, text="paths containing .. are not forwarded")
     headers = {name.title(): request.headers[name] for name in _PASSED_HEADERS if name in request.headers}
     try:
-        return await pass_on(request, headers, await request.read() if request.can_read_body else b"")
+        body = await request.read() if request.can_read_body else b""
+        return await forward(request, headers, body)
     except PlatformError as error:
-        if not request.writer.output_size:
+        if not request.writer.output_size:  # the response has not started yet
             return web.Response(
                 status=PROXY_FORBIDS if error.status == FORBIDDEN_STATUS else PROXY_UNREACHABLE, text=str(error)
             )
@@ -133,7 +152,7 @@ async def _handle_request(pass_on: PassOn, request: web.BaseRequest) -> web.Stre
     return _hang_up(request)
 
 
-class _ProxyWay:
+class _ProxyForwarder:
     """Forwards requests through the API server's pod proxy.
 
     If a port resets connections and has never responded, it is checked for TLS.
@@ -144,9 +163,10 @@ class _ProxyWay:
         self._pod_path = pod_path
         self._port = port
         self._tls_check: asyncio.Task[bool] | None = None
-        self._next_check = 0.0  # monotonic
+        self._next_tls_check_at = 0.0  # monotonic
+        self._has_responded = False  # whether the port has served plain HTTP, which rules out TLS
 
-    async def pass_on(self, request: web.BaseRequest, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
+    async def forward(self, request: web.BaseRequest, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
         """Forward a request, and mimic a direct connection: a closed port resets, and an unresponsive one hangs."""
         from aiohttp import web
 
@@ -155,28 +175,44 @@ class _ProxyWay:
             request.method, path, body or None, headers=headers, waits_for_login=False
         ) as response:
             if response.status_code < 400:
-                self._next_check = math.inf
-                return await _return_answer(request, response.status_code, response.headers, response.aiter_raw())
+                self._has_responded = True
+                return await _stream_response(request, response.status_code, response.headers, response.aiter_raw())
             raw = await read_refusal_body(response)
         message = read_status_message(raw)
         if response.status_code == TOO_MANY_REQUESTS:
             raise PlatformError("the API server is rate limiting requests", response.status_code)
         if message is None:  # an error response from the pod
             return web.Response(status=response.status_code, body=raw[: caps.MAX_TEXT_LENGTH])
+        return await self._mimic_connection_failure(request, response.status_code, message)
+
+    async def _mimic_connection_failure(
+        self, request: web.BaseRequest, status: int, message: str
+    ) -> web.StreamResponse:
+        """Turn an API server error into what a direct client would see. Raises PlatformError if the pod is not why."""
+        from aiohttp import web
+
         if _NOT_REACHED not in message:
-            if response.status_code not in NO_POD_STATUSES:
-                raise PlatformError(message, response.status_code)
-        elif not any(word in message for word in _CLOSED_WORDS):
+            if status in NO_POD_STATUSES:
+                return _hang_up(request)
+            raise PlatformError(message, status)
+
+        is_port_closed = any(error in message for error in _PORT_CLOSED_ERRORS)
+        if not is_port_closed:  # the pod is unresponsive
             await asyncio.sleep(MAX_SILENCE_S)
-        elif await self._check_tls():
+            return _hang_up(request)
+        if await self._check_tls():
             return web.Response(status=400, body=PLAIN_TO_TLS)
         return _hang_up(request)
 
     async def _check_tls(self) -> bool:
-        if time.monotonic() >= self._next_check:
-            self._next_check = time.monotonic() + TLS_CHECK_PERIOD_S
+        """Return whether the port is known to use TLS. The check runs in the background, at a limited rate."""
+        if self._has_responded:
+            return False
+        if time.monotonic() >= self._next_tls_check_at:
+            self._next_tls_check_at = time.monotonic() + TLS_CHECK_PERIOD_S
             self._tls_check = asyncio.create_task(is_tls_port(self._api, self._pod_path, self._port))
-        if (check := self._tls_check) is None or self._next_check == math.inf:
+        check = self._tls_check
+        if check is None:
             return False
         await asyncio.wait({check}, timeout=TLS_CHECK_WAIT_S)
         return check.done() and check.result()
@@ -188,11 +224,12 @@ class _ProxyWay:
             await asyncio.wait({self._tls_check})
 
 
-async def _pass_by_tunnel(
+async def _forward_through_tunnel(
     pool: TunnelPool, request: web.BaseRequest, headers: Mapping[str, str], body: bytes
 ) -> web.StreamResponse:
     """Send a request through a tunnel. A GET is retried once, because an idle tunnel may have closed unnoticed."""
-    timeout_s = TIMEOUT_S if request.keep_alive else PROBE_TIMEOUT_S
+    is_probe = not request.keep_alive  # probes send `Connection: close`
+    timeout_s = PROBE_TIMEOUT_S if is_probe else TIMEOUT_S
     may_repeat = request.method == "GET"
     while True:
         async with pool.lend_tunnel(f"{request.method} {request.raw_path}", timeout_s) as tunnel:
@@ -203,21 +240,21 @@ async def _pass_by_tunnel(
                     raise
                 may_repeat = False
                 continue
-            return await _return_answer(request, head.status_code, head.headers, tunnel.read_body())
+            return await _stream_response(request, head.status_code, head.headers, tunnel.read_body())
 
 
-async def _return_answer(
+async def _stream_response(
     request: web.BaseRequest, status: int, headers: Mapping[str, str], pieces: AsyncIterator[bytes]
 ) -> web.StreamResponse:
     from aiohttp import web
 
-    passed = web.StreamResponse(
+    response = web.StreamResponse(
         status=status, headers={n.title(): headers[n] for n in _RETURNED_HEADERS if n in headers}
     )
-    await passed.prepare(request)
+    await response.prepare(request)
     async for piece in pieces:
-        await passed.write(piece)
-    return passed
+        await response.write(piece)
+    return response
 
 
 def _hang_up(request: web.BaseRequest) -> web.StreamResponse:

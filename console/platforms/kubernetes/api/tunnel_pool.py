@@ -78,7 +78,7 @@ class TunnelPool:
             self._record_failure(failure)
             raise failure from error
         finally:
-            if tunnel.is_answering:
+            if tunnel.has_unread_response:
                 self._start_task(self._drain_and_release(tunnel))
             else:
                 self._release(tunnel)

@@ -42,6 +42,7 @@ BURST_S = 0.016
 QUEUE_S = 0.4
 MIN_BURST_BYTES = 10_000  # large enough for one big packet
 _ONE_WAY_DIRECTIONS = ("from", "to")  # indexed by the `direction` parameter
+_REORDER_GAP = 5  # netem delays 4 packets, and then may send one immediately
 _LINUX_ENOSPC = 28
 _DATA_WARNING = "Chaos Mesh warns that its disk faults can corrupt data."
 
@@ -54,8 +55,16 @@ class ChaosUndo(MarkedUndo):
     lead: NotRequired[float]  # how many seconds the pod's clock was ahead before the skew
 
 
+def _get_pod_uid(undo: ChaosUndo) -> str:
+    """Return the UID of the pod that the fault was applied to. Revert plans store any instance ID as `container`."""
+    return undo["container"]
+
+
 class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
-    """Base class for Chaos Mesh faults. Subclasses provide the fault-specific part of the object's `spec`."""
+    """Base class for Chaos Mesh faults. Subclasses implement `build_manifest_spec`.
+
+    `self.spec` is the fault type's catalog entry, and is unrelated to the `spec` field of a manifest.
+    """
 
     outlives_instance: ClassVar[bool] = True  # the object stays when its pod is replaced
     ends_by_itself: ClassVar[bool] = True
@@ -82,24 +91,32 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         """Return whether the operator would replace the target if the fault lasted too long."""
         return target.role is Role.PD and self.spec.removes_target and not self.spec.momentary
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        """Return the action and its parameters. Raises PlatformError if the fault cannot apply to this target."""
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
+        """Return the fault-specific fields of the manifest's `spec`: the action and its parameters.
+
+        Raises PlatformError if the fault cannot apply to this target.
+        """
         raise NotImplementedError
 
-    async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> ChaosUndo:
         """Build the Chaos Mesh object, and validate it with a server-side dry run."""
-        if self._has_duration_limit(target) and spec.duration_s > MAX_PD_S:
+        duration_s = injection.duration_s
+        if self._has_duration_limit(target) and duration_s > MAX_PD_S:
             raise PlatformError(
-                f"{spec.duration_s:g}s is too long for a PD member: TiDB Operator replaces a member that is unhealthy "
+                f"{duration_s:g}s is too long for a PD member: TiDB Operator replaces a member that is unhealthy "
                 f"for five minutes, so the maximum is {MAX_PD_S}s"
             )
-        body = {"mode": "all", "selector": select_pods(lab, [target]), **self.build_spec(lab, target, spec)}
+        manifest_spec = {
+            "mode": "all",
+            "selector": select_pods(lab, [target]),
+            **self.build_manifest_spec(lab, target, injection),
+        }
         if not self.spec.momentary:
-            body["duration"] = f"{int(spec.duration_s) + EXTRA_LIFETIME_S}s"
-        annotations = chaos_objects.build_annotations(lab, spec.duration_s + EXTRA_LIFETIME_S)
-        chaos = chaos_objects.build_object(self.object_kind, spec.id, body, annotations)
+            manifest_spec["duration"] = f"{int(duration_s) + EXTRA_LIFETIME_S}s"
+        annotations = chaos_objects.build_annotations(lab, duration_s + EXTRA_LIFETIME_S)
+        chaos = chaos_objects.build_object(self.object_kind, injection.id, manifest_spec, annotations)
         await chaos_objects.create(lab.pods, chaos, dry=True)
-        return {**build_undo(target), "id": spec.id, "object": chaos}
+        return {**build_undo(target), "id": injection.id, "object": chaos}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
         await chaos_objects.create(lab.pods, undo["object"])
@@ -107,7 +124,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
     async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         pod = await lab.pods.find_pod(undo["name"])
-        if pod is None or pod.id != undo["container"]:
+        if pod is None or pod.id != _get_pod_uid(undo):
             raise NoEffectError(f"the pod {undo['name']} was replaced, which ended the fault")
         return f"Chaos Mesh has injected it in {undo['name']}"
 
@@ -117,7 +134,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         chaos = await chaos_objects.read(lab.pods, self.object_kind, name)
         if pod is None:
             return f"the pod {undo['name']} was removed"
-        if pod.id != undo["container"]:
+        if pod.id != _get_pod_uid(undo):
             return f"the pod {undo['name']} was replaced"
         if chaos is None:
             return f"the object {name} was deleted"
@@ -142,7 +159,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         current_undo = undo.copy()  # the pod may have been replaced, so check the one that exists now
         current_undo["container"] = pod.id
         checks = [recovered_check, *await check_running(lab, current_undo)]
-        if pod.id != undo["container"] and all(check.ok for check in checks):
+        if pod.id != _get_pod_uid(undo) and all(check.ok for check in checks):
             raise TargetGoneError(
                 f"the pod {undo['name']} was replaced, which ended the fault early; the new pod is healthy"
             )
@@ -178,7 +195,7 @@ class PodFailure(_PodFault):
         about="The kubelet sends SIGTERM, then SIGKILL; the revert restores the original image.",
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
         if target.labels.get(OPERATOR_2_LABEL):
             raise PlatformError("TiDB Operator v2 restores the pod within seconds; use restart, stop or partition")
         return {"action": "pod-failure"}
@@ -198,14 +215,14 @@ class PodFailure(_PodFault):
         """Send SIGKILL using a second object. It may fail harmlessly if the process has just exited."""
         pod_failure = undo["object"]
         name = _get_kill_name(undo)
-        spec = {
+        kill_spec = {
             "mode": "all",
             "selector": pod_failure["spec"]["selector"],
             "action": "container-kill",
-            "containerNames": [get_container_name(lab.pods.get_pod(undo["container"]))],
+            "containerNames": [get_container_name(lab.pods.get_manifest(_get_pod_uid(undo)))],
         }
         metadata = {**pod_failure["metadata"], "name": name}
-        await chaos_objects.create(lab.pods, {**pod_failure, "metadata": metadata, "spec": spec})
+        await chaos_objects.create(lab.pods, {**pod_failure, "metadata": metadata, "spec": kill_spec})
         await chaos_objects.wait_until_tried(lab.pods, self.object_kind, name)
         await chaos_objects.recover(lab.pods, self.object_kind, name, one_shot=True)
 
@@ -229,8 +246,8 @@ class ContainerKill(_PodFault):
         about="The process is killed once and the kubelet restarts it; there is nothing to revert.",
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
+        return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_manifest(target.id))]}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
         """Apply the fault and delete its object immediately, because momentary faults are not reverted."""
@@ -245,36 +262,41 @@ class ContainerKill(_PodFault):
 class PodCut(ChaosFault):
     """Partitions the target from all traffic, or from one group of pods."""
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
         direction = "both"
         if self.spec.kind == FaultWord.ONE_WAY:
-            direction = _ONE_WAY_DIRECTIONS[int(spec.params["direction"])]
+            direction = _ONE_WAY_DIRECTIONS[int(injection.params["direction"])]
         partition = {"action": "partition", "direction": direction}
-        inside, outside = spec.split_by_domain()
-        if self.spec.kind != FaultWord.PARTITION:
-            peers = list_cut_off(self.spec.kind, target, spec)
-        elif len(inside) > 1:
-            peers = outside  # Chaos Mesh cannot exempt pods, so only the cluster's other pods are blocked.
-        else:
+        peers = self._list_blocked_peers(target, injection)
+        if peers is None:
             return partition  # without a `target`, all traffic is blocked
         return {**partition, "target": {"mode": "all", "selector": select_pods(lab, peers)}}
+
+    def _list_blocked_peers(self, target: InstanceFacts, injection: InjectionSpec) -> list[InstanceFacts] | None:
+        """Return the pods to partition the target from, or None for all traffic."""
+        if self.spec.kind == FaultWord.PARTITION:
+            inside, outside = injection.split_by_domain()
+            # The pods of a host or zone must still reach each other. Chaos Mesh cannot exempt pods, so only the
+            # cluster's other pods are blocked.
+            return outside if len(inside) > 1 else None
+        return list_cut_off(self.spec.kind, target, injection)
 
 
 class PodNetem(ChaosFault):
     """A netem fault that affects the pod's outbound packets."""
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
         """Build the netem spec.
 
         It must include the action's settings. Chaos Mesh accepts an object without them, but can never recover it.
         """
         kind = str(self.spec.kind)
-        params = {name: f"{value:g}" for name, value in spec.params.items()}
+        params = {name: f"{value:g}" for name, value in injection.params.items()}
         settings: dict[str, Any]
         if kind == FaultWord.LATENCY:
             settings = {"delay": {"latency": f"{params['delay']}ms", "jitter": f"{params['jitter']}ms"}}
         elif kind == FaultWord.REORDER:
-            reorder = {"reorder": params["percent"], "gap": 5}
+            reorder = {"reorder": params["percent"], "gap": _REORDER_GAP}
             settings = {"delay": {"latency": f"{params['delay']}ms", "reorder": reorder}}
         else:
             settings = {kind: {kind: params["percent"]}}  # for example, {"loss": {"loss": "20"}}
@@ -288,10 +310,10 @@ class PodBandwidth(ChaosFault):
         "Chaos Mesh bandwidth: egress token bucket", about="Limits the pod's egress bandwidth."
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
         # Use `bps` (bytes per second), because Chaos Mesh before 2.7 has no bit units. Keep the queue short, or the
         # limit would behave like a partition.
-        rate = int(spec.params["rate"] * 1000 / 8)
+        rate = int(injection.params["rate"] * 1000 / 8)
         burst = max(MIN_BURST_BYTES, int(rate * BURST_S))
         bucket = {"rate": f"{rate}bps", "limit": burst + int(rate * QUEUE_S), "buffer": burst}
         return {"action": "bandwidth", "direction": "to", "bandwidth": bucket}
@@ -307,9 +329,9 @@ class PodCpuStress(ChaosFault):
         "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        stressors = {"cpu": {"workers": int(spec.params["workers"]), "load": 100}}
-        return {"containerNames": [get_container_name(lab.pods.get_pod(target.id))], "stressors": stressors}
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
+        stressors = {"cpu": {"workers": int(injection.params["workers"]), "load": 100}}
+        return {"containerNames": [get_container_name(lab.pods.get_manifest(target.id))], "stressors": stressors}
 
 
 class _DiskFault(ChaosFault):
@@ -318,22 +340,22 @@ class _DiskFault(ChaosFault):
     object_kind: ClassVar[str] = "IOChaos"
     ends_with_process: ClassVar[bool] = True
 
-    async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> ChaosUndo:
         node_labels = await lab.pods.read_node_labels(target.host)
         architecture = node_labels.get(PROCESSOR_LABEL, "amd64")
         if architecture != "amd64":
             raise PlatformError(f"Chaos Mesh disk faults require amd64, and {target.host} is {architecture}")
-        return await super().plan(lab, target, spec)
+        return await super().plan(lab, target, injection)
 
-    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
+    def build_action(self, injection: InjectionSpec) -> dict[str, Any]:
         """Return the IOChaos action and its parameters."""
         raise NotImplementedError
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        pod = lab.pods.get_pod(target.id)
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
+        pod = lab.pods.get_manifest(target.id)
         name = get_container_name(pod)
         volume_fields = {"containerNames": [name], "volumePath": _find_data_path(pod, name), "percent": 100}
-        return {**volume_fields, **self.build_action(spec)}
+        return {**volume_fields, **self.build_action(injection)}
 
 
 class PodDiskSlow(_DiskFault):
@@ -345,8 +367,8 @@ class PodDiskSlow(_DiskFault):
         about="Delays data volume I/O; a lower rate means a longer delay. " + _DATA_WARNING,
     )
 
-    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
-        delay_ms = max(1, round(DISK_RATE_TIMES_DELAY / spec.params["kilobytes"]))
+    def build_action(self, injection: InjectionSpec) -> dict[str, Any]:
+        delay_ms = max(1, round(DISK_RATE_TIMES_DELAY / injection.params["kilobytes"]))
         return {"action": "latency", "delay": f"{delay_ms}ms"}
 
 
@@ -363,8 +385,8 @@ class PodDiskHang(_DiskFault):
         + _DATA_WARNING,
     )
 
-    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
-        return {"action": "latency", "delay": f"{math.ceil(spec.duration_s)}s", "methods": ["fsync"]}
+    def build_action(self, injection: InjectionSpec) -> dict[str, Any]:
+        return {"action": "latency", "delay": f"{math.ceil(injection.duration_s)}s", "methods": ["fsync"]}
 
 
 class PodDiskFull(_DiskFault):
@@ -379,7 +401,7 @@ class PodDiskFull(_DiskFault):
         removes_target=True,
     )
 
-    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
+    def build_action(self, injection: InjectionSpec) -> dict[str, Any]:
         return {"action": "fault", "errno": _LINUX_ENOSPC, "methods": ["write", "create"]}
 
 
@@ -410,8 +432,8 @@ class PodDnsFailure(ChaosFault):
     object_kind: ClassVar[str] = "DNSChaos"
     spec = FAULTS[FaultWord.DNS].with_mechanism("Chaos Mesh DNS: all lookups fail")
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
+        return {"action": "error", "containerNames": [get_container_name(lab.pods.get_manifest(target.id))]}
 
 
 CHAOS_KINDS: tuple[ChaosFault, ...] = (

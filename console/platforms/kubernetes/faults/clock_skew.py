@@ -40,21 +40,21 @@ class PodClockSkew(ChaosFault):
     ends_with_process: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CLOCK_SKEW].with_mechanism("Chaos Mesh TimeChaos: real-time clock offset")
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
-        offset_s = int(spec.params["offset"])
+    def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
+        offset_s = int(injection.params["offset"])
         if abs(offset_s) < MIN_OFFSET_S:
             raise PlatformError(f"an offset under {MIN_OFFSET_S:g}s is within the clock's measurement error")
-        container = get_container_name(lab.pods.get_pod(target.id))
+        container = get_container_name(lab.pods.get_manifest(target.id))
         return {"containerNames": [container], "timeOffset": f"{offset_s}s"}
 
-    async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
-        undo = await super().plan(lab, target, spec)
+    async def plan(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> ChaosUndo:
+        undo = await super().plan(lab, target, injection)
         lead = await _read_lead(lab, undo)
         if lead is None:
             raise PlatformError(
                 f"{undo['name']}'s Date header is still stuck after an earlier skew, so a new skew cannot be confirmed"
             )
-        return {**undo, "offset": int(spec.params["offset"]), "lead": lead}
+        return {**undo, "offset": int(injection.params["offset"]), "lead": lead}
 
     async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         effect = await super().check_effect(lab, undo)
