@@ -294,7 +294,7 @@ async def _undo_and_verify(
         # In a scratch lab, a revert must not start a server while another revert is rebuilding the cluster.
         lab_lock = nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True)
         async with lab_lock:
-            error = await _undo_with_retries(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
+            error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
         if error is not None:
             return await _record_failure(recorder, kind, error)
 
@@ -370,7 +370,7 @@ async def close_removed(
     return closed
 
 
-async def _undo_with_retries(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
+async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: RevertPace) -> PlatformError | None:
     """Undo the fault with retries. Returns None on success, or else the last error.
 
     Non-retryable errors get `MAX_ATTEMPTS` attempts. Retryable errors and timeouts are retried until the deadline,

@@ -218,5 +218,5 @@ async def test_revert_of_another_process_gets_a_grace_period(here: LocalSession)
     await here.theirs.transition(theirs, InjectionEvent.REVERT_BEGAN)
     await here.actor.refresh()
     assert here.actor.list_due() == []
-    here.actor._scheduler._retry_at["x1"] -= OTHER_PROCESS_GRACE_S
+    here.actor._scheduler._next_action_at["x1"] -= OTHER_PROCESS_GRACE_S
     assert [i.id for i in here.actor.list_due()] == ["x1"]
