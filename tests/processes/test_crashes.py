@@ -96,7 +96,7 @@ def test_a_kill_for_memory_is_counted_in_the_nearest_group(tmp_path: Path) -> No
     events = tmp_path / "memory.events"
     events.write_text("oom 3\noom_kill 1\n")
     counter = OomCounter()
-    counter.look(str(tmp_path))
+    counter.record_baseline(str(tmp_path))
     assert not counter.has_risen()
     events.write_text("oom 4\noom_kill 2\n")
     assert counter.has_risen()
@@ -109,13 +109,13 @@ async def test_an_end_wakes_the_watch_and_a_pause_shows() -> None:
         process = psutil.Process(sleeper.pid)
         watch = ProcessWatch()
         watch.watch([identify_process(process)])
-        assert watch.list_paused() == set()
+        assert watch.poll() == (False, set())
         process.suspend()
         os.waitpid(sleeper.pid, os.WUNTRACED)
-        assert watch.list_paused() == {sleeper.pid}
+        assert watch.poll() == (False, {sleeper.pid})
         process.kill()
-        await asyncio.wait_for(watch.wait_for_end(10 * DEADLINE_S), DEADLINE_S)
-        assert watch.list_paused() is None
+        await asyncio.wait_for(watch.wait_for_exit(10 * DEADLINE_S), DEADLINE_S)
+        assert watch.poll().has_exit
         watch.close()
 
 
@@ -147,4 +147,4 @@ async def test_a_death_by_sigabrt_is_a_crash(servers: StandIns) -> None:
 async def test_long_remote_log_is_read_in_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_files, "PAGE_BYTES", 4)
     (tmp_path / "log").write_text("0123456789\nabc")
-    assert (await log_files.read_remote_end(Shell(), str(tmp_path / "log"), 1, 99)).text == "123456789\nabc"
+    assert (await log_files.read_remote_tail(Shell(), str(tmp_path / "log"), 1, 99)).text == "123456789\nabc"

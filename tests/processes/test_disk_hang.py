@@ -13,7 +13,7 @@ import pytest
 
 from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
-from console.platforms.processes import held_fault
+from console.platforms.processes import host_fault
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
@@ -47,7 +47,7 @@ async def test_syncs_wait_while_the_process_answers_and_an_ended_store_returns(s
 
 @pytest.mark.thorough
 async def test_disk_hang_ends_without_the_console(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(held_fault, "TIMER_MARGIN_S", 0)
+    monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)
     listed = await lab.list_instances()

@@ -13,7 +13,7 @@ import pytest
 
 from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
-from console.platforms.processes import held_fault
+from console.platforms.processes import host_fault
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
 
@@ -118,7 +118,7 @@ async def test_a_partition_ends_without_the_console(
     servers: StandIns, monkeypatch: pytest.MonkeyPatch, has_timer: bool
 ) -> None:
     """The timer clears up; if it is gone too, the kernel still lets the rules expire."""
-    monkeypatch.setattr(held_fault, "TIMER_MARGIN_S", 0)
+    monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
     listed, kind = await lab.list_instances(), load_platform("processes").kinds["partition"]

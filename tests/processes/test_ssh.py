@@ -15,7 +15,7 @@ import pytest
 
 from console.boundary.revert_priority import prioritize_revert
 from console.model.platform import PlatformError
-from console.platforms.processes.held_fault import check_need
+from console.platforms.processes.host_fault import check_need
 from console.platforms.processes.shell import MAX_LOCAL_SCRIPTS, LoginError, Shell
 from console.platforms.processes.ssh import MAX_SESSIONS, SshShell
 from tests.ports import reserve_port

@@ -81,7 +81,7 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
         lab = await ProcessPlatform().find_lab(LabSelector(address, settings=load_settings()))
         try:
             lab.sees_all_users = True
-            instances = await lab.list_anew()
+            instances = await lab.rediscover()
             await lab.wait_for_cluster_id()
         finally:
             await lab.disconnect()

@@ -1,4 +1,7 @@
-"""Discovers the servers running on this machine from their command lines and config files."""
+"""Discovers the servers running on this machine from their command lines and config files.
+
+The structs here are stored in rosters and revert plans, so their fields cannot be renamed.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ import tomllib
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import psutil
 from msgspec import Struct
@@ -71,15 +74,20 @@ class ServerSpec(Struct, frozen=True):
 
     name: str
     role: Role
-    dialled: tuple[str, ...]  # the advertised addresses, with the client address first
+    dialled: tuple[str, ...]  # the advertised addresses that others dial, starting with `client_address`
     status: str  # the address of its HTTP status port, or empty if it has none
-    log: str = ""
-    data: str = ""
+    log: str = ""  # the path of its log file
+    data: str = ""  # the path of its data directory
     host: str = ""  # empty for this machine
     errors: str = ""  # the file that stderr is redirected to, which receives Go panics
-    listening: str = ""  # the address that the console uses for the client port; defaults to `dialled[0]`
+    listening: str = ""  # the address that the console uses for the client port; defaults to `client_address`
     aliases: tuple[str, ...] = ()  # other addresses that PD or a certificate may use for it
     zone: str = ""  # from its labels in the TiUP topology
+
+    @property
+    def client_address(self) -> str:
+        """The advertised address of its client port."""
+        return self.dialled[0]
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -99,7 +107,7 @@ class ServerSpec(Struct, frozen=True):
     @property
     def id(self) -> str:
         """An ID that is stable across restarts."""
-        return f"{self.role}@{self.dialled[0]}"
+        return f"{self.role}@{self.client_address}"
 
 
 class ProcessId(Struct, frozen=True):
@@ -128,20 +136,20 @@ class Playground(Struct, frozen=True):
 class LocalServer(Struct, frozen=True):
     """A local server, its most recent process, and everything needed to restart it."""
 
-    instance: ServerSpec
+    instance: ServerSpec  # what stays the same across restarts
     process: ProcessId
     started_at: str
     command: tuple[str, ...]
     pd: tuple[str, ...] = ()  # its configured PD addresses; for a PD member, its own addresses
     folder: str = ""  # the working directory; empty if the process belongs to another user
     environment: dict[str, str] = {}
-    output: str = ""  # the file or terminal that stderr points to
+    output: str = ""  # the file or terminal that stderr (not stdout) points to
     user: tuple[int, int] = (0, 0)  # UID and primary GID
     playground: Playground | None = None
     is_child: bool = False  # whether the playground started this process
     groups: tuple[int, ...] = ()
     program: str = ""  # the path of the executable, which may differ from argv[0]
-    standard_output: str | None = None  # None in old rosters, meaning the same as `output`
+    standard_output: str | None = None  # the same for stdout; None in old rosters, which used `output` for both
     settings: ProcessSettings | None = None
     supervisor: Supervisor | None = None
     obstacle: str = ""  # why the console must not start it, such as an unsupported supervisor
@@ -151,6 +159,16 @@ class LocalServer(Struct, frozen=True):
     def owner(self) -> User:
         """The user who controls the server's files and command."""
         return User(*self.user, self.groups)
+
+
+class _LaunchContext(NamedTuple):
+    """How a process was started. The values are empty if the console may not read them."""
+
+    environment: dict[str, str]
+    stdout: str
+    stderr: str
+    program: str
+    folder: str  # the working directory
 
 
 def identify_process(process: psutil.Process) -> ProcessId:
@@ -164,7 +182,7 @@ def format_start(process: psutil.Process) -> str:
     return datetime.fromtimestamp(process.create_time(), UTC).isoformat()
 
 
-def read_start_error() -> float:
+def read_start_time_offset() -> float:
     """Return how many seconds too early `format_start` is, because Linux reports its boot time in whole seconds."""
     if sys.platform != "linux":
         return 0.0
@@ -223,7 +241,7 @@ def examine_server(server: LocalServer) -> LocalServer:
 
 def _merge_known_values(current: LocalServer, known: LocalServer) -> LocalServer:
     """Return a freshly read server, with the values that must stay as they were when it was first seen."""
-    has_config_file = bool(_find_config(_read_options(current.command)))
+    has_config_file = bool(_find_config(_read_flag_options(current.command)))
     if has_config_file or current.instance.id != known.instance.id:
         # Keep the original values, since the config file may have changed since it was first read.
         instance = replace(known.instance, errors=current.instance.errors)
@@ -294,51 +312,63 @@ def _is_in_container(pid: int) -> bool:
 
 def _read_server(process: psutil.Process, role: Role, command: list[str]) -> LocalServer:
     user = read_user(process)
-    folder = ""
-    program = ""
-    outputs: dict[int, str] = {}
-    environment = {}
-    with contextlib.suppress(psutil.AccessDenied, PermissionError):
-        environment = {name: value for name, value in process.environ().items() if name in KEPT_VARIABLES}
-        outputs = _read_outputs(process)
-        program = process.exe()
-        folder = process.cwd()
-        command = [os.path.join(folder, command[0]), *command[1:]]
-    output = outputs.get(_STDERR, "")
-    errors = "" if output.startswith("/dev/") else output
-
-    flags = _read_options(command)
-    config = _find_config(flags)
-    config_options = _read_config(user, os.path.join(folder, config)) if config else {}
-    options = config_options | flags  # flags override the config file, as in the server
-
-    log_option = _read_first(options, _LOG_KEYS)
-    data_option = _read_first(options, _DATA_KEYS)
-    log = os.path.join(folder, log_option) if log_option else errors
-    data = os.path.join(folder, data_option) if data_option else folder
-    name = options.get("name") or os.path.basename(data.removesuffix("/data"))
-    instance = replace(_read_addresses(role, options), name=name, log=log, data=data, errors=errors)
-    playground = _find_playground(process, folder)
+    context = _read_launch_context(process)
+    program_path = os.path.join(context.folder, command[0])
+    full_command = (program_path, *command[1:])
+    options = _read_all_options(full_command, user, context.folder)
+    spec = _parse_spec(role, options, context)
+    playground = _find_playground(process, context.folder)
     return LocalServer(
-        instance,
-        identify_process(process),
-        format_start(process),
-        tuple(command),
-        pd=_list_pd_addresses(instance, options),
-        folder=folder,
-        environment=environment,
-        output=output,
+        instance=spec,
+        process=identify_process(process),
+        started_at=format_start(process),
+        command=full_command,
+        pd=_list_pd_addresses(spec, options),
+        folder=context.folder,
+        environment=context.environment,
+        output=context.stderr,
         user=(user.uid, user.gid),
         playground=playground,
         is_child=playground is not None,
         groups=user.groups,
-        program=program,
-        standard_output=outputs.get(_STDOUT, ""),
+        program=context.program,
+        standard_output=context.stdout,
         settings=read_settings(process),
     )
 
 
-def _read_options(command: Sequence[str]) -> dict[str, str]:
+def _read_launch_context(process: psutil.Process) -> _LaunchContext:
+    environment = {}
+    outputs: dict[int, str] = {}
+    program = ""
+    folder = ""
+    with contextlib.suppress(psutil.AccessDenied, PermissionError):
+        environment = {name: value for name, value in process.environ().items() if name in KEPT_VARIABLES}
+        outputs = _read_outputs(process)
+        program = process.exe()
+        folder = process.cwd()  # last, because callers take it to mean that everything was readable
+    return _LaunchContext(environment, outputs.get(_STDOUT, ""), outputs.get(_STDERR, ""), program, folder)
+
+
+def _read_all_options(command: Sequence[str], user: User, folder: str) -> dict[str, str]:
+    """Return the options from a server's config file and flags. Flags take precedence, as in the server."""
+    flags = _read_flag_options(command)
+    config = _find_config(flags)
+    config_options = _read_config(user, os.path.join(folder, config)) if config else {}
+    return config_options | flags
+
+
+def _parse_spec(role: Role, options: Mapping[str, str], context: _LaunchContext) -> ServerSpec:
+    stderr_file = "" if context.stderr.startswith("/dev/") else context.stderr
+    log_option = _read_first(options, _LOG_KEYS)
+    data_option = _read_first(options, _DATA_KEYS)
+    log = os.path.join(context.folder, log_option) if log_option else stderr_file
+    data = os.path.join(context.folder, data_option) if data_option else context.folder
+    name = options.get("name") or os.path.basename(data.removesuffix("/data"))
+    return replace(_read_addresses(role, options), name=name, log=log, data=data, errors=stderr_file)
+
+
+def _read_flag_options(command: Sequence[str]) -> dict[str, str]:
     return {name.lstrip("-"): value for name, value in read_flags(command).items()}
 
 
@@ -361,27 +391,29 @@ def _read_addresses(role: Role, options: Mapping[str, str]) -> ServerSpec:
     default_port = role.traits.client_port or role.traits.port
     advertised_host = _read_first(options, _HOST_KEYS)
     own_host = options.get("host", "")
-    client = complete_address(_read_first(options, _CLIENT_KEYS), advertised_host, default_port)
+    client_address = complete_address(_read_first(options, _CLIENT_KEYS), advertised_host, default_port)
     listen_address = complete_address(_read_first(options, _LISTENING_KEYS), own_host, default_port)
     status_host = _read_first(options, ("status-host", "status.status-host")) or own_host
-    status = complete_address(_read_first(options, _STATUS_KEYS), status_host, role.traits.port)
+    status_address = complete_address(_read_first(options, _STATUS_KEYS), status_host, role.traits.port)
     if role is Role.TICDC:
-        status = listen_address
-    dial_addresses = [client]
+        status_address = listen_address
+    advertised_addresses = [client_address]
     if role is Role.PD:
-        dial_addresses.append(complete_address(_read_first(options, _PEER_KEYS), "", PD_PEER_PORT))
+        advertised_addresses.append(complete_address(_read_first(options, _PEER_KEYS), "", PD_PEER_PORT))
 
     aliases = [listen_address]
     for key in _ALIAS_KEYS:
         aliases += [complete_address(text, "", role.traits.port) for text in options.get(key, "").split(",") if text]
     unique_aliases = tuple(dict.fromkeys(aliases))
-    return ServerSpec("", role, tuple(dial_addresses), status, listening=listen_address, aliases=unique_aliases)
+    return ServerSpec(
+        "", role, tuple(advertised_addresses), status_address, listening=listen_address, aliases=unique_aliases
+    )
 
 
 def _list_pd_addresses(instance: ServerSpec, options: Mapping[str, str]) -> tuple[str, ...]:
     """Return a server's configured PD addresses. A TiDB server with embedded storage has none."""
     if instance.role is Role.PD:
-        return tuple(dict.fromkeys((instance.dialled[0], *instance.aliases)))
+        return tuple(dict.fromkeys((instance.client_address, *instance.aliases)))
     pd_option = _read_first(options, _PD_KEYS)
     if instance.role is Role.TIDB:
         pd_option = options.get("path", "").partition("?")[0]

@@ -52,7 +52,7 @@ class Inventory:
         status = self._open_addresses.get(server_id, instance.status)
         if status == instance.status:
             return instance
-        return replace(instance, status=status, listening=move_to_host(instance.dialled[0], get_host(status)))
+        return replace(instance, status=status, listening=move_to_host(instance.client_address, get_host(status)))
 
     def is_present(self, server_id: str) -> bool:
         """Return whether a server is currently part of the cluster."""

@@ -35,18 +35,29 @@ from console.util.structs import replace
 
 from .control_groups import NO_LIMIT
 from .discovery import LOOPBACK_HOST, ServerSpec
-from .log_files import FileEnd, LogFiles, read_local_end, read_remote_end
+from .log_files import FileTail, LogFiles, read_local_tail, read_remote_tail
 from .shell import Shell
 from .users import User, open_as
 
 CLUSTER_FOLDER = "clusters"  # relative to the data directory
 MAX_LOG_BYTES = 500_000
 DEVICE_PATTERN = re.compile(r"\d+:\d+", re.ASCII)
-# Prints `NAME=VALUE` lines for the limits of process $pid, on cgroup v1 or v2.
-SHOW_LIMITS = """show() { for f; do if [ -r "$group/$f" ] && read -r v <"$group/$f"; then echo "$f=$v"; fi; done; }
-find_group $pid cpu; show cpu.max cpu.cfs_quota_us cpu.cfs_period_us
-if [ -r "$group/cpu.stat" ]; then while read -r k v; do echo "$k=$v"; done <"$group/cpu.stat"; fi
-find_group $pid memory; show memory.max memory.limit_in_bytes; printf 'memory_group=%s\\n' "$group"
+# Prints `NAME=VALUE` lines for process $pid: its CPU and memory limits, the counters in `cpu.stat`, and `memory_group`,
+# the directory of its memory cgroup. Each list of files covers cgroup v2 and v1, and missing files are skipped.
+# `find_group`, which sets $group, is defined for every script in shell.py.
+SHOW_LIMITS = """show_files() {
+  for file; do
+    if [ -r "$group/$file" ] && read -r value <"$group/$file"; then echo "$file=$value"; fi
+  done
+}
+find_group $pid cpu
+show_files cpu.max cpu.cfs_quota_us cpu.cfs_period_us
+if [ -r "$group/cpu.stat" ]; then
+  while read -r name value; do echo "$name=$value"; done <"$group/cpu.stat"
+fi
+find_group $pid memory
+show_files memory.max memory.limit_in_bytes
+printf 'memory_group=%s\\n' "$group"
 """
 
 
@@ -55,29 +66,33 @@ class ProcessLab(Lab, ProcessControl):
 
     Bare processes have no labels that could mark them as a test cluster. Faults are therefore allowed only after
     `chaos-console allow` has recorded consent for the cluster ID.
+
+    A *server* is a PD, TiKV or other cluster member that outlives its processes. Its `ServerSpec` (`instance`) says
+    where it is, and its `InstanceFacts` what state it is in. Its ID is what the `Lab` interface and revert plans call
+    `container`.
     """
 
     platform = "processes"
-    option: str  # the command line option that selects this lab
+    cli_option: str  # the command line option that selects this lab
     id_failure = "no PD member is running"  # why the cluster ID is unknown, and how to fix that
     shells: Mapping[str, Shell]  # by host
     needs_root = False  # whether signaling and starting servers requires root
     sees_all_users = False  # set by `allow` to include users not covered by an earlier consent
-    here = ""  # the host selected by `at_host`
+    selected_host = ""  # set by `at_host`
 
     @cached_property
     def log_files(self) -> LogFiles:
         """The reader for the servers' crash logs."""
-        return LogFiles(self._read_file_end, self.get_instance)
+        return LogFiles(self._read_file_tail, self.get_instance)
 
     @abstractmethod
     def find_local_user(self, instance: ServerSpec) -> User | None:
         """Return the user of a local server. Returns None for a remote server, which runs as the SSH user."""
 
-    async def _read_file_end(self, instance: ServerSpec, path: str, offset: int, max_bytes: int) -> FileEnd | None:
+    async def _read_file_tail(self, instance: ServerSpec, path: str, *, offset: int, max_bytes: int) -> FileTail | None:
         if user := self.find_local_user(instance):
-            return await asyncio.to_thread(read_local_end, user, path, offset, max_bytes)
-        return await read_remote_end(self.get_shell(instance.host), path, offset, max_bytes)
+            return await asyncio.to_thread(read_local_tail, user, path, offset, max_bytes)
+        return await read_remote_tail(self.get_shell(instance.host), path, offset, max_bytes)
 
     async def find_data_device(self, instance: ServerSpec) -> str:
         """Return `MAJOR:MINOR` of a server's data device, or an empty string if unknown. Raises PlatformError."""
@@ -88,28 +103,28 @@ class ProcessLab(Lab, ProcessControl):
         return device if DEVICE_PATTERN.fullmatch(device) else ""
 
     async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
-        return await self.log_files.read_crash_log(ended, ended.started_s or math.inf)
+        return await self.log_files.read_crash_log(ended, get_start_time(ended))
 
     @property
     def hosts(self) -> tuple[str, ...]:
         return tuple(self.shells)
 
     def at_host(self, host: str) -> Self:
-        if host == self.here:
+        if host == self.selected_host:
             return self
         lab_copy = copy.copy(self)
-        lab_copy.here = host
+        lab_copy.selected_host = host
         return lab_copy
 
-    def find_control(self, container: str) -> ProcessControl:
+    def find_control(self, server_id: str) -> ProcessControl:
         return self
 
-    async def restart(self, container: str, grace_s: int) -> None:
-        await self.stop(container, grace_s)
-        await self.start(container)
+    async def restart(self, server_id: str, grace_s: int) -> None:
+        await self.stop(server_id, grace_s)
+        await self.start(server_id)
 
     @abstractmethod
-    def get_instance(self, container: str) -> ServerSpec:
+    def get_instance(self, server_id: str) -> ServerSpec:
         """Return a server by ID. Raises PlatformError."""
 
     @abstractmethod
@@ -122,8 +137,11 @@ class ProcessLab(Lab, ProcessControl):
     async def end_signal(self, undo: SignalUndo) -> None:
         """Clean up after a pause or termination has been reverted."""
 
-    def recall_server(self, undo: RestartPlan, *, will_start: bool = False) -> None:
+    def restore_server(self, undo: RestartPlan) -> None:
         """Restore a server's entry from its revert plan, so that another process can revert the fault."""
+
+    def keep_pre_fault_server(self, undo: RestartPlan) -> None:
+        """Like `restore_server`, but also use the planned server to stop and start it until `end_signal`."""
 
     def get_shell(self, host: str) -> Shell:
         """Return the shell of a host. Raises PlatformError."""
@@ -136,7 +154,7 @@ class ProcessLab(Lab, ProcessControl):
         """The reason why faults are not allowed, and how to allow them."""
         if not self.cluster_id:
             return f"consent requires the cluster ID, which is unknown: {self.id_failure}"
-        return f"faults are not allowed in this cluster; `chaos-console allow {self.option}` allows them"
+        return f"faults are not allowed in this cluster; `chaos-console allow {self.cli_option}` allows them"
 
     @property
     def is_allowed(self) -> bool:
@@ -158,7 +176,7 @@ class ProcessLab(Lab, ProcessControl):
         """Add the user list to a consent record that lacks one, such as a record from an earlier version."""
         if consent := self._read_consent():
             with contextlib.suppress(OSError):  # injection is blocked anyway if the directory is not writable
-                write_whole(self._consent_path, json.dumps({**consent, "users": sorted(users)}).encode())
+                write_atomically(self._consent_path, json.dumps({**consent, "users": sorted(users)}).encode())
 
     def _read_consent(self) -> Mapping[str, Any]:
         try:
@@ -166,7 +184,7 @@ class ProcessLab(Lab, ProcessControl):
         except (OSError, ValueError):
             return {}
 
-    async def list_anew(self) -> list[InstanceFacts]:
+    async def rediscover(self) -> list[InstanceFacts]:
         """Return the reachable servers from a fresh search, ignoring cached results. Raises PlatformError."""
         return await self.list_reachable()
 
@@ -188,7 +206,7 @@ class ProcessLab(Lab, ProcessControl):
             return
         users = sorted({user.uid for user in self.list_users()})
         consent = {"who": actor, "at": time.time(), "users": users or None}
-        write_whole(self._consent_path, json.dumps(consent).encode())
+        write_atomically(self._consent_path, json.dumps(consent).encode())
 
     def build_labels(self) -> dict[str, str]:
         """Return the allow label for the guard if consent has been given."""
@@ -200,39 +218,39 @@ class ProcessLab(Lab, ProcessControl):
             notes = [f"observing only: {self.missing_permission}", *notes]
         return "; ".join(notes)
 
-    def build_facts(self, instance: ServerSpec, **state: Any) -> InstanceFacts:
-        """Build a server's `InstanceFacts`, with `state` supplying the process fields."""
+    def build_facts(self, instance: ServerSpec, **process_fields: Any) -> InstanceFacts:
+        """Build a server's `InstanceFacts`, with `process_fields` such as `started_at` or `pid` added."""
         host, port = split_address(instance.status)
         # PD may know a loopback server as `localhost`.
-        by_name = [a.replace(LOOPBACK_HOST, "localhost") for a in instance.addresses if LOOPBACK_HOST in a]
+        localhost_addresses = [a.replace(LOOPBACK_HOST, "localhost") for a in instance.addresses if LOOPBACK_HOST in a]
         facts = InstanceFacts(
-            instance.id,
-            instance.name,
-            instance.name,
-            instance.role,
-            self.project,
+            id=instance.id,
+            name=instance.name,
+            service=instance.name,
+            role=instance.role,
+            project=self.project,
             labels=self.build_labels(),
             published={instance.role.health_port: (host, port)} if port else {},
-            addresses=(*instance.addresses, *by_name),
+            addresses=(*instance.addresses, *localhost_addresses),
             host=instance.host,
             zone=instance.zone,
         )
-        return replace(facts, **state)
+        return replace(facts, **process_fields)
 
-    async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
+    async def open_port(self, facts: InstanceFacts, port: int) -> tuple[str, int]:
         """Return the server's client address. `port` is only used if that address has no port."""
-        instance = self.get_instance(container.id)
-        host, own_port = split_address(instance.listening or instance.dialled[0])
+        instance = self.get_instance(facts.id)
+        host, own_port = split_address(instance.listening or instance.client_address)
         return host, own_port or port
 
-    async def read_log_tail(self, container: str, lines: int) -> str:
-        instance = self.get_instance(container)
+    async def read_log_tail(self, server_id: str, lines: int) -> str:
+        instance = self.get_instance(server_id)
         if not instance.log:
             raise PlatformError(f"{instance.name} does not log to a file")
-        end = await self._read_file_end(instance, instance.log, 0, MAX_LOG_BYTES)
-        if end is None:
+        tail = await self._read_file_tail(instance, instance.log, offset=0, max_bytes=MAX_LOG_BYTES)
+        if tail is None:
             raise PlatformError(f"{instance.log} cannot be read")
-        return "".join(end.text.splitlines(keepends=True)[-lines:])
+        return "".join(tail.text.splitlines(keepends=True)[-lines:])
 
     async def disconnect(self) -> None:
         await self.close()
@@ -240,12 +258,17 @@ class ProcessLab(Lab, ProcessControl):
             await shell.close()
 
 
+def get_start_time(facts: InstanceFacts) -> float:
+    """Return when a process started. If that is unknown, return infinity, so that no log counts as written since."""
+    return facts.started_s or math.inf
+
+
 def get_cluster_folder() -> Path:
     """Return the directory that holds per-cluster state files, which are named by cluster ID."""
     return get_state_dir() / CLUSTER_FOLDER
 
 
-def write_whole(path: Path, content: bytes) -> None:
+def write_atomically(path: Path, content: bytes) -> None:
     """Atomically replace a file, with owner-only permissions. Raises OSError."""
     get_state_dir().mkdir(0o700, parents=True, exist_ok=True)
     path.parent.mkdir(0o700, exist_ok=True)

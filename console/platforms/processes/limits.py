@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from enum import Enum, auto
 from shlex import quote
 from typing import ClassVar, NamedTuple, NotRequired
 
@@ -16,7 +17,7 @@ from console.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group, find_unit
-from .held_fault import DISSOLVE_GROUP, HostFault, HostUndo
+from .host_fault import DISSOLVE_GROUP, HostFault, HostUndo
 from .lab import DEVICE_PATTERN, ProcessLab, parse_blocks
 from .shell import Shell
 
@@ -54,17 +55,9 @@ _LIMIT_FILES = {
 # The systemd properties that set the same limits.
 _UNIT_PROPERTIES = {FaultWord.CPU: "CPUQuota", FaultWord.DISK_SLOW: "IOWriteBandwidthMax"}
 _LIMIT_PATTERN = re.compile(r"[\w:= -]*", re.ASCII)
-# Prints these properties of a process's cgroup as NAME=VALUE lines. Those that do not apply are omitted.
-#   version    2 for cgroup v2
-#   giver      the nearest ancestor that enables the controller for its children, which a v2 cgroup with processes
-#              cannot do
-#   known      set if cgroup v2 has the controller
-#   systemd    set if systemd manages cgroup v2
-#   group      the cgroup's directory
-#   processes  the number of processes in it
-#   period     its CPU period in cgroup v1
-#   disk       the disk that holds the device, because I/O limits apply to a whole disk and not to a partition
-#   before     the current limit, if the limit file exists
+# Prints the NAME=VALUE lines that `_parse_cgroup` reads, omitting those that do not apply. This is a `str.format`
+# template: `{name}` is filled in by `_read_group`, and `{{ }}` are shell braces. shell.py defines $unified, the cgroup
+# v2 mount, and `find_group`, which sets $group to the process's cgroup and $root to the root of its hierarchy.
 _READ_GROUP = """report() {{ printf '%s=%s\\n' "$1" "$2"; }}
 enables_controller() {{ grep -qsw {v2_controller} "$1/cgroup.subtree_control"; }}
 
@@ -92,6 +85,41 @@ if [ -e "$group/$file" ]; then report before "$(grep {line_pattern} "$group/$fil
 echo '#'"""
 
 
+class _Cgroup(NamedTuple):
+    """The cgroup of the target process, with respect to the controller of one limit."""
+
+    directory: str
+    process_count: int
+    is_v2: bool
+    current_limit: str | None  # None if the cgroup has no limit file
+    cpu_period_us: int | None  # only in cgroup v1
+    disk: str  # `MAJOR:MINOR` of the data disk, or empty; I/O limits apply to a whole disk and not to a partition
+    # The remaining fields apply only to cgroup v2.
+    has_controller: bool
+    is_managed_by_systemd: bool
+    # The nearest ancestor that enables the controller for its children, which a cgroup with processes cannot do.
+    enabling_ancestor: str | None
+
+    @property
+    def can_be_limited(self) -> bool:
+        """Whether the limit can be set on this cgroup: it has the limit file, and no other process."""
+        return self.process_count == 1 and self.current_limit is not None
+
+
+def _parse_cgroup(properties: dict[str, str]) -> _Cgroup:
+    return _Cgroup(
+        directory=properties.get("group", ""),
+        process_count=parse_int(properties.get("processes")) or 0,
+        is_v2=properties.get("version") == "2",
+        current_limit=properties.get("before"),
+        cpu_period_us=parse_int(properties.get("period")),
+        disk=properties.get("disk", ""),
+        has_controller="known" in properties,
+        is_managed_by_systemd="systemd" in properties,
+        enabling_ancestor=properties.get("giver"),
+    )
+
+
 class LimitUndo(HostUndo, RestartPlan):
     """The revert plan of a limit. A memory limit may kill the process, so its plan also includes restart data."""
 
@@ -103,6 +131,21 @@ class LimitUndo(HostUndo, RestartPlan):
     unit: NotRequired[str]  # the service, if systemd sets the limit
     property: NotRequired[str]  # the systemd property to set
     setting: NotRequired[str]  # the value of that property
+
+
+class _Method(Enum):
+    """How a limit is applied."""
+
+    IN_PLACE = auto()  # on the process's own cgroup
+    NEW_CGROUP = auto()  # on a new cgroup that the process is moved to
+    SYSTEMD = auto()  # as a property of the process's service
+
+
+def _get_method(undo: LimitUndo) -> _Method:
+    """Return the method of a revert plan. The stored format has no key for it."""
+    if "unit" in undo:
+        return _Method.SYSTEMD
+    return _Method.IN_PLACE if undo["group"] == undo["home"] else _Method.NEW_CGROUP
 
 
 class Limit(HostFault[LimitUndo]):
@@ -117,75 +160,59 @@ class Limit(HostFault[LimitUndo]):
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> LimitUndo:
         word = FaultWord(self.spec.kind)
         files = _LIMIT_FILES[word]
-        controller = files.v2.controller
-        properties = await _read_group(lab, target, word)
-        if not parse_int(properties.get("processes")):
-            raise PlatformError(f"{target.service}'s host has no {controller} cgroup controller")
-        home = check_group(properties["group"])
-        is_v2 = properties.get("version") == "2"
-        is_alone = properties["processes"] == "1" and "before" in properties
-        if word is FaultWord.MEMORY and not is_alone:
-            raise PlatformError(f"{target.service} shares its cgroup, and allocated memory cannot be moved to another")
-        if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(properties.get("disk", "")):
-            raise PlatformError(f"{target.service}'s data is not on a block device")
-        if not _LIMIT_PATTERN.fullmatch(properties.get("before", "")):
-            raise PlatformError(f"failed to parse {target.service}'s current limit")
+        cgroup = _parse_cgroup(await _read_group(lab, target, word))
+        if not cgroup.process_count:
+            raise _build_no_controller_error(target, word)
+        home = check_group(cgroup.directory)
+        _check_preconditions(target, word, cgroup)
 
-        text = _format_limit(word, spec, properties, is_v2=is_v2, is_alone=is_alone)
+        text = _format_limit(word, spec, cgroup)
         plan: LimitUndo = {
-            **self.plan_timer(target, spec),
+            **self.plan_common_keys(target, spec),
             "home": home,
             "group": home,
-            "file": files.v2.name if is_v2 else files.v1.name,
+            "file": files.v2.name if cgroup.is_v2 else files.v1.name,
             "limit": text.limit,
-            "before": properties.get("before") or text.no_limit,
+            "before": cgroup.current_limit or text.no_limit,
         }
         if word is FaultWord.MEMORY:  # the limit may kill the process
             plan = {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
 
-        if is_alone:
+        if cgroup.can_be_limited:
             return plan
-
-        # The limit cannot be set on the current cgroup, so choose another one.
-        if not is_v2:
-            return {**plan, "group": f"{home}/{NAME_PREFIX}{spec.id}"}
-        if unit_plan := _plan_unit_limit(plan, word, spec, properties):
+        if unit_plan := _plan_unit_limit(plan, word, spec, cgroup):
             return unit_plan
-        if "giver" in properties:
-            return {**plan, "group": f"{check_group(properties['giver'])}/{NAME_PREFIX}{spec.id}"}
-        if "known" not in properties:
-            raise PlatformError(f"{target.service}'s host has no {controller} cgroup controller")
-        raise PlatformError(
-            f"the controller {controller} is not enabled on the host of {target.service}; "
-            f"`echo +{controller} >{MOUNT}/cgroup.subtree_control` enables it"
-        )
+        parent = _choose_parent(target, word, cgroup) if cgroup.is_v2 else home
+        return {**plan, "group": f"{parent}/{NAME_PREFIX}{spec.id}"}
 
     async def apply_on(self, shell: Shell, undo: LimitUndo) -> None:
         write_limit = f"printf '%s\\n' {quote(undo['limit'])} >{_quote_file(undo)}"
-        if "unit" in undo:
+        method = _get_method(undo)
+        if method is _Method.SYSTEMD:
             script = _format_property(undo, undo["setting"])
-        elif undo["group"] == undo["home"]:
+        elif method is _Method.IN_PLACE:
             script = write_limit
         else:
             group = quote(undo["group"])
             script = f"mkdir {group}\n{write_limit}\necho {undo['pid']:d} >{group}/cgroup.procs"
         await shell.run(script, as_root=True)
 
-    def build_undoing(self, undo: LimitUndo) -> str:
-        if "unit" in undo:
+    def build_revert_script(self, undo: LimitUndo) -> str:
+        method = _get_method(undo)
+        if method is _Method.SYSTEMD:
             # systemd keeps a drop-in file until the next boot, even for an empty setting.
             drop_in_folder = quote(f"/run/systemd/system.control/{undo['unit']}.d")
             remove_script = (
                 f"rm -f {drop_in_folder}/50-{quote(undo['property'])}.conf; rmdir {drop_in_folder} 2>/dev/null || :"
             )
             return f"{_format_property(undo, '')}\n{remove_script}\nsystemctl daemon-reload"
-        if undo["group"] == undo["home"]:
+        if method is _Method.IN_PLACE:
             return f"[ ! -e {_quote_file(undo)} ] || printf '%s\\n' {quote(undo['before'])} >{_quote_file(undo)}"
         # The original cgroup may be gone, so fall back to its nearest existing ancestor.
         find_home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'
         return f'{DISSOLVE_GROUP}{find_home}\ndissolve {quote(undo["group"])} "$home"'
 
-    def build_showing(self, undo: LimitUndo) -> str:
+    def build_check_script(self, undo: LimitUndo) -> str:
         _, _, value = undo["limit"].rpartition("=")  # `io.max` lists other rates between the device and this value
         return f"grep -sw -- {quote(value)} {_quote_file(undo)} || :"
 
@@ -197,7 +224,7 @@ class Limit(HostFault[LimitUndo]):
     async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
         await super().revert(lab, undo)
         if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
-            await self.start_ended(lab, undo)
+            await self.restart_exited_target(lab, undo)
 
     def describe_revert(self, undo: LimitUndo) -> str:
         if undo["group"] == undo["home"]:
@@ -227,15 +254,42 @@ async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -
     return blocks[0] if blocks else {}
 
 
-def _plan_unit_limit(
-    plan: LimitUndo, word: FaultWord, spec: InjectionSpec, properties: dict[str, str]
-) -> LimitUndo | None:
-    """Plan a limit through systemd if the process is alone in a system service. Otherwise, return None."""
-    unit = find_unit(properties["group"])
+def _check_preconditions(target: InstanceFacts, word: FaultWord, cgroup: _Cgroup) -> None:
+    """Raise PlatformError if the limit cannot be applied or reverted."""
+    if word is FaultWord.MEMORY and not cgroup.can_be_limited:
+        raise PlatformError(f"{target.service} shares its cgroup, and allocated memory cannot be moved to another")
+    if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(cgroup.disk):
+        raise PlatformError(f"{target.service}'s data is not on a block device")
+    if not _LIMIT_PATTERN.fullmatch(cgroup.current_limit or ""):
+        raise PlatformError(f"failed to parse {target.service}'s current limit")
+
+
+def _choose_parent(target: InstanceFacts, word: FaultWord, cgroup: _Cgroup) -> str:
+    """Return the parent for a new v2 cgroup. Raises PlatformError if no ancestor enables the controller."""
+    if cgroup.enabling_ancestor is not None:
+        return check_group(cgroup.enabling_ancestor)
+    if not cgroup.has_controller:
+        raise _build_no_controller_error(target, word)
+    controller = _LIMIT_FILES[word].v2.controller
+    raise PlatformError(
+        f"the controller {controller} is not enabled on the host of {target.service}; "
+        f"`echo +{controller} >{MOUNT}/cgroup.subtree_control` enables it"
+    )
+
+
+def _build_no_controller_error(target: InstanceFacts, word: FaultWord) -> PlatformError:
+    return PlatformError(f"{target.service}'s host has no {_LIMIT_FILES[word].v2.controller} cgroup controller")
+
+
+def _plan_unit_limit(plan: LimitUndo, word: FaultWord, spec: InjectionSpec, cgroup: _Cgroup) -> LimitUndo | None:
+    """Plan a limit through systemd if the process is alone in a system service on cgroup v2. Otherwise, return None."""
+    if not cgroup.is_v2:
+        return None
+    unit = find_unit(cgroup.directory)
     if unit is None or unit.manager_uid is not None:  # not a system service
         return None
-    can_systemd_limit = "systemd" in properties and "known" in properties and word in _UNIT_PROPERTIES
-    is_alone_in_unit = properties["processes"] == "1" and properties["group"].endswith(f"/{unit.name}")
+    can_systemd_limit = cgroup.is_managed_by_systemd and cgroup.has_controller and word in _UNIT_PROPERTIES
+    is_alone_in_unit = cgroup.process_count == 1 and cgroup.directory.endswith(f"/{unit.name}")
     if not can_systemd_limit or not is_alone_in_unit:
         return None
 
@@ -245,12 +299,12 @@ def _plan_unit_limit(
         limit = f"{percent * DEFAULT_PERIOD_US // 100} {DEFAULT_PERIOD_US}"
     else:
         rate = int(spec.params["kilobytes"] * 1024)
-        setting = f"/dev/block/{properties['disk']} {rate}"
-        limit = f"{properties['disk']} wbps={rate}"
+        setting = f"/dev/block/{cgroup.disk} {rate}"
+        limit = f"{cgroup.disk} wbps={rate}"
     return {
         **plan,
         "unit": unit.name,
-        "group": properties["group"],
+        "group": cgroup.directory,
         "property": _UNIT_PROPERTIES[word],
         "setting": setting,
         "limit": limit,
@@ -265,19 +319,17 @@ def _quote_file(undo: LimitUndo) -> str:
     return quote(f"{undo['group']}/{undo['file']}")
 
 
-def _format_limit(
-    word: FaultWord, spec: InjectionSpec, properties: dict[str, str], *, is_v2: bool, is_alone: bool
-) -> _LimitText:
+def _format_limit(word: FaultWord, spec: InjectionSpec, cgroup: _Cgroup) -> _LimitText:
     if word is FaultWord.CPU:
-        own_period = parse_int(properties.get("period")) if is_alone else None  # a new cgroup has the default
+        own_period = cgroup.cpu_period_us if cgroup.can_be_limited else None  # a new cgroup has the default
         period = own_period or DEFAULT_PERIOD_US
         quota = int(period * spec.params["percent"] / 100)
-        return _LimitText(f"{quota} {period}" if is_v2 else str(quota))
+        return _LimitText(f"{quota} {period}" if cgroup.is_v2 else str(quota))
     if word is FaultWord.MEMORY:
         return _LimitText(str(int(spec.params["megabytes"]) << 20))
-    disk = properties["disk"]
+    disk = cgroup.disk
     rate = int(spec.params["kilobytes"] * 1024)
-    if is_v2:
+    if cgroup.is_v2:
         return _LimitText(f"{disk} wbps={rate}", f"{disk} wbps=max")
     return _LimitText(f"{disk} {rate}", f"{disk} 0")
 

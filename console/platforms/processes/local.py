@@ -43,6 +43,7 @@ from .users import User, run_as
 SIGNAL_POLL_S = 0.02  # polling interval after sending a signal
 SEARCH_PERIOD_S = 5.0  # interval between searches for new processes
 URGENT_SEARCH_PERIOD_S = 0.5  # search interval while a server is down
+_NEVER = -math.inf  # as the time of the last search, this makes a search due
 
 
 @dataclasses.dataclass
@@ -60,14 +61,14 @@ class _ProcessState:
     def record_exit(self) -> None:
         """Record the exit code, and whether the process was OOM-killed."""
         self.exit_code = self.exit_status.read_code()
-        may_be_killed = self.exit_code in (None, SIGNAL_BASE + signal.SIGKILL) and not self.log.was_asked
+        may_be_killed = self.exit_code in (None, SIGNAL_BASE + signal.SIGKILL) and not self.log.shutdown_requested
         self.is_oom_killed = may_be_killed and self.oom_kills.has_risen()
         self.has_exited = True
         self.close()
 
     def add_exit_facts(self, facts: InstanceFacts) -> InstanceFacts:
         """Return `facts` updated with how the process exited."""
-        is_graceful = self.log.was_asked
+        is_graceful = self.log.shutdown_requested
         facts = replace(facts, state="exited", running=False, stopping=is_graceful, oom=self.is_oom_killed)
         if self.exit_code is None:
             return replace(facts, reason=EndReason.SHUT_DOWN if is_graceful else EndReason.SILENT)
@@ -80,28 +81,33 @@ class _ProcessState:
 
 
 class LocalLab(lab.ProcessLab):
-    """The local processes that belong to one cluster ID."""
+    """The local processes that belong to one cluster ID.
+
+    `LocalInventory` knows which servers exist. This class reads the state of their processes, decides when the
+    inventory searches for new ones, and signals or starts them. See `ProcessLab` for the terms.
+    """
 
     def __init__(self, cluster_id: str, project: str, tls: TlsAccess) -> None:
         super().__init__(f"local/{cluster_id}", LOCAL_SCHEME + cluster_id, project, tls)
         self.cluster_id = cluster_id
-        self.shells = {"": Shell()}
-        self.option = "--local" if project == "local" else f"--local {project}"
+        self._local_shell = Shell()
+        self.shells = {"": self._local_shell}  # this machine has no host name
+        self.cli_option = "--local" if project == "local" else f"--local {project}"
         self._inventory = LocalInventory(cluster_id, self.pd)
-        self._searched_at = -math.inf
+        self._searched_at = _NEVER
         self._servers_before_fault: dict[str, LocalServer] = {}  # snapshots taken just before the active fault
         self._process_states: dict[discovery.ProcessId, _ProcessState] = {}
 
-    def get_instance(self, container: str) -> ServerSpec:
-        return self._inventory.ports.get_instance(self._inventory.get_server(container))
+    def get_instance(self, server_id: str) -> ServerSpec:
+        return self._inventory.ports.get_instance(self._inventory.get_server(server_id))
 
     # -- queries ----------------------------------------------------------------------------------------------------
 
     async def list_instances(self) -> list[InstanceFacts]:
-        return await self._list_servers(0.0)
+        return await self._list_servers(urgent_search_period_s=0.0)  # always search if a server is down
 
-    async def list_anew(self) -> list[InstanceFacts]:
-        self._searched_at = -math.inf
+    async def rediscover(self) -> list[InstanceFacts]:
+        self._searched_at = _NEVER
         return await self.list_instances()
 
     async def _list_servers(
@@ -147,12 +153,12 @@ class LocalLab(lab.ProcessLab):
         return self._inventory.get_server(instance.id).owner
 
     def describe_start(self) -> str:
-        if not self._inventory.strangers:
+        if not self._inventory.other_users_servers:
             return super().describe_start()
-        users = join_words(sorted({server.owner.name for server in self._inventory.strangers}))
+        users = join_words(sorted({server.owner.name for server in self._inventory.other_users_servers}))
         return (
             f"servers owned by {users} reference this cluster but are excluded; `chaos-console allow "
-            f"{self.option}` adds them"
+            f"{self.cli_option}` adds them"
         )
 
     def list_notes(self) -> list[str]:
@@ -183,7 +189,7 @@ class LocalLab(lab.ProcessLab):
             facts,
             state="paused" if is_paused else "running",
             paused=is_paused,
-            stopping=state.log.was_asked,
+            stopping=state.log.shutdown_requested,
             pid=server.process.pid,
             limits=state.limits,
         )
@@ -193,11 +199,12 @@ class LocalLab(lab.ProcessLab):
 
         The reported start time can be up to a second early, so it is corrected to exclude a previous process's crash.
         """
-        return await self.log_files.read_crash_log(ended, (ended.started_s or math.inf) + discovery.read_start_error())
+        started_s = lab.get_start_time(ended) + discovery.read_start_time_offset()
+        return await self.log_files.read_crash_log(ended, started_s)
 
     async def observe(self, sink: SourceSink) -> None:
         publisher = ListPublisher(PLATFORM, sink, sink.pace.get_period(Poll.INSTANCES))
-        await self._inventory.drop_departed(self._servers_before_fault, doubts_all=True)
+        await self._inventory.drop_departed(self._servers_before_fault, check_running=True)
         with contextlib.closing(ProcessWatch()) as watch:
             async with run_meanwhile("departures", self._follow_departures(sink)):
                 await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, sink))
@@ -250,17 +257,20 @@ class LocalLab(lab.ProcessLab):
         """Wait until a process exits, pauses, resumes or begins to shut down, for about `seconds` at most."""
         deadline = time.monotonic() + seconds
         while True:
-            await watch.wait_for_end(calculate_beat_delay(BEAT_S))
-            if time.monotonic() >= deadline or watch.list_paused() != paused_pids:
+            await watch.wait_for_exit(calculate_beat_delay(BEAT_S))
+            if time.monotonic() >= deadline:
                 return
-            if any(state.log.has_news() for state in list(self._process_states.values())):
+            status = watch.poll()
+            if status.has_exit or status.paused_pids != paused_pids:
+                return
+            if any(state.log.poll() for state in list(self._process_states.values())):
                 return
 
     async def _read_usage(self, running_instances: Sequence[InstanceFacts], sink: SourceSink) -> None:
         """Emit each process's resource usage, and record its limits and OOM kill counts."""
         pids = " ".join(str(facts.pid) for facts in running_instances)
         script = f"for pid in {pids}; do {lab.SHOW_LIMITS}echo '#'; done"
-        blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
+        blocks = lab.parse_blocks(await self._local_shell.run(script)) if sys.platform == "linux" else []
         state_by_pid = {
             process.pid: state for process, state in list(self._process_states.items()) if not state.has_exited
         }
@@ -275,7 +285,7 @@ class LocalLab(lab.ProcessLab):
                     continue
                 state = state_by_pid[facts.pid]
                 state.limits = lab.read_limits(properties)
-                state.oom_kills.look(properties.get("memory_group", ""))
+                state.oom_kills.record_baseline(properties.get("memory_group", ""))
                 times = process.cpu_times()
                 lab.emit_usage(sink, facts.name, times.user + times.system, memory, properties)
 
@@ -306,7 +316,8 @@ class LocalLab(lab.ProcessLab):
                 ) from error
             self._check_playground(server, spec)
         plan: SignalPlan = {"server": msgspec.to_builtins(remove_secrets(server))}
-        if ends_process:  # a restart needs the command with its secrets
+        if ends_process:
+            # A restart needs the command line with its secrets. The journal drops this key after the revert.
             return {**plan, UNTIL_REVERTED: list(server.command)}
         return plan
 
@@ -345,61 +356,60 @@ class LocalLab(lab.ProcessLab):
             ) from error
 
     async def begin_signal(self, undo: SignalUndo) -> None:
-        self.recall_server(undo, will_start=True)
+        self.keep_pre_fault_server(undo)
 
     async def end_signal(self, undo: SignalUndo) -> None:
         self._servers_before_fault.pop(undo["container"], None)
 
-    def recall_server(self, undo: RestartPlan, *, will_start: bool = False) -> None:
-        if "server" not in undo:  # a memory limit planned by an earlier version
-            return
-        server = msgspec.convert(undo["server"], LocalServer)
-        if UNTIL_REVERTED in undo:
-            server = replace(server, command=tuple(undo[UNTIL_REVERTED]), is_command_whole=True)
-        self._inventory.servers.setdefault(server.instance.id, server)
-        if will_start:
+    def restore_server(self, undo: RestartPlan) -> None:
+        if server := _read_planned_server(undo):
+            self._inventory.servers.setdefault(server.instance.id, server)
+
+    def keep_pre_fault_server(self, undo: RestartPlan) -> None:
+        if server := _read_planned_server(undo):
+            self._inventory.servers.setdefault(server.instance.id, server)
             self._servers_before_fault[server.instance.id] = server
 
-    async def kill(self, container: str) -> None:
-        if not await self._end_by_supervisor(container, None):
-            await self._send_signal(container, signal.SIGKILL, lambda status: status is None)
+    async def kill(self, server_id: str) -> None:
+        if not await self._end_by_supervisor(server_id, is_graceful=False):
+            await self._send_signal(server_id, signal.SIGKILL, lambda status: status is None)
 
-    async def stop(self, container: str, grace_s: int) -> None:
-        if await self._end_by_supervisor(container, grace_s):
+    async def stop(self, server_id: str, grace_s: int) -> None:
+        if await self._end_by_supervisor(server_id, is_graceful=True, grace_s=grace_s):
             return
-        has_exited = await self._send_signal(container, signal.SIGTERM, lambda status: status is None, grace_s)
+        has_exited = await self._send_signal(server_id, signal.SIGTERM, lambda status: status is None, grace_s)
         if not has_exited:
-            await self.kill(container)
+            await self.kill(server_id)
 
-    async def _end_by_supervisor(self, container: str, grace_s: int | None) -> bool:
-        """Stop a server through its supervisor, or kill it if `grace_s` is None. Returns False if it has none."""
-        server = self._inventory.get_server(container)
-        supervisor = self._servers_before_fault.get(container, server).supervisor
+    async def _end_by_supervisor(self, server_id: str, *, is_graceful: bool, grace_s: int = 0) -> bool:
+        """Stop or kill a server through its supervisor. Returns False if it has none."""
+        server = self._inventory.get_server(server_id)
+        supervisor = self._servers_before_fault.get(server_id, server).supervisor
         if supervisor is None:
             return False
         if server.process.find_process():
-            script = supervisor.scripts.kill if grace_s is None else supervisor.scripts.stop
-            await self._run_supervisor_script(supervisor, script, pid=server.process.pid, grace=grace_s or 0)
+            script = supervisor.scripts.stop if is_graceful else supervisor.scripts.kill
+            await self._run_supervisor_script(supervisor, script, pid=server.process.pid, grace=grace_s)
         return True
 
     async def _run_supervisor_script(self, supervisor: Supervisor, script: str, pid: int = 0, grace: int = 0) -> None:
         script = supervisor.format_script(script, pid=pid, grace=grace)
         if supervisor.program == SYSTEMD and supervisor.user.uid == 0:
-            await self.shells[""].run(script, as_root=True, deadline_s=DEADLINE_S + grace)
+            await self._local_shell.run(script, as_root=True, deadline_s=DEADLINE_S + grace)
         else:
             await asyncio.to_thread(run_as, supervisor.user, script, deadline_s=DEADLINE_S + grace)
 
-    async def pause(self, container: str) -> None:
-        await self._send_signal(container, signal.SIGSTOP, lambda status: status in (psutil.STATUS_STOPPED, None))
+    async def pause(self, server_id: str) -> None:
+        await self._send_signal(server_id, signal.SIGSTOP, lambda status: status in (psutil.STATUS_STOPPED, None))
 
-    async def unpause(self, container: str) -> None:
-        await self._send_signal(container, signal.SIGCONT, lambda status: status != psutil.STATUS_STOPPED)
+    async def unpause(self, server_id: str) -> None:
+        await self._send_signal(server_id, signal.SIGCONT, lambda status: status != psutil.STATUS_STOPPED)
 
     async def _send_signal(
-        self, container: str, signal_number: int, has_effect: Callable[[str | None], bool], wait_s: float = DEADLINE_S
+        self, server_id: str, signal_number: int, has_effect: Callable[[str | None], bool], wait_s: float = DEADLINE_S
     ) -> bool:
         """Signal the server's process if it is still running. Returns whether the signal took effect in time."""
-        server = self._inventory.get_server(container)
+        server = self._inventory.get_server(server_id)
         deadline = time.monotonic() + wait_s
         try:
             if process := server.process.find_process():
@@ -414,10 +424,10 @@ class LocalLab(lab.ProcessLab):
             raise PlatformError(f"{server.instance.name} belongs to another user") from error
         return True
 
-    async def start(self, container: str) -> None:
+    async def start(self, server_id: str) -> None:
         await self.list_instances()  # it may have been started externally
-        ended_server = self._inventory.get_server(container)
-        planned_server = self._servers_before_fault.get(container, ended_server)
+        ended_server = self._inventory.get_server(server_id)
+        planned_server = self._servers_before_fault.get(server_id, ended_server)
         try:
             if ended_server.process.find_process():
                 return
@@ -444,3 +454,13 @@ class LocalLab(lab.ProcessLab):
                 raise PlatformError(f"its supervisor did not start a process within {DEADLINE_S:g}s")
             await asyncio.sleep(BEAT_S)
             await self.list_instances()
+
+
+def _read_planned_server(undo: RestartPlan) -> LocalServer | None:
+    """Return the server as it was when the fault was planned, with its full command line if the plan still has it."""
+    if "server" not in undo:  # a memory limit planned by an earlier version
+        return None
+    server = msgspec.convert(undo["server"], LocalServer)
+    if UNTIL_REVERTED in undo:
+        return replace(server, command=tuple(undo[UNTIL_REVERTED]), is_command_whole=True)
+    return server

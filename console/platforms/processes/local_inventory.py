@@ -1,10 +1,13 @@
-"""Tracks which local servers belong to a cluster, and assigns their names."""
+"""Tracks which local servers belong to a cluster, and assigns their names.
+
+A server has *departed* once PD no longer lists it as a member, as after a scale-in. Its process may still be running.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from console.model.component import Role
 from console.model.platform import PlatformError
@@ -26,11 +29,11 @@ class LocalInventory:
 
     def __init__(self, cluster_id: str, pd: PdClient) -> None:
         self._cluster_id = cluster_id
-        self._pd = pd
+        self._pd_client = pd
         self.lock = asyncio.Lock()
         self.servers: dict[str, LocalServer] = {}  # by ID
         self.ports = PortTracker()
-        self.strangers: list[LocalServer] = []  # other users' processes that claim to belong to this cluster
+        self.other_users_servers: list[LocalServer] = []  # they use this cluster's PD, but may not join
         self._microservices: list[str] = []  # names of the local PD microservices
         self._departed_servers: dict[ProcessId, ServerSpec] = {}  # removed servers, by their last process
 
@@ -67,37 +70,39 @@ class LocalInventory:
             find_users: Returns the users whose processes may join.
             may_change_user: Whether another user's process may replace a known server.
         """
-        servers = await asyncio.to_thread(self._merge_roster)
-        running = [server for server in servers.values() if server.process.find_process()]
-        known_processes = frozenset((*self._departed_servers, *(server.process for server in running)))
-        new_servers = await asyncio.to_thread(discovery.find_servers, known_processes)
-        users = find_users(servers.values())
-        strangers = [server for server in new_servers if users is not None and server.owner.uid not in users]
-        new_servers = [server for server in new_servers if server not in strangers]
+        known_servers = await asyncio.to_thread(self._merge_roster)
+        running = [server for server in known_servers.values() if server.process.find_process()]
+        new_servers, uncovered = await self._find_new_servers(known_servers, running, find_users)
 
-        members = await self._list_members(running, new_servers, servers.keys())
+        members = await self._list_members(running, new_servers, known_servers.keys())
         if members and not running:
-            servers = {}  # the whole cluster was restarted, possibly with different servers
+            known_servers = {}  # the whole cluster was restarted, possibly with different servers
         microservices = [server for server in new_servers if server.instance.role is Role.OTHER]
         candidates = [server for server in new_servers if server.pd and server not in microservices]
-        pd = await self._describe_pd(members, candidates, servers)
-        candidates = [await pd.correct_address(server) for server in candidates]
+        checker = await self._build_checker(members, candidates, known_servers)
+        servers, refused = await _admit_candidates(known_servers, candidates, checker, may_change_user=may_change_user)
 
-        reserved_names = pd.list_reserved_names(candidates)
-        for server in candidates:
-            previous = servers.get(server.instance.id)
-            if previous is not None and previous.owner.uid != server.owner.uid and not may_change_user:
-                strangers.append(server)
-            elif await pd.is_own(server):
-                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server), reserved_names)
-
-        self._microservices = sorted({service.instance.name for service in microservices if pd.is_named_by(service)})
-        self.strangers = [stranger for stranger in strangers if pd.is_named_by(stranger)]
+        own_microservices = filter(checker.is_configured_for_cluster, microservices)
+        self._microservices = sorted({service.instance.name for service in own_microservices})
+        self.other_users_servers = list(filter(checker.is_configured_for_cluster, [*uncovered, *refused]))
         self.servers = {
             key: server for key, server in servers.items() if server.pd and not _has_ended_with_playground(server)
         }
         await asyncio.to_thread(self.ports.update, list(self.servers.values()))
         await self.store()
+
+    async def _find_new_servers(
+        self, known_servers: Mapping[str, LocalServer], running: Sequence[LocalServer], find_users: UserRule
+    ) -> tuple[list[LocalServer], list[LocalServer]]:
+        """Return the new server processes of the users that the consent covers, and those of other users."""
+        known_processes = frozenset((*self._departed_servers, *(server.process for server in running)))
+        new_servers = await asyncio.to_thread(discovery.find_servers, known_processes)
+        users = find_users(known_servers.values())
+        if users is None:
+            return new_servers, []
+        covered = [server for server in new_servers if server.owner.uid in users]
+        uncovered = [server for server in new_servers if server.owner.uid not in users]
+        return covered, uncovered
 
     def _merge_roster(self) -> dict[str, LocalServer]:
         """Return the known servers, updating stopped ones from the roster that other consoles have written."""
@@ -129,57 +134,62 @@ class LocalInventory:
 
     async def _request_cluster_id(self, member: LocalServer) -> str:
         located_instance = await asyncio.to_thread(locate_instance, member)
-        return (await membership.request_cluster_id(self._pd, located_instance)).cluster_id
+        return (await membership.request_cluster_id(self._pd_client, located_instance)).cluster_id
 
-    async def _describe_pd(
+    async def _build_checker(
         self, members: Sequence[LocalServer], candidates: Sequence[LocalServer], servers: dict[str, LocalServer]
-    ) -> _ClusterPd:
+    ) -> _MembershipChecker:
         """Collect information about this cluster's PD, querying it only if there are new processes."""
-        pd = _ClusterPd(self._pd, members, servers.values(), candidates)
+        checker = _MembershipChecker(self._pd_client, members, servers.values(), candidates)
         if candidates:
-            await pd.locate_members()
+            await checker.locate_members()
         if any(server.instance.id not in servers for server in candidates):
-            await pd.request_members()
-        return pd
+            await checker.request_members()
+        return checker
 
-    async def drop_departed(self, spared_ids: Collection[str], *, doubts_all: bool = False) -> None:
+    async def drop_departed(self, spared_ids: Collection[str], *, check_running: bool = False) -> None:
         """Drop the servers that are no longer cluster members according to PD.
 
         Args:
             spared_ids: IDs of servers to keep regardless, because a revert needs them.
-            doubts_all: Check running servers too. By default, only stopped servers are checked.
+            check_running: Check running servers too. By default, only stopped servers are checked.
         """
         servers = [server for server in self.servers.values() if server.instance.id not in spared_ids]
         running = [server for server in servers if server.process.find_process()]
         members = [self.ports.get_instance(server) for server in running if server.instance.role is Role.PD]
 
-        # A store added by the console may not be registered in PD yet, so it is checked only after it exits.
-        trusted_servers = [server for server in running if server.instance.is_added or not doubts_all]
-        unverified_instances = {server.process: server.instance for server in servers if server not in trusted_servers}
-        # A process at a tombstone's address may be a new store that has not registered with PD yet.
-        lingering_instances = {
+        # Departure candidates. A running store that the console added is exempt, since it may not be registered yet.
+        exempt = [server for server in running if server.instance.is_added or not check_running]
+        may_have_left = {server.process: server.instance for server in servers if server not in exempt}
+        # Return candidates. A process at a tombstone's address may be a new store that had not registered yet.
+        may_have_returned = {
             process: instance for process, instance in self._departed_servers.items() if process.find_process()
         }
-        leaving_ids = {instance.id for instance in lingering_instances.values()}
-        instances_to_check = [*unverified_instances.values(), *lingering_instances.values()]
-        pd_membership = await membership.read_membership(self._pd, members, instances_to_check, leaving_ids)
+        pd_membership = await membership.read_membership(
+            self._pd_client,
+            members,
+            [*may_have_left.values(), *may_have_returned.values()],
+            {instance.id for instance in may_have_returned.values()},
+        )
 
+        returned = [process for process, instance in may_have_returned.items() if instance.id in pd_membership.listed]
+        departed = {
+            process: instance for process, instance in may_have_left.items() if instance.id in pd_membership.departed
+        }
+        await self._record_departures(departed, returned)
+
+    async def _record_departures(self, departed: Mapping[ProcessId, ServerSpec], returned: Iterable[ProcessId]) -> None:
+        """Drop the departed servers, and let the next search find the returned ones again."""
         async with self.lock:
-            for process, instance in lingering_instances.items():
-                if instance.id in pd_membership.listed:
-                    self._departed_servers.pop(process, None)
-            departed = {
-                process: instance
-                for process, instance in unverified_instances.items()
-                if instance.id in pd_membership.departed
-            }
+            for process in returned:
+                self._departed_servers.pop(process, None)
             if departed:
                 self._departed_servers |= departed
                 self.servers = {key: server for key, server in self.servers.items() if server.process not in departed}
                 await self.store()
 
 
-class _ClusterPd:
+class _MembershipChecker:
     """Uses the cluster's PD to decide whether newly found processes belong to the cluster. Lasts for one search."""
 
     def __init__(
@@ -225,30 +235,32 @@ class _ClusterPd:
         instance = replace(server.instance, dialled=(address,), status=status, listening=address, aliases=())
         return replace(server, instance=instance)
 
-    def is_named_by(self, server: LocalServer) -> bool:
+    def is_configured_for_cluster(self, server: LocalServer) -> bool:
         """Return whether a server is configured with one of this PD's addresses."""
         return not self._addresses.isdisjoint(server.pd)
 
     def list_reserved_names(self, candidates: Iterable[LocalServer]) -> set[str]:
         """Return the names already implied by PD member names or data directories, which must not be reassigned."""
-        own_servers = [server for server in candidates if server in self._members or self.is_named_by(server)]
+        own_servers = [
+            server for server in candidates if server in self._members or self.is_configured_for_cluster(server)
+        ]
         member_names = {membership.convert_member_name(name) for name in self._names}
         return member_names | {_read_own_name(server.instance) for server in own_servers}
 
-    async def is_own(self, server: LocalServer) -> bool:
+    async def is_member(self, server: LocalServer) -> bool:
         """Return whether a new process belongs to this cluster."""
         if server.instance.role is Role.PD:
             return server in self._members
-        if self._members and self.is_named_by(server):
+        if self._members and self.is_configured_for_cluster(server):
             return True
         # It may reach this PD through an address that PD does not advertise.
         return self._foreign_addresses.isdisjoint(server.pd) and await self._is_listed(server.instance)
 
     async def _is_listed(self, instance: ServerSpec) -> bool:
         if instance.role is Role.STORE:
-            return instance.dialled[0] in await membership.list_store_addresses(self._client, self._located_members)
+            return instance.client_address in await membership.list_store_addresses(self._client, self._located_members)
         if instance.role is Role.TIDB:
-            return instance.dialled[0] in await membership.list_sql_addresses(self._client, self._located_members)
+            return instance.client_address in await membership.list_sql_addresses(self._client, self._located_members)
         return False
 
 
@@ -271,14 +283,43 @@ def _read_own_name(instance: ServerSpec) -> str:
     return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""
 
 
-def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved_names: set[str]) -> None:
-    """Add or replace a server. A replacement keeps the previous name and playground.
+async def _admit_candidates(
+    known_servers: Mapping[str, LocalServer],
+    candidates: Sequence[LocalServer],
+    checker: _MembershipChecker,
+    *,
+    may_change_user: bool,
+) -> tuple[dict[str, LocalServer], list[LocalServer]]:
+    """Add the candidates that belong to the cluster.
+
+    Returns all servers by ID, and the candidates that were refused because they would replace another user's server.
+    """
+    corrected_candidates = [await checker.correct_address(server) for server in candidates]
+    reserved_names = checker.list_reserved_names(corrected_candidates)
+    servers = dict(known_servers)
+    refused = []
+    for candidate in corrected_candidates:
+        previous = servers.get(candidate.instance.id)
+        if previous is not None and previous.owner.uid != candidate.owner.uid and not may_change_user:
+            refused.append(candidate)
+        elif await checker.is_member(candidate):
+            server = await asyncio.to_thread(discovery.examine_server, candidate)
+            if not _is_address_in_use(servers, server):  # otherwise the new process will exit
+                servers[server.instance.id] = _name_server(servers, server, reserved_names)
+    return servers, refused
+
+
+def _is_address_in_use(servers: Mapping[str, LocalServer], server: LocalServer) -> bool:
+    previous = servers.get(server.instance.id)
+    return previous is not None and previous.process.find_process() is not None
+
+
+def _name_server(servers: Mapping[str, LocalServer], server: LocalServer, reserved_names: set[str]) -> LocalServer:
+    """Return the server with its final name. A replacement keeps the previous name and playground.
 
     A new server uses its own name if that is free, and otherwise a name outside `reserved_names`.
     """
     previous = servers.get(server.instance.id)
-    if previous is not None and previous.process.find_process():
-        return  # its address is in use, so the new process will exit
     name = _read_own_name(server.instance)
     taken_names = {s.instance.name for s in servers.values()}
     if previous is not None:
@@ -288,7 +329,7 @@ def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved_n
     playground = server.playground
     if playground is None and previous is not None:
         playground = previous.playground
-    servers[server.instance.id] = replace(server, instance=replace(server.instance, name=name), playground=playground)
+    return replace(server, instance=replace(server.instance, name=name), playground=playground)
 
 
 def _has_ended_with_playground(server: LocalServer) -> bool:

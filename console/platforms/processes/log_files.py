@@ -1,7 +1,8 @@
 """Reads a bare process's crash log from its log file and its stderr file.
 
 Successive processes of a server append to the same files. File sizes are therefore recorded when a process is first
-seen, and only later output is attributed to it.
+seen, and only later output is attributed to it. Those sizes are its *mark*. Without a confirmed mark, only a crash at
+the very end of a file counts, and only if the file was written after the process started.
 """
 
 from __future__ import annotations
@@ -10,9 +11,9 @@ import asyncio
 import contextlib
 import math
 import os
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from shlex import quote
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
@@ -36,7 +37,7 @@ from .shell import Shell
 from .users import User, open_as
 
 
-class FileEnd(NamedTuple):
+class FileTail(NamedTuple):
     """The tail of a file, with the file's size and modification time."""
 
     size: int
@@ -45,55 +46,61 @@ class FileEnd(NamedTuple):
 
 
 # Prints a file's size, its modification time, and at most `max_bytes` of its tail, but nothing before `offset`.
-_PRINT_END = """[ -e {file} ] || exit 0
+# It prints nothing for a missing file. A file shorter than `offset` was rotated, and is read from its start. The
+# arithmetic around `wc` strips the padding that it prints on macOS.
+_PRINT_TAIL = """[ -e {file} ] || exit 0
 [ -f {file} -a -r {file} ] || {{ printf '%s cannot be read\\n' {file} >&2; exit 1; }}
 size=$(($(wc -c <{file})))
 offset={offset:d}
-[ $size -ge $offset ] || offset=0
-[ $((size - offset)) -le {max_bytes:d} ] || offset=$((size - {max_bytes:d}))
+if [ $size -lt $offset ]; then offset=0; fi
+if [ $((size - offset)) -gt {max_bytes:d} ]; then offset=$((size - {max_bytes:d})); fi
 echo $size
 date -r {file} +%s.%N
-[ {max_bytes:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {max_bytes:d}"""
+if [ {max_bytes:d} != 0 ]; then tail -c +$((offset + 1)) {file} | head -c {max_bytes:d}; fi"""
 _PRINT_PAGE = "tail -c +{first:d} {file} | head -c {max_bytes:d}"
 PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # script output is limited, so larger tails are read in pages
 
-FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
+
+class TailReader(Protocol):
+    """Reads one of a server's files with `read_local_tail` or `read_remote_tail`."""
+
+    async def __call__(self, instance: ServerSpec, path: str, *, offset: int, max_bytes: int) -> FileTail | None: ...
 
 
-async def read_remote_end(shell: Shell, path: str, offset: int, max_bytes: int) -> FileEnd | None:
+async def read_remote_tail(shell: Shell, path: str, offset: int, max_bytes: int) -> FileTail | None:
     """Read up to the last `max_bytes` of a file, but nothing before `offset`, as the shell's user.
 
     Returns None if the file does not exist. A file shorter than `offset` is treated as rotated. Raises PlatformError.
     """
-    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, max_bytes=min(max_bytes, PAGE_BYTES)))
+    output = await shell.run(_PRINT_TAIL.format(file=quote(path), offset=offset, max_bytes=min(max_bytes, PAGE_BYTES)))
     if not output:
         return None
     size, _, rest = output.partition("\n")
     written, _, text = rest.partition("\n")
-    end = FileEnd(parse_int(size) or 0, _parse_seconds(written), text)
+    tail = FileTail(parse_int(size) or 0, _parse_seconds(written), text)
 
     # `text` is only the last page, so read the pages before it.
-    is_rotated = end.size < offset
-    start = max(0 if is_rotated else offset, end.size - max_bytes)
-    last_page_start = end.size - PAGE_BYTES
+    is_rotated = tail.size < offset
+    start = max(0 if is_rotated else offset, tail.size - max_bytes)
+    last_page_start = tail.size - PAGE_BYTES
     pages = []
     for page_start in range(start, last_page_start, PAGE_BYTES):
         script = _PRINT_PAGE.format(
             file=quote(path), first=page_start + 1, max_bytes=min(PAGE_BYTES, last_page_start - page_start)
         )
         pages.append(await shell.run(script))
-    return end._replace(text="".join([*pages, text]))
+    return tail._replace(text="".join([*pages, text]))
 
 
-def read_local_end(user: User, path: str, offset: int, max_bytes: int) -> FileEnd | None:
-    """Like `read_remote_end`, but read a local file as the given user. This call blocks."""
+def read_local_tail(user: User, path: str, offset: int, max_bytes: int) -> FileTail | None:
+    """Like `read_remote_tail`, but read a local file as the given user. This call blocks."""
     try:
         with open(open_as(user, path), "rb") as file:
             status = os.fstat(file.fileno())
             is_rotated = status.st_size < offset
             start = 0 if is_rotated else offset
             file.seek(max(start, status.st_size - max_bytes))
-            return FileEnd(status.st_size, status.st_mtime, file.read(max_bytes).decode(errors="replace"))
+            return FileTail(status.st_size, status.st_mtime, file.read(max_bytes).decode(errors="replace"))
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -111,8 +118,8 @@ class _Mark(Struct):
 class LogFiles:
     """Tracks and reads the log files of a cluster's servers."""
 
-    def __init__(self, read_end: FileReader, get_instance: Callable[[str], ServerSpec]) -> None:
-        self._read_end = read_end
+    def __init__(self, read_tail: TailReader, get_instance: Callable[[str], ServerSpec]) -> None:
+        self._read_tail = read_tail
         self._get_instance = get_instance
         self._marks: dict[str, list[_Mark]] = {}  # by server, for its current and previous process
 
@@ -140,8 +147,8 @@ class LogFiles:
         self._marks[facts.id] = marks
 
     async def _read_size(self, instance: ServerSpec, file: str) -> int:
-        end = await self._read_end(instance, file, 0, 0)  # reads no text
-        return end.size if end else 0
+        tail = await self._read_tail(instance, file, offset=0, max_bytes=0)
+        return tail.size if tail else 0
 
     def _find_mark(self, facts: InstanceFacts) -> _Mark | None:
         for mark in self._marks.get(facts.id, ()):
@@ -155,18 +162,19 @@ class LogFiles:
         Raises PlatformError if neither is found and a file could not be read.
         """
         instance = self._get_instance(ended.id)
-        mark = self._find_mark(ended)
-        offsets: Sequence[int | None] = [None] * len(instance.files)
-        if mark is not None and mark.is_confirmed and len(mark.sizes) == len(instance.files):
-            offsets = mark.sizes
+        offsets = self._get_confirmed_offsets(ended, instance)
         failure = None
         shutdown: Shutdown | None = None
-        for file, offset in zip(instance.files, offsets, strict=True):
-            since_s = started_s if offset is None else -math.inf
-            if shutdown is not None and shutdown.logged_s is not None:  # ignore output from well before the shutdown
-                since_s = max(since_s, shutdown.logged_s - MAX_DYING_S)
+        for index, file in enumerate(instance.files):
+            # A crash takes precedence over a shutdown in an earlier file, unless it was written well before it.
+            not_before_s = -math.inf
+            if shutdown is not None and shutdown.logged_s is not None:
+                not_before_s = shutdown.logged_s - MAX_DYING_S
             try:
-                logged_end = await self._read_file(instance, file, offset, since_s)
+                if offsets is None:
+                    logged_end = await self._search(instance, file, _find_without_mark, 0, max(started_s, not_before_s))
+                else:
+                    logged_end = await self._search(instance, file, _find_after_mark, offsets[index], not_before_s)
             except PlatformError as error:
                 failure = error
                 continue
@@ -177,23 +185,37 @@ class LogFiles:
             raise failure
         return shutdown
 
-    async def _read_file(self, instance: ServerSpec, file: str, offset: int | None, since_s: float) -> LoggedEnd | None:
-        """Search a file after `offset`, or its tail if that is None. A file not written since `since_s` is ignored."""
+    def _get_confirmed_offsets(self, facts: InstanceFacts, instance: ServerSpec) -> Sequence[int] | None:
+        """Return where a process's output begins in each of `instance.files`, or None if that is not certain."""
+        mark = self._find_mark(facts)
+        if mark is not None and mark.is_confirmed and len(mark.sizes) == len(instance.files):
+            return mark.sizes
+        return None
+
+    async def _search(
+        self,
+        instance: ServerSpec,
+        file: str,
+        find: Callable[[Sequence[str]], LoggedEnd | None],
+        offset: int,
+        not_before_s: float,
+    ) -> LoggedEnd | None:
+        """Apply `find` to a file's tail after `offset`. A file last written before `not_before_s` is ignored."""
 
         async def read_lines(cap: caps.Cap) -> list[str]:
-            end = await self._read_end(instance, file, offset or 0, cap.most_bytes)
-            if end is None or end.written_s < since_s:
+            tail = await self._read_tail(instance, file, offset=offset, max_bytes=cap.most_bytes)
+            if tail is None or tail.written_s < not_before_s:
                 return []
-            return end.text.split("\n")
+            return tail.text.split("\n")
 
-        return await read_logged_end(read_lines, _find_at_end if offset is None else _find_after_mark)
+        return await read_logged_end(read_lines, find)
 
 
 def _find_after_mark(lines: Sequence[str]) -> LoggedEnd | None:
     return find_crash_log(lines, has_served=True) or find_shutdown(lines)
 
 
-def _find_at_end(lines: Sequence[str]) -> LoggedEnd | None:
+def _find_without_mark(lines: Sequence[str]) -> LoggedEnd | None:
     return find_final_crash(lines) or find_shutdown(select_last_run(lines))
 
 

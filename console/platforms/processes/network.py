@@ -22,7 +22,7 @@ from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import split_address
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group
-from .held_fault import DISSOLVE_GROUP, HostFault, HostUndo
+from .host_fault import DISSOLVE_GROUP, HostFault, HostUndo
 from .lab import ProcessLab
 from .nft_rules import (
     DESTINATION,
@@ -45,29 +45,57 @@ _GROUP_PREFIX = f"{NAME_PREFIX}net-"
 _CUT_FAULTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY, FaultWord.CUT_BETWEEN)
 _SS_COLUMNS = 6  # state, two queues, local address, peer address and process
 _DELAYER_PATH = "docker/nettools/chx-delay"  # shared with the Docker helper image
-# Use a child cgroup, so the process keeps its limits and its unit. Faults share it, and the last one removes it.
+
+# In the scripts below, doubled braces are literal ones. shell.py defines $unified, the cgroup v2 mount, and
+# `find_group`, which sets $group to a process's cgroup and $root to the root of its hierarchy.
+
+# Moves process $pid to a child cgroup, so that it keeps its limits and its unit. Faults share that cgroup, and the last
+# one removes it. Prints two lines: the cgroup's directory, and its path below the root.
 _ENTER_GROUP = f"""find_group $pid ''
-case $group in */{_GROUP_PREFIX}*) ;;
-  *) group=$group/{_GROUP_PREFIX}$pid; mkdir -p "$group"; echo $pid >"$group/cgroup.procs";; esac
+case $group in
+  */{_GROUP_PREFIX}*) ;;
+  *)
+    group=$group/{_GROUP_PREFIX}$pid
+    mkdir -p "$group"
+    echo $pid >"$group/cgroup.procs"
+    ;;
+esac
 printf '%s\\n' "$group" "${{group#$root}}"
 """
-_LIST_SOCKETS = """ss -tanp | grep -F ",pid=$pid,fd=" ||
-{ echo "ss lists no sockets for PID $pid; in a container, root needs CAP_SYS_PTRACE to see them" >&2; exit 1; }"""
-_LEAVE_GROUPS = f"""{DISSOLVE_GROUP}if [ -d $unified ] && ! nft list tables | grep -q {TABLE_PREFIX}; then
-find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
-while read -r made; do dissolve "$made" "${{made%/*}}"; done
+# Prints two lines: the UID of process $pid, and an empty one.
+_PRINT_UID = "stat -c %u /proc/$pid; echo\n"
+# Prints the `ss` rows of process $pid.
+_LIST_SOCKETS = """ss -tanp | grep -F ",pid=$pid,fd=" || {
+  echo "ss lists no sockets for PID $pid; in a container, root needs CAP_SYS_PTRACE to see them" >&2
+  exit 1
+}"""
+# Once no fault has an nftables table, moves the processes in each `_ENTER_GROUP` cgroup back to its parent.
+_LEAVE_GROUPS = f"""{DISSOLVE_GROUP}
+if [ -d $unified ] && ! nft list tables | grep -q {TABLE_PREFIX}; then
+  find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
+    while read -r child; do dissolve "$child" "${{child%/*}}"; done
 fi"""
-# iptables creates the mangle table with its first rule and never removes it. Another delay may have created it.
+# iptables creates the mangle table with its first rule and never removes it. This prints the families whose table the
+# revert may remove: it does not exist yet, or it has the mark of another delay, which may have created it.
 _LIST_NEW_TABLES = f"""for family in ip ip6; do
-if ! rules=$(nft list table $family mangle 2>/dev/null); then echo $family
-else case $rules in *{MARK_BASE >> 16:#x}*) echo $family;; esac; fi; done"""
+  if ! rules=$(nft list table $family mangle 2>/dev/null); then
+    echo $family
+  else
+    case $rules in *{MARK_BASE >> 16:#x}*) echo $family;; esac
+  fi
+done"""
+# Removes the mangle table of `{family}` if it has no rules, that is, if its listing has only table and chain headers,
+# accept policies, closing braces and blank lines.
 _REMOVE_EMPTY_TABLE = """if rules=$(nft list table {family} mangle 2>/dev/null) &&
-! printf '%s\\n' "$rules" | grep -Evq '^[[:space:]]*(table |chain |type .* policy accept;$|}}$|$)'
-then nft delete table {family} mangle; fi
+  ! printf '%s\\n' "$rules" | grep -Evq '^[[:space:]]*(table |chain |type .* policy accept;$|}}$|$)'
+then
+  nft delete table {family} mangle
+fi
 """
-_TRY_MATCH = """[ -e $unified/cgroup.procs ] || { echo 'cgroup v2 is not mounted'; exit; }
+# Prints why nftables cannot match by cgroup, or nothing if it can. `nft -c` only checks the rule.
+_CHECK_CGROUP_MATCH = """[ -e $unified/cgroup.procs ] || { echo 'cgroup v2 is not mounted'; exit; }
 nft -c 'add table inet trial; add chain inet trial c; add rule inet trial c socket cgroupv2 level 0 "/"' 2>/dev/null ||
-echo 'cgroup matching requires Linux 5.13 and nftables 0.9.9'"""
+  echo 'cgroup matching requires Linux 5.13 and nftables 0.9.9'"""
 
 
 class Direction(IntEnum):
@@ -92,7 +120,8 @@ class InternalTraffic(TypedDict):
 
     mark: int  # the conntrack mark that all targets of the request put on their connections to each other
     dials: list[str]  # the addresses of the other targets
-    hosts: list[str]  # the other hosts of the zone; marks do not cross hosts, so these are matched by address
+    # The `host:port` addresses of the targets on other hosts. Marks do not cross hosts, so these are matched by IP.
+    hosts: list[str]
 
 
 class NetworkUndo(HostUndo):
@@ -116,7 +145,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         senders = await _plan_senders(lab, word, target, spec)
         hosts = sorted({str(sender["host"]) for sender in senders})
         plan: NetworkUndo = {
-            **self.plan_timer(target, spec),
+            **self.plan_common_keys(target, spec),
             "hosts": hosts,
             "senders": senders,
             "params": dict(spec.params),
@@ -153,7 +182,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         table = format_table(
             undo["id"], self._choose_action(undo), self._list_phases(undo), sent_rules, received_rules, exemptions
         )
-        queue_script = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
+        queue_script = "".join(f"{command}\n" for command in self._list_queue_commands(undo, "-I"))
         await shell.run(f"{queue_script}printf %s {quote(table)} | nft -f -", as_root=True)
 
     def _choose_action(self, undo: NetworkUndo) -> str:
@@ -175,8 +204,12 @@ class NetworkFault(HostFault[NetworkUndo]):
             phases.append(Phase(min(start_s + on_s + off_s, total_s), is_in_force=False))
         return phases
 
-    def _list_queue_rules(self, undo: NetworkUndo, verb: str) -> list[str]:
-        """Return the iptables commands for the delay queue. Packets bypass the queue if nothing is reading it."""
+    def _list_queue_commands(self, undo: NetworkUndo, verb: str) -> list[str]:
+        """Return the iptables commands for the delay queue. Packets bypass the queue if nothing is reading it.
+
+        Args:
+            verb: `-I` to insert the rule, `-C` to check for it, or `-D` to delete it.
+        """
         if self.spec.kind != FaultWord.LATENCY:
             return []
         queue = _choose_queue(undo)
@@ -190,18 +223,20 @@ class NetworkFault(HostFault[NetworkUndo]):
             return ""
         program = (resources.files(PLATFORM_PACKAGE) / _DELAYER_PATH).read_text()
         params = undo["params"]
-        return f"python3 -I -c {quote(program)} {_choose_queue(undo)} {params['delay']:g} {params['jitter']:g} 0"
+        reorder_percent = 0
+        arguments = f"{_choose_queue(undo)} {params['delay']:g} {params['jitter']:g} {reorder_percent}"
+        return f"python3 -I -c {quote(program)} {arguments}"
 
-    def build_undoing(self, undo: NetworkUndo) -> str:
+    def build_revert_script(self, undo: NetworkUndo) -> str:
         table = f"table inet {quote(TABLE_PREFIX + undo['id'])}"
-        rules = zip(self._list_queue_rules(undo, "-C"), self._list_queue_rules(undo, "-D"), strict=True)
+        rules = zip(self._list_queue_commands(undo, "-C"), self._list_queue_commands(undo, "-D"), strict=True)
         unqueue_script = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
         new_tables = undo.get("new_tables", ())
         clear_script = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(family)) for family in new_tables)
         # Adding the table first lets the delete succeed if the table does not exist.
         return f"nft add {table} ';' delete {table}\n{unqueue_script}{clear_script}{_LEAVE_GROUPS}"
 
-    def build_showing(self, undo: NetworkUndo) -> str:
+    def build_check_script(self, undo: NetworkUndo) -> str:
         return f'tables=$(nft list tables); echo "$tables" | grep {quote(TABLE_PREFIX + undo["id"])} || :'
 
     def describe_revert(self, undo: NetworkUndo) -> str:
@@ -245,12 +280,12 @@ async def _plan_sender(
     return {
         "host": sender.host,
         "pid": sender.pid,
-        "dials": _list_dialled_addresses(lab, peers),
-        "has_groups": await _check_groups(lab, sender, spec.others),
+        "dials": _list_advertised_addresses(lab, peers),
+        "has_groups": await _can_match_by_cgroup(lab, sender, spec.others),
     }
 
 
-def _list_dialled_addresses(lab: ProcessLab, servers: Iterable[InstanceFacts]) -> list[str]:
+def _list_advertised_addresses(lab: ProcessLab, servers: Iterable[InstanceFacts]) -> list[str]:
     addresses: list[str] = []
     for server in servers:
         addresses += lab.get_instance(server.id).dialled
@@ -259,10 +294,12 @@ def _list_dialled_addresses(lab: ProcessLab, servers: Iterable[InstanceFacts]) -
 
 async def find_match_obstacle(shell: Shell) -> str | None:
     """Return why nftables cannot match by cgroup on a host, or None if it can. Raises PlatformError."""
-    return (await shell.run(_TRY_MATCH, as_root=True)).strip() or None
+    return (await shell.run(_CHECK_CGROUP_MATCH, as_root=True)).strip() or None
 
 
-async def _check_groups(lab: ProcessLab, sender: InstanceFacts, other_instances: Sequence[InstanceFacts]) -> bool:
+async def _can_match_by_cgroup(
+    lab: ProcessLab, sender: InstanceFacts, other_instances: Sequence[InstanceFacts]
+) -> bool:
     """Return whether a server's sockets can be matched by cgroup. If not, they are matched by user.
 
     Raises PlatformError if cgroup matching is unavailable and the server shares its host.
@@ -288,8 +325,8 @@ def _plan_internal_traffic(lab: ProcessLab, target: InstanceFacts, spec: Injecti
     inside_ids = ",".join(sorted(server.id for server in inside))
     return {
         "mark": zlib.crc32(inside_ids.encode()) or 1,  # 0 means unmarked
-        "dials": _list_dialled_addresses(lab, peers),
-        "hosts": _list_dialled_addresses(lab, remote_peers),
+        "dials": _list_advertised_addresses(lab, peers),
+        "hosts": _list_advertised_addresses(lab, remote_peers),
     }
 
 
@@ -342,25 +379,34 @@ async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
     If cgroup matching is supported, the process is first moved to a new cgroup. Sockets that it opens later are then
     matched by cgroup, so none is missed.
     """
-    identity_script = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
-    output = await shell.run(f"pid={sender['pid']:d}\n{identity_script}{_LIST_SOCKETS}", as_root=True)
-    owner, _, rest = output.partition("\n")  # the cgroup directory, or the UID
-    path, _, table = rest.partition("\n")  # the cgroup path relative to its root
     if sender["has_groups"]:
-        group = check_group(owner).removeprefix(f"{MOUNT}/")
-        match = f'socket cgroupv2 level {path.count("/")} "{group}"'
-    elif owner.isdecimal():
-        match = f"meta skuid {owner}"
-    else:
+        return await _read_sockets_by_cgroup(shell, sender["pid"])
+    return await _read_sockets_by_user(shell, sender["pid"])
+
+
+async def _read_sockets_by_cgroup(shell: Shell, pid: int) -> Sockets:
+    output = await shell.run(f"pid={pid:d}\n{_ENTER_GROUP}{_LIST_SOCKETS}", as_root=True)
+    directory, _, rest = output.partition("\n")
+    path_below_root, _, ss_output = rest.partition("\n")
+    group = check_group(directory).removeprefix(f"{MOUNT}/")
+    level = path_below_root.count("/")
+    return _parse_sockets(f'socket cgroupv2 level {level} "{group}"', ss_output)
+
+
+async def _read_sockets_by_user(shell: Shell, pid: int) -> Sockets:
+    output = await shell.run(f"pid={pid:d}\n{_PRINT_UID}{_LIST_SOCKETS}", as_root=True)
+    uid, _, rest = output.partition("\n")
+    _empty_line, _, ss_output = rest.partition("\n")
+    if not uid.isdecimal():
         raise PlatformError(f"cannot match traffic by process owner on {shell.title}")
-    return _parse_sockets(match, table)
+    return _parse_sockets(f"meta skuid {uid}", ss_output)
 
 
-def _parse_sockets(match: str, table: str) -> Sockets:
+def _parse_sockets(match: str, ss_output: str) -> Sockets:
     """Parse `ss` output. Connections on one of the process's listening ports are incoming, and are skipped."""
     listening_ports = set()
     connections = set()
-    for row in map(str.split, table.split("\n")):
+    for row in map(str.split, ss_output.split("\n")):
         if len(row) < _SS_COLUMNS:
             continue
         state, _, _, own, peer, *_ = row

@@ -24,7 +24,7 @@ from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
-from .held_fault import HOST_NEEDS, HostFault, check_need, require_same_process
+from .host_fault import HOST_NEEDS, HostFault, check_need, require_same_process
 from .lab import ProcessLab
 from .limits import LIMIT_KINDS
 from .local import LocalLab
@@ -46,7 +46,7 @@ class _ProcessHooks(process.SignalHooks):
 
     async def check_availability(self, lab: Lab) -> Availability:
         lab = _as_process_lab(lab)
-        return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(ok=True)
+        return await check_need(lab.get_shell(lab.selected_host), "root") if lab.needs_root else Availability(ok=True)
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         return await _as_process_lab(lab).plan_signal(target, spec, ends_process=ends_process)
@@ -56,12 +56,12 @@ class _ProcessHooks(process.SignalHooks):
         await _as_process_lab(lab).begin_signal(undo)
 
     async def prepare_revert(self, lab: Lab, undo: SignalUndo, *, ends_process: bool) -> None:
-        _as_process_lab(lab).recall_server(undo, will_start=True)
+        _as_process_lab(lab).keep_pre_fault_server(undo)
         if ends_process:
             await _finish_stop(_as_process_lab(lab), undo)
 
     def prepare_checks(self, lab: Lab, undo: SignalUndo) -> None:
-        _as_process_lab(lab).recall_server(undo)
+        _as_process_lab(lab).restore_server(undo)
 
     async def clear_up(self, lab: Lab, undo: SignalUndo) -> None:
         await _as_process_lab(lab).end_signal(undo)
@@ -204,7 +204,7 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     return [
         DoctorCheck("cluster", ok=True, message=f"the cluster {lab.cluster_id} has {names}"),
         *(DoctorCheck("cluster", None, note) for note in lab.list_notes()),
-        DoctorCheck("consent", lab.is_allowed or None, consent, f"chaos-console allow {lab.option}"),
+        DoctorCheck("consent", lab.is_allowed or None, consent, f"chaos-console allow {lab.cli_option}"),
     ]
 
 

@@ -73,7 +73,7 @@ class PortTracker:
         if sockets is None:
             self._status_addresses.setdefault(instance.id, "" if is_ambiguous else instance.status)
             return
-        if bound_address := _find_bound(instance.listening or instance.dialled[0], sockets):
+        if bound_address := _find_bound(instance.listening or instance.client_address, sockets):
             self._client_addresses[instance.id] = bound_address
         if status := _find_bound(instance.status, sockets):
             self._status_addresses[instance.id] = status

@@ -15,6 +15,7 @@ import struct
 import threading
 from collections.abc import Iterable
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -50,6 +51,13 @@ def _read_stat_after_name(stat_fd: int, max_bytes: int) -> bytes:
     return after_name
 
 
+class WatchStatus(NamedTuple):
+    """The state of the watched processes."""
+
+    has_exit: bool  # whether any of them has exited
+    paused_pids: set[int]
+
+
 class ProcessWatch:
     """Watches a cluster's running processes for exits and pauses."""
 
@@ -65,19 +73,18 @@ class ProcessWatch:
         for process in wanted_processes - self._watched_processes.keys():
             self._watched_processes[process] = _WatchedProcess(process, self._exit_event)
 
-    async def wait_for_end(self, seconds: float) -> None:
+    async def wait_for_exit(self, seconds: float) -> None:
         """Wait until a watched process exits, for at most `seconds`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._exit_event.wait()
         self._exit_event.clear()
 
-    def list_paused(self) -> set[int] | None:
-        """Return the PIDs of the paused processes, or None if any watched process has exited."""
+    def poll(self) -> WatchStatus:
+        """Read the state of each watched process once."""
         statuses = {process.pid: watched.read_status() for process, watched in self._watched_processes.items()}
-        if None in statuses.values():
-            return None
-        return {pid for pid, status in statuses.items() if status == psutil.STATUS_STOPPED}
+        paused_pids = {pid for pid, status in statuses.items() if status == psutil.STATUS_STOPPED}
+        return WatchStatus(has_exit=None in statuses.values(), paused_pids=paused_pids)
 
     def close(self) -> None:
         """Stop watching all processes."""
@@ -191,7 +198,7 @@ class ShutdownLog:
     """Follows a process's log to detect a shutdown request. This class is thread-safe."""
 
     def __init__(self, server: LocalServer, *, is_running: bool) -> None:
-        self.was_asked = False  # whether the process has logged a shutdown signal
+        self.shutdown_requested = False  # whether the process has logged a shutdown signal
         self._server = server
         self._lock = threading.Lock()
         self._log_fd = self._open()
@@ -206,7 +213,7 @@ class ShutdownLog:
                 return open_as(self._server.owner, self._server.instance.log)
         return None
 
-    def has_news(self) -> bool:
+    def poll(self) -> bool:
         """Read new log lines without blocking, and return whether the caller should call `update`.
 
         That is the case if the process just began shutting down, or if the log may have been rotated.
@@ -214,10 +221,10 @@ class ShutdownLog:
         if not self._lock.acquire(blocking=False):
             return False
         try:
-            was_shutting_down = self.was_asked
-            may_be_rotated = self._read_new_lines()
-            began_shutdown = self.was_asked and not was_shutting_down
-            return may_be_rotated or began_shutdown
+            was_shutting_down = self.shutdown_requested
+            file_status = self._read_new_lines()
+            began_shutdown = self.shutdown_requested and not was_shutting_down
+            return self._may_be_rotated(file_status) or began_shutdown
         finally:
             self._lock.release()
 
@@ -225,8 +232,8 @@ class ShutdownLog:
         """Read new lines, reopening the log if it was rotated. This call may block."""
         with self._lock:
             if self._log_fd is not None:
-                may_be_rotated = self._read_new_lines()
-                if not may_be_rotated:
+                file_status = self._read_new_lines()
+                if not self._may_be_rotated(file_status):
                     return
             self._reopen()
 
@@ -242,10 +249,10 @@ class ShutdownLog:
             self._opened_ctime_ns = os.fstat(self._log_fd).st_ctime_ns
             self._read_new_lines()
 
-    def _read_new_lines(self) -> bool:
-        """Read new lines, and return whether the file changed other than by a write, such as by a rename."""
+    def _read_new_lines(self) -> os.stat_result | None:
+        """Check the new lines for a shutdown signal. Returns the file's status, or None if it cannot be read."""
         if self._log_fd is None:
-            return False
+            return None
         try:
             status = os.fstat(self._log_fd)
             if status.st_size != self._offset:
@@ -256,6 +263,12 @@ class ShutdownLog:
                 self._offset = status.st_size
                 self._check_for_shutdown(text)
         except OSError:
+            return None
+        return status
+
+    def _may_be_rotated(self, status: os.stat_result | None) -> bool:
+        """Return whether the file has changed other than by a write, such as by a rename."""
+        if status is None:
             return False
         # A write sets both ctime and mtime, while a rename sets only ctime.
         return status.st_ctime_ns not in (status.st_mtime_ns, self._opened_ctime_ns)
@@ -263,7 +276,7 @@ class ShutdownLog:
     def _check_for_shutdown(self, text: bytes) -> None:
         _, _, since_last_start = text.decode(errors="replace").rpartition(START_MARK)
         if SHUTDOWN_PATTERN.search(since_last_start):
-            self.was_asked = True
+            self.shutdown_requested = True
 
     def close(self) -> None:
         with self._lock:
@@ -273,7 +286,7 @@ class ShutdownLog:
 
 
 class OomCounter:
-    """Detects OOM kills since the last `look`.
+    """Detects OOM kills since the last `record_baseline`.
 
     It uses the counter of the process's cgroup, or the host's counter if that cgroup was removed with the process.
     """
@@ -282,7 +295,7 @@ class OomCounter:
         self._counter_files: list[Path] = []
         self._baseline_counts: list[int | None] = []
 
-    def look(self, group: str) -> None:
+    def record_baseline(self, group: str) -> None:
         """Record the current OOM kill counts. Call this while the process is running.
 
         Args:

@@ -17,7 +17,7 @@ from console.util.secrets import redact_secrets
 from console.util.structs import replace
 
 from .discovery import LocalServer
-from .lab import get_cluster_folder, write_whole
+from .lab import get_cluster_folder, write_atomically
 
 
 def read_roster(cluster_id: str) -> list[LocalServer]:
@@ -34,7 +34,7 @@ def update_roster(cluster_id: str, servers: Iterable[LocalServer]) -> None:
     if redacted_servers != read_roster(cluster_id):
         # Errors can be ignored: the journal is in the same directory, so injection is blocked if it is not writable.
         with contextlib.suppress(OSError, UnicodeError):
-            write_whole(_get_path(cluster_id), msgspec.json.encode(redacted_servers))
+            write_atomically(_get_path(cluster_id), msgspec.json.encode(redacted_servers))
 
 
 def remove_roster(cluster_id: str) -> None:

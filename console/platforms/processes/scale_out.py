@@ -27,7 +27,7 @@ from . import discovery, launch
 from .discovery import ADDED_STORE_PREFIX, LOOPBACK_HOST, LocalServer
 from .lab import MAX_LOG_BYTES, ProcessLab
 from .local import LocalLab
-from .log_files import read_local_end
+from .log_files import read_local_tail
 from .users import User, run_as
 
 _CHECK_PLACE = '[ -w "$1" ] || { echo "its user cannot create a directory in $1" >&2; exit 1; }'
@@ -63,7 +63,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
             await asyncio.to_thread(run_as, model.owner, _CHECK_PLACE, [place])
         except PlatformError as error:
             raise PlatformError(f"cannot start a new store based on {target.service}: {error}") from error
-        host, _ = split_address(model.instance.dialled[0])
+        host, _ = split_address(model.instance.client_address)
         status_host, _ = split_address(model.instance.status)
         ports = (await asyncio.to_thread(choose_ports, ScratchSpec()))["tikv0"]
         join = await plan_join(lab, target, spec, join_address(host, ports.client))
@@ -95,7 +95,9 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
     async def describe_end(self, lab: ProcessLab, undo: ProcessJoinUndo) -> str | None:
         if await asyncio.to_thread(_find_processes, undo):
             return None
-        log = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.log", 0, MAX_LOG_BYTES)
+        log = await asyncio.to_thread(
+            read_local_tail, _read_owner(undo), f"{undo['folder']}/tikv.log", 0, MAX_LOG_BYTES
+        )
         words = find_crash_log(log.text.splitlines()) if log else None
         return words.summary if words else "its process exited"
 
@@ -104,7 +106,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
             with contextlib.suppress(psutil.NoSuchProcess):
                 return process.create_time()
         # The config file is written just before the launch, so use its modification time.
-        config = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.toml", 0, 0)
+        config = await asyncio.to_thread(read_local_tail, _read_owner(undo), f"{undo['folder']}/tikv.toml", 0, 0)
         return config.written_s if config else None
 
     async def is_store_left(self, lab: ProcessLab, undo: ProcessJoinUndo) -> bool:

@@ -33,7 +33,7 @@ from console.util.safe_output import clean_line
 from . import startup_monitor
 from .discovery import KEPT_VARIABLES
 from .lab import MAX_LOG_BYTES
-from .log_files import read_local_end
+from .log_files import read_local_tail
 from .roster import remove_roster
 from .scratch_programs import (
     DATA_FOLDER,
@@ -139,7 +139,7 @@ class ProcessScratchHost(ScratchHost):
         outputs = []
         for suffix in ("log", "out"):
             path = str(record.folder / f"{server}.{suffix}")
-            end = await asyncio.to_thread(read_local_end, _find_owner(record), path, 0, MAX_LOG_BYTES)
+            end = await asyncio.to_thread(read_local_tail, _find_owner(record), path, 0, MAX_LOG_BYTES)
             text = end.text if end else ""
             last_lines = text.splitlines(keepends=True)[-lines:]
             outputs.append("".join(last_lines))

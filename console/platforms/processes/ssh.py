@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import tempfile
 import time
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from console.model.platform import PlatformError
@@ -29,7 +30,7 @@ MAX_SOCKET_FOLDER_LENGTH = 48  # socket paths are limited to 104 bytes, and ssh 
 _BEGIN_MARK = "chaos-console-begins"
 _END_MARK = "chaos-console-ends"
 _SPARE_LINES = "\n" * 8  # a login prompt consumes these blank lines instead of the script
-_FIXED_SETTINGS = {
+_FIXED_CONFIG = {
     "BatchMode": "yes",
     "StrictHostKeyChecking": "yes",
     "LogLevel": "ERROR",
@@ -49,7 +50,7 @@ _FIXED_SETTINGS = {
     "ForkAfterAuthentication": "no",
     "AddKeysToAgent": "no",
 }
-_KEY_SETTINGS = {
+_KEY_CONFIG = {
     "PubkeyAuthentication": "yes",
     "PreferredAuthentications": "publickey,gssapi-with-mic,hostbased",
     "IdentitiesOnly": "yes",  # otherwise agent keys could use up sshd's six attempts
@@ -57,7 +58,17 @@ _KEY_SETTINGS = {
 _UNKNOWN_SETTING_PATTERN = re.compile(r"command.line:? line 0: Bad configuration option: (\w+)")
 _BAD_CONFIG_PATTERN = re.compile(r".*(?:Bad owner or permissions|line \d+: ).*")
 _REFUSAL_PATTERN = re.compile(r"Permission denied \(|Too many authentication failures")
-_REMOVE_AT_END = 'exec 3<&0; (read -r _ <&3; rm -f "$1/socket"; rmdir "$1") &'
+# Removes the socket directory $1 once stdin reaches EOF. The script returns immediately and leaves a background
+# subshell to wait. Stdin is copied to descriptor 3, because `sh` connects the stdin of a background job to /dev/null.
+_REMOVE_FOLDER_ON_EOF = """exec 3<&0
+(
+  read -r _ <&3
+  rm -f "$1/socket"
+  rmdir "$1"
+) &"""
+
+# Runs a command line with the given stdin, and returns its exit code, stdout and stderr.
+_Runner = Callable[[list[str], str], Awaitable[tuple[int, str, str]]]
 
 
 class SshShell(Shell):
@@ -68,34 +79,34 @@ class SshShell(Shell):
         self._port = port
         self._user = user
         self._key = key
-        self._options = ["-p", str(port)]
-        self._settings = dict(_FIXED_SETTINGS)
+        self._arguments = ["-p", str(port)]  # the command line flags that a user would need too
+        self._config = dict(_FIXED_CONFIG)  # ssh_config settings, passed with `-o`
         if os.path.isfile(key):
-            self._options += ["-i", str(key)]
-            self._settings |= _KEY_SETTINGS
-        self._folder = ""  # the directory of the control socket
-        self._lifeline = -1  # the directory is removed when this descriptor closes
+            self._arguments += ["-i", str(key)]
+            self._config |= _KEY_CONFIG
+        self._folder = ""  # the directory of the control socket; empty until the first login
+        self._cleanup_fd = -1  # open only while `_folder` is set; closing it removes the directory
         self._connect_lock = asyncio.Lock()
         self._scripts = ScriptRunner(MAX_SESSIONS, MAX_REVERT_SESSIONS)
-        self._login_s: float | None = None  # duration of the first login; 0 if it failed, None until tried
+        self._is_first_login_over = False  # whether it succeeded or not
+        self._first_login_s = 0.0  # its duration, if it succeeded
         self._login_deadline_s = FIRST_LOGIN_S
 
     async def run(self, script: str, *, as_root: bool = False, deadline_s: float = DEADLINE_S) -> str:
         """Run a script, extending the deadline to allow for a new connection and a new session."""
-        if self._login_s is None:
+        if not self._is_first_login_over:
             await self._log_in_first()
-        return await super().run(script, as_root=as_root, deadline_s=deadline_s + 2 * int(self._login_s or 0))
+        return await super().run(script, as_root=as_root, deadline_s=deadline_s + 2 * int(self._first_login_s))
 
     async def _log_in_first(self) -> None:
         async with self._connect_lock:
-            if self._login_s is not None:
+            if self._is_first_login_over:  # a concurrent caller has done it
                 return
             began = time.monotonic()
-            taken_s = 0.0
             try:
                 async with asyncio.timeout(FIRST_LOGIN_S):
                     await self._log_in()
-                taken_s = time.monotonic() - began
+                self._first_login_s = time.monotonic() - began
             except TimeoutError:
                 raise PlatformError(
                     f"{self.host} did not respond to ssh within {FIRST_LOGIN_S}s", retryable=True
@@ -103,28 +114,31 @@ class SshShell(Shell):
             except OSError as error:
                 raise PlatformError(f"{self.host}: {error}") from error
             finally:
-                self._login_s = taken_s
-                self._login_deadline_s = LATER_LOGIN_S + int(taken_s)
+                self._is_first_login_over = True
+                self._login_deadline_s = LATER_LOGIN_S + int(self._first_login_s)
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
         async with self._connect_lock:  # prevents concurrent callers from opening separate connections
             if not self._folder or not await asyncio.to_thread(Path(self._folder, "socket").exists):
                 await self._log_in()
-        code, output, errors = await self._call_host(command, script)
+        code, output, errors = await self._call_host(command, script, self._scripts.run)
         if not code and _END_MARK not in output:
             raise self._build_script_error(output + errors)
         return code, _remove_login_text(output), _remove_login_text(errors)
 
-    async def _call_host(self, command: str, script: str) -> tuple[int, str, str]:
-        """Run a command over SSH, and print markers around its output.
+    async def _attempt_login(self) -> tuple[int, str, str]:
+        """Run an empty script, which opens the connection.
+
+        A login holds the connect lock, which reverts need too, so it does not wait for a `ScriptRunner` slot.
+        """
+        return await self._call_host("exec sh -s", "", communicate)
+
+    async def _call_host(self, command: str, script: str, run: _Runner) -> tuple[int, str, str]:
+        """Run a command over SSH with the script as its stdin. Returns the exit code, stdout and stderr.
 
         The script itself prints the start marker on stdout, which shows that `sh` has read the script.
         """
-        framed_command = f"cd; printf {_BEGIN_MARK} >&2; ({command}); code=$?; printf {_END_MARK} >&2; "
-        framed_command += f"printf {_END_MARK}; exit $code"
-        words = self._build_command("--", self.host, f"sh -c {shlex.quote(framed_command)}")
-        # A login has no script. It holds the connect lock, which reverts need too, so it must not wait for a slot.
-        run = self._scripts.run if script else communicate
+        words = self._build_command("--", self.host, f"sh -c {shlex.quote(_add_markers(command))}")
         try:
             return await run(words, f"{_SPARE_LINES}printf {_BEGIN_MARK}\n{script}")
         except FileNotFoundError:
@@ -132,18 +146,18 @@ class SshShell(Shell):
 
     def _build_command(self, *words: str) -> list[str]:
         own_options = {"ConnectTimeout": str(self._login_deadline_s), "ControlPath": f"{self._folder}/socket"}
-        settings = (f"-o{name}={value}" for name, value in (self._settings | own_options).items())
-        return ["ssh", "-T", *settings, *self._options, "-l", self._user, *words]
+        settings = (f"-o{name}={value}" for name, value in (self._config | own_options).items())
+        return ["ssh", "-T", *settings, *self._arguments, "-l", self._user, *words]
 
     async def _log_in(self) -> None:
         """Open the connection. Raises PlatformError with the cause."""
         if not self._folder:
-            self._folder, self._lifeline = await asyncio.to_thread(_make_temporary_folder)
-        code, output, errors = await self._call_host("exec sh -s", "")
+            self._folder, self._cleanup_fd = await asyncio.to_thread(_make_temporary_folder)
+        code, output, errors = await self._attempt_login()
         while code == SSH_FAILED and self._drop_unknown_setting(errors):
-            code, output, errors = await self._call_host("exec sh -s", "")
+            code, output, errors = await self._attempt_login()
         if code == SSH_FAILED and _REFUSAL_PATTERN.search(errors):
-            if await self._try_other_keys():
+            if await self._try_agent_keys():
                 return
             cause = await asyncio.to_thread(_explain_key, self._key)
             raise LoginError(clean_line(f"{self.host} rejected login as {self._user}: {cause}", 600))
@@ -155,28 +169,28 @@ class SshShell(Shell):
     def _drop_unknown_setting(self, errors: str) -> bool:
         """Drop a setting that an older ssh rejected as unknown. Returns whether one was dropped."""
         unknown = _UNKNOWN_SETTING_PATTERN.search(errors)
-        names = [name for name in self._settings if unknown and name.lower() == unknown[1].lower()]
+        names = [name for name in self._config if unknown and name.lower() == unknown[1].lower()]
         for name in names:
-            del self._settings[name]
+            del self._config[name]
         return bool(names)
 
-    async def _try_other_keys(self) -> bool:
+    async def _try_agent_keys(self) -> bool:
         """Retry the first login with the agent's keys after the cluster's key was rejected.
 
         Returns whether it worked.
         """
-        if self._login_s is not None or "IdentitiesOnly" not in self._settings or not os.environ.get("SSH_AUTH_SOCK"):
+        if self._is_first_login_over or "IdentitiesOnly" not in self._config or not os.environ.get("SSH_AUTH_SOCK"):
             return False
-        del self._settings["IdentitiesOnly"]
-        _, output, _ = await self._call_host("exec sh -s", "")
+        del self._config["IdentitiesOnly"]
+        _, output, _ = await self._attempt_login()
         if _BEGIN_MARK in output:
             return True
-        self._settings["IdentitiesOnly"] = "yes"
+        self._config["IdentitiesOnly"] = "yes"
         return False
 
     def _format_login(self) -> str:
         """Return an `ssh` command that the user can run to log in the same way as the console."""
-        return shlex.join(["ssh", *self._options, f"{self._user}@{self.host}"])
+        return shlex.join(["ssh", *self._arguments, f"{self._user}@{self.host}"])
 
     def _build_script_error(self, output: str) -> LoginError:
         last = output.replace(_BEGIN_MARK, "").replace(_END_MARK, "").strip().rpartition("\n")[2][:200]
@@ -208,8 +222,22 @@ class SshShell(Shell):
                 async with asyncio.timeout(DEADLINE_S):
                     await communicate(self._build_command("-O", "exit", "--", self.host), "")
             shutil.rmtree(self._folder, ignore_errors=True)
-            os.close(self._lifeline)
+            os.close(self._cleanup_fd)
             self._folder = ""
+
+
+def _add_markers(command: str) -> str:
+    """Return a command that runs `command` and prints markers around its output, keeping its exit code."""
+    steps = (
+        "cd",  # to the home directory
+        f"printf {_BEGIN_MARK} >&2",
+        f"({command})",  # in a subshell, because the command uses `exec`
+        "code=$?",
+        f"printf {_END_MARK} >&2",
+        f"printf {_END_MARK}",
+        "exit $code",
+    )
+    return "; ".join(steps)  # on one line, because login shells such as csh reject a quoted line break
 
 
 def _remove_login_text(output: str) -> str:
@@ -251,7 +279,7 @@ def _make_temporary_folder() -> tuple[str, int]:
     folder = tempfile.mkdtemp(prefix="chaos-console-ssh-", dir=parent if is_usable else "/tmp")  # noqa: S108
     reading, writing = os.pipe()
     try:
-        command = ["/bin/sh", "-c", _REMOVE_AT_END, "chaos-console", folder]
+        command = ["/bin/sh", "-c", _REMOVE_FOLDER_ON_EOF, "chaos-console", folder]
         quiet = subprocess.DEVNULL
         subprocess.run(command, stdin=reading, stdout=quiet, stderr=quiet, start_new_session=True, check=False)
     finally:

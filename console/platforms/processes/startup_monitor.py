@@ -16,7 +16,7 @@ from console.faults.scratch.record import ScratchRecord
 from console.faults.scratch.start_failure import SIGKILL_EXIT_CODE, ServerExit
 from console.util.finite_number import parse_int
 
-from .log_files import read_local_end
+from .log_files import read_local_tail
 from .users import User
 
 MEMORY_REMEDY = "free memory, use fewer stores, or run `strip --strip-debug` on a copy of tikv-server"
@@ -43,7 +43,7 @@ def list_exits(record: ScratchRecord, owner: User) -> list[ServerExit]:
     """
     exits = []
     for server in record.spec.process_names:
-        status = read_local_end(owner, f"{record.folder / server}.exit", 0, MAX_STATUS_BYTES)
+        status = read_local_tail(owner, f"{record.folder / server}.exit", 0, MAX_STATUS_BYTES)
         if status is not None and (words := status.text.split()):
             code = parse_int(words[0])
             is_oom = code == SIGKILL_EXIT_CODE and "oom" in words

@@ -23,57 +23,113 @@ from .process_settings import is_setuid, read_user
 from .users import User, get_own_user, read_as, run_as
 
 SYSTEMD = "systemd"
-# `await_end SECONDS` waits for process $pid to exit. It measures elapsed time, so slow iterations do not extend it.
-_AWAIT_END = """await_end() {
-  read -r now _ </proc/uptime; until=$((${now%.*} + $1))
-  until has_ended; do read -r now _ </proc/uptime; [ "${now%.*}" -le $until ] || return 1; sleep 0.2; done
-}
-"""
-# These two define `await_end` for a unit's main process, and for the process $pid.
-_DEFINE_UNIT_WAIT = f"""{_AWAIT_END}pid=$($systemctl show -p MainPID "$unit")
-has_ended() {{ [ "$pid" = MainPID=0 ] || [ "$($systemctl show -p MainPID "$unit")" != "$pid" ]; }}
-"""
-_DEFINE_PROCESS_WAIT = f"""{_AWAIT_END}has_ended() {{ ! grep -qs '^State:.[^Z]' /proc/$pid/status; }}
-"""
-_STOP_PROCESS = "await_end $grace || kill -KILL $pid; await_end 2"
 
 
 class SupervisorScripts(Struct, frozen=True):
-    """The scripts that stop a server so that it stays down, and start it again. `stop` reads `$grace`, in seconds."""
+    """The scripts that stop a server so that it stays down, and start it again.
+
+    They run with `set -e`. Their inputs are shell variables: `$pid` (the server process), `$grace` (in seconds, for
+    `stop`), and the `Supervisor.values` that are listed above each set of scripts.
+    """
 
     kill: str
     stop: str
     start: str
 
 
+# `await_end SECONDS` waits until `has_ended` succeeds, and fails on timeout. It measures elapsed time, so slow
+# iterations do not extend it.
+_DEFINE_AWAIT_END = """await_end() {
+  read -r now _ </proc/uptime
+  deadline=$((${now%.*} + $1))
+  until has_ended; do
+    read -r now _ </proc/uptime
+    [ "${now%.*}" -le $deadline ] || return 1
+    sleep 0.2
+  done
+}
+"""
+# Defines `await_end` for the current main process of $unit.
+_DEFINE_UNIT_WAIT = f"""{_DEFINE_AWAIT_END}
+pid=$($systemctl show -p MainPID "$unit")
+has_ended() {{ [ "$pid" = MainPID=0 ] || [ "$($systemctl show -p MainPID "$unit")" != "$pid" ]; }}
+"""
+# Defines `await_end` for the process $pid. A zombie counts as ended.
+_DEFINE_PROCESS_WAIT = f"""{_DEFINE_AWAIT_END}
+has_ended() {{ ! grep -qs '^State:.[^Z]' /proc/$pid/status; }}
+"""
+
+# systemd. Inputs: $unit, and $systemctl, the command for the system or user manager.
 # A unit restarts automatically unless it is stopped. Signals are sent through systemd, and a delayed stop does not
 # affect a newer process.
 UNIT_SCRIPTS = SupervisorScripts(
-    kill=f'{_DEFINE_UNIT_WAIT}$systemctl kill -s KILL "$unit"; await_end 2 || :; $systemctl stop "$unit"',
-    stop=f"""{_DEFINE_UNIT_WAIT}$systemctl stop --no-block "$unit"
-await_end $grace || {{ $systemctl kill -s KILL "$unit"; await_end 2; }}""",
-    start='$systemctl reset-failed "$unit" 2>/dev/null || :; $systemctl start "$unit"',
+    kill=f"""{_DEFINE_UNIT_WAIT}
+$systemctl kill -s KILL "$unit"
+await_end 2 || :
+$systemctl stop "$unit"
+""",
+    stop=f"""{_DEFINE_UNIT_WAIT}
+$systemctl stop --no-block "$unit"
+await_end $grace || {{ $systemctl kill -s KILL "$unit"; await_end 2; }}
+""",
+    start="""$systemctl reset-failed "$unit" 2>/dev/null || :
+$systemctl start "$unit"
+""",
 )
-# runit, s6 and daemontools use the same control pipe: `o` disables restarts and `u` starts the process. `k` and `t`
-# send a signal, which only reaches the wrapper if the server has one.
-_CONTROL_PIPE = 'cd "$folder"; [ -p supervise/control ]; printf {} >supervise/control\n'
-_SIGNAL_WRAPPED = '[ -z "$is_wrapped" ] || kill -{} $pid\n'
+
+# runit, s6 and daemontools. Inputs: $folder, the service directory, and $is_wrapped, set if the server has a wrapper.
+# Each letter written to the control pipe is a command: `o` disables restarts, `u` starts the process, `k` sends SIGKILL
+# and `t` SIGTERM. A signal only reaches the wrapper, so a wrapped server is signaled directly too.
 _PIPE_SCRIPTS = SupervisorScripts(
-    kill=_DEFINE_PROCESS_WAIT + _CONTROL_PIPE.format("ok") + _SIGNAL_WRAPPED.format("KILL") + "await_end 2",
-    stop=_DEFINE_PROCESS_WAIT + _CONTROL_PIPE.format("ot") + _SIGNAL_WRAPPED.format("TERM") + _STOP_PROCESS,
-    start=_CONTROL_PIPE.format("u"),
+    kill=f"""{_DEFINE_PROCESS_WAIT}
+cd "$folder"
+[ -p supervise/control ]
+printf ok >supervise/control  # `o`, then `k`
+[ -z "$is_wrapped" ] || kill -KILL $pid
+await_end 2
+""",
+    stop=f"""{_DEFINE_PROCESS_WAIT}
+cd "$folder"
+[ -p supervise/control ]
+printf ot >supervise/control  # `o`, then `t`
+[ -z "$is_wrapped" ] || kill -TERM $pid
+await_end $grace || kill -KILL $pid
+await_end 2
+""",
+    start="""cd "$folder"
+[ -p supervise/control ]
+printf u >supervise/control
+""",
 )
+
+# supervisord. Inputs: $folder, its working directory; $program, the path of supervisorctl; $config, its config file or
+# empty; and $unit, its name for the server. `control` runs supervisorctl, with `-c "$config"` only if that is set.
+_DEFINE_CONTROL = """cd "$folder"
+control() { "$program" ${config:+-c} ${config:+"$config"} "$@"; }
+"""
 # supervisord restarts a process unless it was stopping it. The kill script pauses the process first, so that it cannot
-# shut down gracefully in response to the stop request.
-_DEFINE_CONTROL = 'cd "$folder"; control() { "$program" ${config:+-c} ${config:+"$config"} "$@"; }\n'
-_ASK_TO_STOP = 'control stop "$unit" >/dev/null 2>&1 &\n'
+# shut down gracefully in response to the stop request. It then checks up to eight times that the request has arrived.
 _SUPERVISORD_SCRIPTS = SupervisorScripts(
-    kill=f"""{_DEFINE_PROCESS_WAIT}{_DEFINE_CONTROL}kill -STOP $pid; {_ASK_TO_STOP}
-for _ in 1 2 3 4 5 6 7 8; do if control status "$unit" | grep -q STOPPING; then break; fi; done
-kill -KILL $pid; wait""",
-    stop=f"{_DEFINE_PROCESS_WAIT}{_DEFINE_CONTROL}{_ASK_TO_STOP}{_STOP_PROCESS}; wait",
-    start=f'{_DEFINE_CONTROL}control start "$unit" >&2',
+    kill=f"""{_DEFINE_PROCESS_WAIT}{_DEFINE_CONTROL}
+kill -STOP $pid
+control stop "$unit" >/dev/null 2>&1 &
+for _ in 1 2 3 4 5 6 7 8; do
+  if control status "$unit" | grep -q STOPPING; then break; fi
+done
+kill -KILL $pid
+wait
+""",
+    stop=f"""{_DEFINE_PROCESS_WAIT}{_DEFINE_CONTROL}
+control stop "$unit" >/dev/null 2>&1 &
+await_end $grace || kill -KILL $pid
+await_end 2
+wait
+""",
+    start=f"""{_DEFINE_CONTROL}
+control start "$unit" >&2
+""",
 )
+
 _SCRIPTS_BY_PROGRAM: Mapping[str, SupervisorScripts] = {
     SYSTEMD: UNIT_SCRIPTS,
     "runsv": _PIPE_SCRIPTS,
@@ -100,9 +156,9 @@ class Supervisor(Struct, frozen=True):
         """The scripts that control this supervisor."""
         return _SCRIPTS_BY_PROGRAM[self.program]
 
-    def format_script(self, script: str, **more: int) -> str:
+    def format_script(self, script: str, **extra_values: int) -> str:
         """Prefix a script with the variable assignments that it needs."""
-        values = {**self.values, **more}
+        values = {**self.values, **extra_values}
         assignments = "".join(f"{name}={quote(str(value))}\n" for name, value in values.items())
         return f"{assignments}set -e\n{script}"
 

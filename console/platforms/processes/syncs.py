@@ -21,7 +21,7 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 
-from .held_fault import HostFault, HostUndo
+from .host_fault import HostFault, HostUndo
 from .lab import ProcessLab
 from .shell import Shell
 
@@ -55,7 +55,7 @@ class SyncFault(HostFault[HostSyncUndo]):
         script = f"{_FIND_TRACER.format(pid=target.pid)}\necho $tracer"
         if (await lab.get_shell(target.host).run(script, as_root=True)).strip():
             raise PlatformError(f"a debugger or tracer is already attached to {target.service}")
-        plan: HostSyncUndo = {**self.plan_timer(target, spec), **await self.plan_self_end(lab, target)}
+        plan: HostSyncUndo = {**self.plan_common_keys(target, spec), **await self.plan_self_end(lab, target)}
         if "self_end" not in plan:
             return plan
         return {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
@@ -66,17 +66,17 @@ class SyncFault(HostFault[HostSyncUndo]):
     async def apply_on(self, shell: Shell, undo: HostSyncUndo) -> None:
         """Do nothing, because the timer has already started strace."""
 
-    def build_undoing(self, undo: HostSyncUndo) -> str:
+    def build_revert_script(self, undo: HostSyncUndo) -> str:
         return _build_for_own_tracer(undo, 'kill -9 "$tracer" || :')
 
-    def build_showing(self, undo: HostSyncUndo) -> str:
+    def build_check_script(self, undo: HostSyncUndo) -> str:
         return _build_for_own_tracer(undo, 'echo "$tracer"')
 
     async def revert(self, lab: ProcessLab, undo: HostSyncUndo) -> None:
         await super().revert(lab, undo)
-        lab.recall_server(undo)
+        lab.restore_server(undo)
         if await has_ended_itself(lab, undo):
-            await self.start_ended(lab, undo)
+            await self.restart_exited_target(lab, undo)
 
     def describe_revert(self, undo: HostSyncUndo) -> str:
         return f"stopping strace (fallback: a host timer after {undo['seconds']}s); {describe_self_end(undo)}"

@@ -50,7 +50,7 @@ class TiupLab(lab.ProcessLab):
     def __init__(self, folder: Path, settings: Settings) -> None:
         self.inventory = Inventory(folder)
         super().__init__(f"tiup/{folder}", f"{TIUP_SCHEME}{folder}", folder.name, self.load_tls(settings))
-        self.option = f"--tiup {folder.name}"
+        self.cli_option = f"--tiup {folder.name}"
         self.shells = self.inventory.shells
         self.needs_root = not self.inventory.deployment.has_user_units
         self._systemctl = "systemctl" if self.needs_root else "systemctl --user"

@@ -1,4 +1,7 @@
-"""Parses the servers of a `tiup cluster` deployment from `meta.yaml`, and assigns stable names."""
+"""Parses the servers of a `tiup cluster` deployment from `meta.yaml`, and assigns stable names.
+
+A *component* is TiUP's name for a server type, such as `tikv` or `cdc`. A *unit* is the systemd unit of one server.
+"""
 
 from __future__ import annotations
 
@@ -27,13 +30,13 @@ from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .discovery import ANY_HOSTS, PD_PEER_PORT, ServerSpec, complete_address
-from .lab import get_cluster_folder, write_whole
+from .lab import get_cluster_folder, write_atomically
 from .membership import convert_member_name, find_free_name
 
 _NAME_PATTERN = re.compile(r"\w[\w.-]{0,252}", re.ASCII)  # cluster or user name; cannot start with a dash
 _HOST_PATTERN = re.compile(r"[\w:][\w.:-]{0,252}", re.ASCII)
 _MAX_PORT = 65535
-_UNIT_BY_FAMILY = {"ticdc": "cdc"}
+_COMPONENT_BY_FAMILY = {"ticdc": "cdc"}
 
 
 class _PortField(NamedTuple):
@@ -43,38 +46,54 @@ class _PortField(NamedTuple):
     default: int
 
 
-class _UnitPorts(NamedTuple):
-    """The port fields of one unit type."""
+class _PortFields(NamedTuple):
+    """The port fields of one component."""
 
     main: _PortField  # appears in the unit name
     status: _PortField  # the HTTP status port
     other: _PortField | None = None  # an additional port that other servers connect to
 
 
-_PORTS_BY_UNIT = {
-    "pd": _UnitPorts(
+_PORT_FIELDS_BY_COMPONENT = {
+    "pd": _PortFields(
         _PortField("client_port", 2379), _PortField("client_port", 2379), _PortField("peer_port", PD_PEER_PORT)
     ),
-    "tikv": _UnitPorts(_PortField("port", 20160), _PortField("status_port", 20180)),
-    "tidb": _UnitPorts(_PortField("port", 4000), _PortField("status_port", 10080)),
-    "tiflash": _UnitPorts(
+    "tikv": _PortFields(_PortField("port", 20160), _PortField("status_port", 20180)),
+    "tidb": _PortFields(_PortField("port", 4000), _PortField("status_port", 10080)),
+    "tiflash": _PortFields(
         _PortField("tcp_port", 9000),
         _PortField("flash_proxy_status_port", 20292),
         _PortField("flash_service_port", 3930),  # the port that TiFlash registers in PD
     ),
-    "cdc": _UnitPorts(_PortField("port", 8300), _PortField("port", 8300)),
-    "tiproxy": _UnitPorts(_PortField("port", 6000), _PortField("status_port", 3080)),
+    "cdc": _PortFields(_PortField("port", 8300), _PortField("port", 8300)),
+    "tiproxy": _PortFields(_PortField("port", 6000), _PortField("status_port", 3080)),
 }
-_MONITORING_KINDS = ("monitoring", "grafana", "alertmanager")  # no client depends on them
+_MONITORING_COMPONENTS = ("monitoring", "grafana", "alertmanager")  # no client depends on them
 _ADVERTISED_FIELDS = ("advertise_addr", "advertise_client_addr", "advertise_address")
 _LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # not reachable from other hosts
+
+
+class _Ports(NamedTuple):
+    """The port numbers of one server. See `_PortFields`."""
+
+    main: int
+    status: int
+    others: list[int]
+
+
+class _Advertised(NamedTuple):
+    """The addresses that a server entry advertises in addition to those on its `host`."""
+
+    client: list[str]
+    peer: list[str]
+    status: list[str]
 
 
 class DeployedServer(Struct, frozen=True):
     """One server entry in `meta.yaml`."""
 
     instance: ServerSpec
-    unit: str
+    unit: str  # such as `tikv-20160.service`
     ssh_port: int
     status_choices: tuple[str, ...]  # candidate addresses for its HTTP port, most likely first
     is_offline: bool  # scaled in, but listed until `tiup cluster prune`
@@ -99,8 +118,8 @@ def get_tiup_home() -> Path:
 def find_cluster_folder(name: str) -> Path:
     """Return a cluster's directory, given its name or an absolute path. Raises PlatformError."""
     clusters = Path(get_tiup_home(), "storage", "cluster", "clusters").absolute()
-    is_name = os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)
-    if not is_name or not os.path.isfile(clusters / name / "meta.yaml"):
+    is_name_or_path = os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)
+    if not is_name_or_path or not os.path.isfile(clusters / name / "meta.yaml"):
         known_clusters = ", ".join(sorted(path.parent.name for path in clusters.glob("*/meta.yaml"))) or "none"
         message = f"TiUP has no cluster {name!r} in {clusters} (available: {known_clusters})"
         if _NAME_PATTERN.fullmatch(name) and (clusters.parents[2] / "data" / name).is_dir():
@@ -124,16 +143,16 @@ def read_topology(folder: Path) -> Deployment:
 def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
     topology = read_mapping(meta.get("topology"))
     global_options = read_mapping(topology.get("global"))
-    user = _read_word(meta.get("user") or global_options.get("user") or "tidb", "user", _NAME_PATTERN)
+    user = _validate_name(meta.get("user") or global_options.get("user") or "tidb", "user", _NAME_PATTERN)
     servers: dict[str, DeployedServer] = {}
     for role in SERVER_ROLES:
-        unit = _UNIT_BY_FAMILY.get(role.traits.family, role.traits.family)
-        rows = read_list(topology.get(f"{unit}_servers")) if unit in _PORTS_BY_UNIT else []
+        component = _COMPONENT_BY_FAMILY.get(role.traits.family, role.traits.family)
+        rows = read_list(topology.get(f"{component}_servers")) if component in _PORT_FIELDS_BY_COMPONENT else []
         for number, row in enumerate(rows):
-            field_path = f"{unit}_servers[{number}]"
-            server = _parse_server(role, unit, read_mapping(row), global_options, field_path)
+            field_path = f"{component}_servers[{number}]"
+            server = _parse_server(role, component, read_mapping(row), global_options, field_path)
             if server.instance.id in servers:
-                raise ValueError(f"{field_path}: {server.instance.dialled[0]} is listed twice")
+                raise ValueError(f"{field_path}: {server.instance.client_address} is listed twice")
             servers[server.instance.id] = server
     if not any(server.instance.role is Role.PD for server in servers.values()):
         raise ValueError("topology.pd_servers lists no server")
@@ -153,57 +172,83 @@ def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
 
 
 def _parse_server(
-    role: Role, unit: str, row: Mapping[str, Any], global_options: Mapping[str, Any], field_path: str
+    role: Role, component: str, row: Mapping[str, Any], global_options: Mapping[str, Any], field_path: str
 ) -> DeployedServer:
     """Parse a server entry. `_parse_topology` later replaces the name from the file with a stable one."""
-    host = _read_word(row.get("host"), f"{field_path}.host", _HOST_PATTERN)
-    manage_host = _read_word(row.get("manage_host") or host, f"{field_path}.manage_host", _HOST_PATTERN)
+    host = _validate_name(row.get("host"), f"{field_path}.host", _HOST_PATTERN)
+    manage_host = _validate_name(row.get("manage_host") or host, f"{field_path}.manage_host", _HOST_PATTERN)
+    ports = _parse_ports(component, row, field_path)
+    deployed_name = f"{component}-{ports.main}"
+    log_folder, data_folder = _parse_folders(deployed_name, row, global_options)
+    advertised = _parse_advertised(row, ports, field_path)
 
-    def read_port_field(field: _PortField) -> int:
-        return _read_port(row.get(field.name) or field.default, f"{field_path}.{field.name}")
-
-    port_fields = _PORTS_BY_UNIT[unit]
-    port = read_port_field(port_fields.main)
-    status_port = read_port_field(port_fields.status)
-    more_ports = [] if port_fields.other is None else [read_port_field(port_fields.other)]
-
-    # Relative paths are resolved from the user's home directory, which is also where scripts start.
-    default_folder = posixpath.join(str(global_options.get("deploy_dir") or "deploy"), f"{unit}-{port}")
-    deploy_folder = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
-    log = posixpath.join(deploy_folder, str(row.get("log_dir") or "log"))
-
-    advertised_addresses = _read_addresses(row, _ADVERTISED_FIELDS, port, field_path)
-    advertised_peers = _read_addresses(row, ("advertise_peer_addr",), PD_PEER_PORT, field_path)
-    advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, field_path)
-    own_addresses = [join_address(host, number) for number in (port, *more_ports)]
-    status = join_address(host, status_port)
+    own_addresses = [join_address(host, port) for port in (ports.main, *ports.others)]
+    status_address = join_address(host, ports.status)
     # PD may list `localhost` as an IP address.
     normalized_addresses = [complete_address(address, "", 0) for address in own_addresses]
     instance = ServerSpec(
         name=str(row.get("name") or ""),
         role=role,
-        dialled=tuple(dict.fromkeys((*own_addresses, *advertised_addresses, *advertised_peers))),
-        status=status,
-        log=f"{log}/{unit}.log",
-        data=posixpath.join(deploy_folder, str(row.get("data_dir") or "data")),
+        dialled=tuple(dict.fromkeys((*own_addresses, *advertised.client, *advertised.peer))),
+        status=status_address,
+        log=f"{log_folder}/{component}.log",
+        data=data_folder,
         host=manage_host,
-        errors=f"{log}/{unit}_stderr.log",
-        aliases=(status, *advertised_status, *normalized_addresses),
+        errors=f"{log_folder}/{component}_stderr.log",
+        aliases=(status_address, *advertised.status, *normalized_addresses),
         zone=_read_zone(read_mapping(row.get("config"))),
     )
 
-    listen_host = _read_word(
+    listen_host = _validate_name(
         row.get("listen_host") or global_options.get("listen_host") or host, field_path, _HOST_PATTERN
     )
-    status_choices = [join_address(name, status_port) for name in _list_hosts_to_try(host, manage_host, listen_host)]
-    status_choices += advertised_addresses if port == status_port else advertised_status
     return DeployedServer(
         instance=instance,
-        unit=f"{unit}-{port}.service",
+        unit=f"{deployed_name}.service",
         ssh_port=_read_port(row.get("ssh_port") or global_options.get("ssh_port") or 22, f"{field_path}.ssh_port"),
-        status_choices=tuple(dict.fromkeys(status_choices)),
+        status_choices=_list_status_choices(_list_hosts_to_try(host, manage_host, listen_host), ports, advertised),
         is_offline=row.get("offline") is True,
     )
+
+
+def _parse_ports(component: str, row: Mapping[str, Any], field_path: str) -> _Ports:
+    def read_field(field: _PortField) -> int:
+        return _read_port(row.get(field.name) or field.default, f"{field_path}.{field.name}")
+
+    fields = _PORT_FIELDS_BY_COMPONENT[component]
+    return _Ports(
+        main=read_field(fields.main),
+        status=read_field(fields.status),
+        others=[] if fields.other is None else [read_field(fields.other)],
+    )
+
+
+def _parse_folders(deployed_name: str, row: Mapping[str, Any], global_options: Mapping[str, Any]) -> tuple[str, str]:
+    """Return a server's log and data directories.
+
+    Relative paths are resolved from the user's home directory, which is also where scripts start.
+    """
+    default_folder = posixpath.join(str(global_options.get("deploy_dir") or "deploy"), deployed_name)
+    deploy_folder = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
+    log_folder = posixpath.join(deploy_folder, str(row.get("log_dir") or "log"))
+    data_folder = posixpath.join(deploy_folder, str(row.get("data_dir") or "data"))
+    return log_folder, data_folder
+
+
+def _parse_advertised(row: Mapping[str, Any], ports: _Ports, field_path: str) -> _Advertised:
+    return _Advertised(
+        client=_read_addresses(row, _ADVERTISED_FIELDS, ports.main, field_path),
+        peer=_read_addresses(row, ("advertise_peer_addr",), PD_PEER_PORT, field_path),
+        status=_read_addresses(row, ("advertise_status_addr",), ports.status, field_path),
+    )
+
+
+def _list_status_choices(hosts: Sequence[str], ports: _Ports, advertised: _Advertised) -> tuple[str, ...]:
+    """Return the candidate addresses of a server's HTTP port, most likely first."""
+    choices = [join_address(host, ports.status) for host in hosts]
+    serves_status_on_client_port = ports.main == ports.status  # as PD and TiCDC do
+    choices += advertised.client if serves_status_on_client_port else advertised.status
+    return tuple(dict.fromkeys(choices))
 
 
 def _read_zone(config: Mapping[str, Any]) -> str:
@@ -236,17 +281,17 @@ def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], default_port:
         for text in filter(None, str(row.get(field) or "").split(",")):
             host, port = split_address(text.strip())
             addresses.append(
-                join_address(_read_word(host, f"{field_path}.{field}", _HOST_PATTERN), port or default_port)
+                join_address(_validate_name(host, f"{field_path}.{field}", _HOST_PATTERN), port or default_port)
             )
     return addresses
 
 
 def _list_unwatched(topology: Mapping[str, Any]) -> Iterator[str]:
     for key, rows in topology.items():
-        kind = str(key).removesuffix("_servers")
+        component = str(key).removesuffix("_servers")
         hosts = [str(row["host"]) for row in map(read_mapping, read_list(rows)) if row.get("host")]
-        if hosts and kind not in _PORTS_BY_UNIT and kind not in _MONITORING_KINDS:
-            yield clean_line(f"{kind} on {', '.join(dict.fromkeys(hosts))}", 200)
+        if hosts and component not in _PORT_FIELDS_BY_COMPONENT and component not in _MONITORING_COMPONENTS:
+            yield clean_line(f"{component} on {', '.join(dict.fromkeys(hosts))}", 200)
 
 
 def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, str]:
@@ -276,11 +321,12 @@ def _choose_names(folder: Path, instances: Sequence[ServerSpec]) -> dict[str, st
             names[instance.id] = find_free_name(instance.role, set(names.values()))
     if names != stored:
         with contextlib.suppress(OSError):  # if the file is not writable, names follow the order of the entries
-            write_whole(path, msgspec.json.encode(names))
+            write_atomically(path, msgspec.json.encode(names))
     return names
 
 
-def _read_word(value: object, field_path: str, pattern: re.Pattern[str]) -> str:
+def _validate_name(value: object, field_path: str, pattern: re.Pattern[str]) -> str:
+    """Return a host or user name. Raises ValueError unless it matches `pattern`."""
     if not isinstance(value, str) or not pattern.fullmatch(value):
         raise ValueError(f"{field_path}: {str(value)[:60]!r} is not a valid name")
     return value

@@ -80,12 +80,12 @@ class HostUndo(MarkedUndo):
     """The revert plan of a fault that is applied by scripts on hosts."""
 
     seconds: int  # delay until each host's timer reverts the fault
-    hosts: list[str]
-    pid: int
+    hosts: list[str]  # where the scripts run
+    pid: int  # the target process
 
 
-class TimerPlan(HostUndo, closed=True):
-    """The revert plan keys common to all host faults."""
+class _CommonPlan(HostUndo, closed=True):
+    """The keys of `HostUndo`. The dict is closed so that mypy can check `**` unpacking."""
 
 
 HostUndoT = TypeVar("HostUndoT", bound=HostUndo)
@@ -120,11 +120,11 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
 
     async def check_availability(self, lab: ProcessLab) -> Availability:
         for need in self.needs:
-            if not (availability := await check_need(lab.get_shell(lab.here), need)).ok:
+            if not (availability := await check_need(lab.get_shell(lab.selected_host), need)).ok:
                 return availability
         return Availability(ok=True)
 
-    def plan_timer(self, target: InstanceFacts, spec: InjectionSpec) -> TimerPlan:
+    def plan_common_keys(self, target: InstanceFacts, spec: InjectionSpec) -> _CommonPlan:
         """Return the revert plan keys common to all host faults."""
         seconds = int(spec.duration_s) + TIMER_MARGIN_S
         return {**build_undo(target), "id": spec.id, "seconds": seconds, "hosts": [target.host], "pid": target.pid}
@@ -134,11 +134,11 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         """Apply the fault on one host."""
 
     @abstractmethod
-    def build_undoing(self, undo: HostUndoT) -> str:
+    def build_revert_script(self, undo: HostUndoT) -> str:
         """Return an idempotent script that removes the fault from a host."""
 
     @abstractmethod
-    def build_showing(self, undo: HostUndoT) -> str:
+    def build_check_script(self, undo: HostUndoT) -> str:
         """Return a script that produces output only while the fault is present on a host."""
 
     def build_helper(self, undo: HostUndoT) -> str:
@@ -148,25 +148,26 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     async def apply(self, lab: ProcessLab, undo: HostUndoT) -> None:
         await require_same_process(lab, undo)
         shells = _list_shells(lab, undo)
-        undo_script = self.build_undoing(undo)
+        revert_script = self.build_revert_script(undo)
         # Set all timers before applying anything, so that the fault is reverted even if the console dies midway.
         for shell in shells:
             await shell.arm_timer(
-                undo["id"], undo["seconds"], undo_script, as_root=True, helper=self.build_helper(undo)
+                undo["id"], undo["seconds"], revert_script, as_root=True, helper=self.build_helper(undo)
             )
         for shell in shells:
             await self.apply_on(shell, undo)
 
-    async def _list_holding(self, lab: ProcessLab, undo: HostUndoT) -> list[Shell]:
+    async def _list_affected_shells(self, lab: ProcessLab, undo: HostUndoT) -> list[Shell]:
+        """Return the shells of the hosts on which the fault is present."""
         shells = _list_shells(lab, undo)
-        outputs = await asyncio.gather(*(shell.run(self.build_showing(undo), as_root=True) for shell in shells))
+        outputs = await asyncio.gather(*(shell.run(self.build_check_script(undo), as_root=True) for shell in shells))
         return [shell for shell, text in zip(shells, outputs, strict=True) if text.strip()]
 
     async def check_effect(self, lab: ProcessLab, undo: HostUndoT) -> str:
-        holding_hosts = await self._list_holding(lab, undo)
-        if len(holding_hosts) < len(undo["hosts"]):
+        affected_shells = await self._list_affected_shells(lab, undo)
+        if len(affected_shells) < len(undo["hosts"]):
             raise NoEffectError("the fault is not present on the host")
-        host_names = ", ".join(shell.title for shell in holding_hosts)
+        host_names = ", ".join(shell.title for shell in affected_shells)
         return f"{self.spec.title.lower()} is active on {host_names}"
 
     async def find_end(self, lab: ProcessLab, undo: HostUndoT) -> str:
@@ -174,22 +175,25 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
 
     async def revert(self, lab: ProcessLab, undo: HostUndoT) -> None:
         shells = _list_shells(lab, undo)
-        undo_script = self.build_undoing(undo)
-        reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=undo_script) for shell in shells)
+        revert_script = self.build_revert_script(undo)
+        reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=revert_script) for shell in shells)
         for result in await asyncio.gather(*reverts, return_exceptions=True):  # one hung host must not block the rest
             if result is not None:
                 raise result
 
-    async def start_ended(self, lab: ProcessLab, undo: HostUndoT) -> None:
-        """Restart a target that exited during the fault. The plan must include `ProcessLab.plan_signal`'s keys."""
-        of_signal = cast("SignalUndo", {**undo, "ends_process": True})
-        lab.recall_server(of_signal, will_start=True)
+    async def restart_exited_target(self, lab: ProcessLab, undo: HostUndoT) -> None:
+        """Restart a target that exited during the fault, in the same way as the revert of a `kill`.
+
+        The revert plan must include the keys from `ProcessLab.plan_signal`, which `HostUndoT` cannot express.
+        """
+        restart_plan = cast("SignalUndo", {**undo, "ends_process": True})
+        lab.keep_pre_fault_server(restart_plan)  # `start` uses this snapshot, and `end_signal` discards it
         await lab.start(undo["container"])
-        await lab.end_signal(of_signal)
+        await lab.end_signal(restart_plan)
 
     async def verify(self, lab: ProcessLab, undo: HostUndoT) -> list[Check]:
-        if holding_hosts := await self._list_holding(lab, undo):
-            return [Check(ok=False, message=f"it still exists on {holding_hosts[0].title}", final=False)]
+        if affected_shells := await self._list_affected_shells(lab, undo):
+            return [Check(ok=False, message=f"it still exists on {affected_shells[0].title}", final=False)]
         if not (facts := await require_instance(lab, undo)).running:
             raise TargetGoneError(f"the fault was removed, and {facts.service} is {facts.state_text} (external cause)")
         return [Check(ok=True, message="no leftovers on the host"), *await check_running(lab, undo)]
