@@ -17,9 +17,11 @@ def list_borrowed_names(source: str) -> list[str]:
     """
     names = []
     for node in ast.walk(ast.parse(source)):
-        if not isinstance(node, ast.ImportFrom) or not (node.module or "").rpartition(".")[2].startswith("test_"):
+        if not isinstance(node, ast.ImportFrom) or node.module is None:
             continue
-        names += [alias.name for alias in node.names if not alias.name.startswith(("test_", "*"))]
+        is_ours = node.level > 0 or node.module.startswith("tests.")
+        if is_ours and node.module.rpartition(".")[2].startswith("test_"):
+            names += [alias.name for alias in node.names if not alias.name.startswith(("test_", "*"))]
     return names
 
 

@@ -140,7 +140,7 @@ def check_regions(header: str, topology: str, regions: str) -> None:
         assert "Region state is unknown" in regions
     elif "LAST CHANGE" in regions and "as of" not in regions:
         leaderless = len(re.findall("no (?:leader|quorum)", read_body(regions)))
-        assert leaderless == (find_seconds(r"(\d+) of 12 regions have no leader", topology) or 0)
+        assert leaderless == (find_seconds(r"(\d+) of 12 regions ha(?:s|ve) no leader", topology) or 0)
         counts = next(row for row in regions.splitlines() if " leaders " in row)
         for number, count in enumerate(re.findall(r"\d+", counts)):
             assert find_seconds(r"(\d+) leader", read_box(topology, f"tikv{number}")) in (None, int(count))
