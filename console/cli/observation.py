@@ -109,7 +109,7 @@ def list_source_errors(cluster: Cluster) -> list[str]:
 
 def _list_unobserved_stores(session: Observer) -> list[str]:
     """List the stores that PD has not reported yet, or whose status port has not been probed."""
-    from console.model.health.component_health import has_votes, is_leftover
+    from console.model.health.membership import has_votes, is_leftover
 
     cluster = session.cluster
     names = []

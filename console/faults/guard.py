@@ -16,8 +16,8 @@ from console.model.component import VOTING_ROLES, Role, format_names
 from console.model.domains import format_domain
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import BACKGROUND_KINDS
-from console.model.health.component_health import is_stranger
 from console.model.health.health_problems import describe_unlisted, list_unlisted
+from console.model.health.membership import is_stranger
 from console.model.health.quorum import QuorumLoss, Quorums, build_quorums
 from console.model.placement import Placement, RegionPeers
 from console.model.refusal_code import RefusalCode

@@ -247,7 +247,7 @@ class SqlServer(Struct, frozen=True):
     address: str = ""
     status_address: str = ""
     has_lease: bool | None = None
-    is_former: bool = False  # stopped before the session while others still serve, so probably scaled in
+    is_scaled_in: bool = False  # stopped before the session while others still serve, so probably scaled in
 
 
 class Member(Struct, frozen=True):
@@ -464,7 +464,7 @@ class Cluster(Struct, frozen=True):
     leader_since: float = 0.0
     leader_changed: float | None = None  # time of the last change; PD's store states are briefly ignored after it
     pd_resumed: float | None = None  # when the PD leader first responded after an outage
-    pd_clock: float | None = None  # PD wall clock minus session clock, seconds
+    pd_clock_offset: float | None = None  # PD wall clock minus session clock, seconds
     operators: tuple[str, ...] = ()
     operators_since: float | None = None  # since when PD has continuously had running operators
     schedulers: tuple[str, ...] = ()

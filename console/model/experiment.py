@@ -148,13 +148,13 @@ class Step(Struct, frozen=True):
     """One activity in the method or the rollbacks. `kind` is empty for third-party activities, which run as written."""
 
     name: str
-    raw: Mapping[str, Any]
+    raw: Mapping[str, Any]  # the activity as written in the file
     kind: str = ""
     target: str = ""
     params: Mapping[str, float] = field(default_factory=lambda: EMPTY_MAPPING)
     duration_s: float | None = None
-    before_s: float = 0.0
-    after_s: float = 0.0
+    before_s: float = 0.0  # pause before the activity
+    after_s: float = 0.0  # pause after the activity
     percent: float | None = None  # target total load, as a percentage of the peak
     peak: bool = False  # unthrottled load; later load steps are percentages of its throughput
     reverts: bool = False  # built-in activity that reverts this run's injections
@@ -286,16 +286,16 @@ class Sample(Struct, frozen=True):
     latency_ms: float | None = None
     errors_percent: float | None = None
     coverage_percent: float | None = None
-    stores: int | None = None
-    members: int | None = None
-    level: str = ""
+    stores: int | None = None  # number of healthy stores
+    members: int | None = None  # number of healthy PD members
+    level: str = ""  # the cluster's health level
     deviating: tuple[str, ...] = ()  # components of open incidents
-    rebalance_percent: float | None = None
-    moving_s: float | None = None
-    cpu_percent: float | None = None
+    rebalance_percent: float | None = None  # imbalance between the stores
+    moving_s: float | None = None  # how long PD has been continuously moving replicas or leaders
+    cpu_percent: float | None = None  # of the busiest store
     placement: int | None = None  # checksum of the per-store leader and replica counts
     outdated_percent: float = 0.0  # the part of `coverage_percent` whose reported leaders are on lost stores
-    bad_sight: str = ""  # why monitoring data was unreliable
+    bad_sight: str = ""  # why monitoring data was unreliable; empty if it was reliable
     counted_by: str = "client"  # the source of `ops`, `latency_ms` and `errors_percent`, as `Workload.counted_by`
     is_tool_down: bool = False  # the load tool failed, so the client metrics are missing
 
@@ -309,8 +309,8 @@ class MeasuredLoad(Struct, frozen=True):
 
     step: str
     percent: float | None
-    offered: float | None
-    reached: float
+    offered: float | None  # target rate
+    reached: float  # achieved rate
     latency_ms: float | None
     errors_percent: float | None
 
@@ -337,7 +337,7 @@ class RunMark(Struct, frozen=True):
     """An event of a run, for the timeline and the plot."""
 
     t: float
-    what: str
+    what: str  # a `RunEvent` value
     message: str = ""
 
     @property
@@ -358,43 +358,59 @@ class PlayedActivity(Struct, frozen=True):
 
 
 class Run(Struct, frozen=True):
-    """The record of one experiment run. Times are session seconds, except `began_wall` and `ended_wall`."""
+    """The record of one experiment run. Times are session seconds, except `began_wall` and `ended_wall`.
 
+    Runs are stored, so the field names are fixed.
+    """
+
+    # Identity and result
     id: str
     experiment: Experiment
     status: Status
     rollback: Outcome
-    why: str  # one sentence
+    why: str  # the reason for the status, in one sentence
     project: str
-    mode: str
+    mode: str  # a `Mode` value, such as LIVE
     began_wall: float
     ended_wall: float
+
+    # Measurements
     samples: tuple[Sample, ...] = ()
     verdicts: tuple[CriterionVerdict, ...] = ()
     gates: tuple[GateResult, ...] = ()
     marks: tuple[RunMark, ...] = ()
     loads: tuple[MeasuredLoad, ...] = ()
-    intended: tuple[str, ...] = ()
-    deviated: tuple[str, ...] = ()
-    detection_s: float | None = None
+
+    # Blast radius, detection and recovery
+    intended: tuple[str, ...] = ()  # the components that the faults targeted
+    deviated: tuple[str, ...] = ()  # the components that were affected, whether targeted or not
+    detection_s: float | None = None  # time to detect
     seen: tuple[tuple[str, float], ...] = ()  # (source, time to detect after the first injection)
     explained: str = ""  # the console's diagnosis, and whether it was correct
-    recovery_s: float | None = None
-    unexpected: tuple[str, ...] = ()
+    recovery_s: float | None = None  # time to recover
+    unexpected: tuple[str, ...] = ()  # descriptions of unexpected behavior
     advice: tuple[str, ...] = ()
-    reverts: tuple[str, ...] = ()
-    steady_before: bool | None = None
+    reverts: tuple[str, ...] = ()  # the result of each revert, as text
+
+    # Steady state and method
+    steady_before: bool | None = None  # the steady state held before the method; None if not checked
     steady_after: bool | None = None
-    hypothesis: tuple[HypothesisState | None, HypothesisState | None] = (None, None)  # before and after
-    played: tuple[PlayedActivity, ...] = ()
-    during: tuple[HypothesisState, ...] = ()  # the checks made while the method ran
+    hypothesis: tuple[HypothesisState | None, HypothesisState | None] = (None, None)  # before and after the method
+    played: tuple[PlayedActivity, ...] = ()  # the activities that were executed
+    during: tuple[HypothesisState, ...] = ()  # the hypothesis checks made while the method ran
+
+    # Early termination
     toolkit_status: str = "completed"  # Chaos Toolkit status: completed, failed, aborted or interrupted
     failed_fast: bool = False  # a failed check of the hypothesis ended the method early
     limit: bool = False  # an abort condition ended the run
     refused: str = ""  # refusal code, if the guard refused the fault
-    record: str = ""
+
+    # Reproduction
+    record: str = ""  # path of the session recording
     rerun_command: str = ""  # the command that repeats the run
-    how: str = ""  # seed, speed, version
+    how: str = ""  # the run conditions: seed, speed and version
+
+    # Impact on the cluster and its clients
     effects: RunEffects = field(default_factory=RunEffects)
     manual_steps: tuple[str, ...] = ()  # rollback plan steps that must still be done manually
     outage_s: float | None = None  # longest time with no successful operation; None if not measured
@@ -403,8 +419,10 @@ class Run(Struct, frozen=True):
     tso_stall_s: float | None = None  # longest time that transactions were blocked; None if not measured
     check: CheckState | None = None  # the consistency check, with its verdict for the fault period
     crashes: tuple[Crash, ...] = ()  # any server crash rejects the hypothesis
+
+    # Context
     versions: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # server version by component
-    repeats: str = ""  # for later runs of a `--repeat` series, the first run
+    repeats: str = ""  # for later runs of a `--repeat` series, the ID of the first run
 
     @property
     def start(self) -> float:

@@ -273,6 +273,11 @@ class Injection(Struct, frozen=True):
         return ",".join(sorted(t.service for t in self.targets))
 
     @property
+    def is_called_here(self) -> bool:
+        """Whether this process has made the engine call. Injections of other processes have no call time."""
+        return self.called is not None
+
+    @property
     def is_hidden(self) -> bool:
         """Whether the fault type and targets are hidden from participants."""
         return self.kind == HIDDEN_NAME

@@ -65,7 +65,7 @@ def _measure_since_injection(record: FaultRecord, event_time: float | None) -> f
 
 
 def _describe_diagnosis(record: FaultRecord) -> str:
-    if not record.is_unnamed or record.diagnosis is None:
+    if not record.is_misdiagnosed or record.diagnosis is None:
         return ""
     if record.detected is None or record.before:
         return ""

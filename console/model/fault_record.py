@@ -56,7 +56,7 @@ class FaultRecord(Struct, frozen=True):
     running: bool = True  # the fault is active, or one of its incidents is open
     before: bool = False  # began before the session, so detection times are meaningless
     pd_sees: bool = True  # False for a fault that PD cannot notice
-    is_unnamed: bool = False  # the diagnosis is unknown, or is not the injected fault
+    is_misdiagnosed: bool = False  # the diagnosis is unknown, or is not the injected fault
     is_external: bool = False  # another process injected it
 
     @property

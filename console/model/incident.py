@@ -39,14 +39,14 @@ class Finding(Struct, frozen=True):
     onset: float
     seen: float
     text: str
-    alone: bool = True
+    alone: bool = True  # strong: enough to open an incident
     cleared: float | None = None
     value: float | None = None  # the latest metric value, or an exit code
     baseline: float | None = None  # the metric's value before the symptom
-    other: str = ""  # other components mentioned in the text
+    other: str = ""  # the detail for the message, such as other components or an exit status
     fault: FaultWord | None = None  # for a fact, the diagnosis that it establishes
     times: int = 1  # number of occurrences within its incident
-    again: float | None = None  # when the latest occurrence was seen, if there was more than one
+    again: float | None = None  # the time at which the latest occurrence was seen, if there was more than one
     is_aftermath: bool = False  # began after its cause had ended
     is_left_over: bool = False  # left over from a previous incident
 
@@ -54,6 +54,11 @@ class Finding(Struct, frozen=True):
     def key(self) -> tuple[Vantage, Symptom, str | None]:
         """The key that identifies the finding: its source, symptom and component."""
         return (self.vantage, self.symptom, self.component)
+
+    @property
+    def is_fact(self) -> bool:
+        """Whether the platform or PD reported the cause directly."""
+        return self.fault is not None
 
     @property
     def active(self) -> bool:
@@ -111,9 +116,9 @@ class Incident(Struct, frozen=True):
 
     def find_pd_notice(self, since: float = -math.inf, until: float = math.inf) -> float | None:
         """Return when PD first reported a problem, or None if it has not."""
-        return self.keep_pd_statements().find_detection_times(since, until).get(Vantage.PD)
+        return self.filter_to_pd_reports().find_detection_times(since, until).get(Vantage.PD)
 
-    def keep_pd_statements(self) -> Incident:
+    def filter_to_pd_reports(self) -> Incident:
         """Return a copy with only the findings that PD reported directly."""
         pd_statements = (
             f for f in self.findings if f.vantage is Vantage.PD and not f.symptom.has(Trait.INFERRED_FROM_PD)

@@ -18,7 +18,8 @@ from console.util.formatting import format_quantity
 from .cluster import Cluster, Interval, Store, is_instance_source
 from .component import Role
 from .health.cluster_level import count_well
-from .health.component_health import has_votes, is_unable_to_lead, list_failing
+from .health.component_health import is_unable_to_lead, list_failing
+from .health.membership import has_votes
 from .run_values import MeasureKey
 
 if TYPE_CHECKING:

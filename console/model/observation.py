@@ -40,7 +40,7 @@ PLATFORM_SOURCES = (DOCKER, KUBE, PLATFORM)
 # HTTP statuses for requests that never reached the component, because a proxy denied them or was unavailable.
 PROXY_FORBIDS = 407
 PROXY_UNREACHABLE = 599
-NOT_ASKED = (PROXY_FORBIDS, PROXY_UNREACHABLE)
+NOT_FORWARDED_STATUSES = (PROXY_FORBIDS, PROXY_UNREACHABLE)
 YCSB = "ycsb"
 LAB = "lab"
 CHECK = "consistency check"  # the space keeps it distinct from component names
@@ -177,7 +177,7 @@ class HttpResponse(Struct, frozen=True):
         if not isinstance(status, int):
             return HttpResponse(Reach.UNKNOWN, detail="no status")
         body = data.get("body")
-        if status in NOT_ASKED:
+        if status in NOT_FORWARDED_STATUSES:
             return HttpResponse(Reach.UNKNOWN, detail=str(body or "a proxy did not forward the request")[:200])
         if 200 <= status < 300:
             return HttpResponse(Reach.OK, status, body, rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)

@@ -37,15 +37,15 @@ class DrillSheet(Struct, frozen=True):
     goal: str
     ends: float | None = None  # deadline on the session clock; None until the drill starts
     hints: tuple[str, ...] = ()  # hints revealed so far
-    left: int = 0  # hints remaining
-    price: int = 0  # points per hint
+    left: int = 0  # number of hints remaining
+    price: int = 0  # points deducted per hint
     asks: tuple[str, ...] = ANSWER_FIELDS  # answer fields; empty if the drill requires an action
     reading: str = ""  # supporting text for the question
     said: str = ""  # feedback on the last answer
     points: int | None = None  # None until the drill has ended
-    parts: tuple[str, ...] = ()
-    learned: str = ""
-    mode: str = ""  # the failure mode that the drill teaches
+    parts: tuple[str, ...] = ()  # the score breakdown, one line per item; set when the drill ends
+    learned: str = ""  # the lesson; set when the drill ends
+    mode: str = ""  # ID of the failure mode that the drill teaches; set when the drill ends
     tools: tuple[str, ...] = ()  # cluster addresses, for use in another terminal
 
 
@@ -103,7 +103,7 @@ class Playback(Struct, frozen=True):
     duration: float
     speed: float
     playing: bool
-    marks: tuple[tuple[float, str], ...] = ()
+    marks: tuple[tuple[float, str], ...] = ()  # (time, `ChartMark` value) for each milestone
     evaluated: float | None = None  # seconds processed so far; None when processing is complete
 
 
@@ -119,21 +119,17 @@ class ChapterFocus(StrEnum):
 
 
 class Chapter(Struct, frozen=True):
-    """The current chapter of a guided demo.
-
-    `notes` are presenter notes, and `following` is the next chapter's title. If `passes` is true, `space` skips the
-    current task. `until` is the session time at which the demo stops waiting for the cluster.
-    """
+    """The current chapter of a guided demo."""
 
     number: int
     total: int
     title: str
     caption: str
-    waiting: bool = False  # `space` continues
-    notes: str = ""
-    following: str = ""
-    passes: bool = False
-    until: float | None = None
+    waiting: bool = False  # the demo is paused until the user presses `space`
+    notes: str = ""  # presenter notes
+    following: str = ""  # the next chapter's title
+    passes: bool = False  # `space` skips the current task
+    until: float | None = None  # the session time at which the demo stops waiting for the cluster
     focus: ChapterFocus | None = None  # the UI highlights or opens it
     fault_labels: tuple[tuple[str, str], ...] = ()  # (injection ID, label) for the result, such as "before tuning"
 
@@ -161,13 +157,19 @@ class Gauge(Struct, frozen=True):
     unit: str
     baseline: float | None
     live: float | None
-    limit: str = ""  # steady-state limit as text; `kept` is None if there is no limit
-    kept: bool | None = None
+    limit: str = ""  # steady-state limit as text
+    kept: bool | None = None  # the value is within the limit; None if there is no limit
 
     @property
     def delta(self) -> float | None:
         """The live value minus the baseline."""
         return None if self.baseline is None or self.live is None else self.live - self.baseline
+
+
+# (session time, `RunEvent` value, message)
+StepRow = tuple[float, str, str]
+# (criterion or gate, measured value or message, passed). `passed` is None if it could not be evaluated.
+ResultRow = tuple[str, str, bool | None]
 
 
 class ExperimentRun(Struct, frozen=True):
@@ -178,13 +180,13 @@ class ExperimentRun(Struct, frozen=True):
 
     name: str
     began: float
-    steps: tuple[tuple[float, str, str], ...] = ()  # t, what, message
-    verdicts: tuple[tuple[str, str, bool | None], ...] = ()  # (criterion, measured, passed); gates likewise
-    gates: tuple[tuple[str, str, bool | None], ...] = ()
+    steps: tuple[StepRow, ...] = ()
+    verdicts: tuple[ResultRow, ...] = ()  # one for each criterion
+    gates: tuple[ResultRow, ...] = ()
     status: str = ""  # empty while it runs
-    rollback: str = ""
-    why: str = ""
-    report: str = ""
+    rollback: str = ""  # the rollback outcome
+    why: str = ""  # the reason for the status
+    report: str = ""  # path of the report
     phase: str = ""  # baseline, fault or recovery
     gauges: tuple[Gauge, ...] = ()
     outage: str = ""  # outage summary shown next to the status
@@ -208,37 +210,48 @@ class View(Struct, frozen=True):
         faulted = [injection.component for injection in view.active]
     """
 
-    seq: int
+    # Session and cluster
+    seq: int  # changes whenever the session state does
     now: float  # session clock, seconds
     wall: float  # Unix seconds at the source
     mode: Mode
     project: str
     cluster: Cluster
     level: Level = Level.GREEN
-    blind: bool = False
+    blind: bool = False  # `--blind`: detection ignores most platform reports; unrelated to `Level.BLIND`
+
+    # Safety
     read_only: bool = False
     read_only_reason: str = ""
     disarmed: str = ""  # why injections are disabled; empty if armed
     journal: str = ""  # journal write error, which blocks injections; empty if writable
     unsent_alert: str = ""  # an undelivered critical alert and the reason, if any
+
+    # Fault injection
     injections: tuple[Injection, ...] = ()
-    limit: int = 1
-    faults: tuple[FaultEntry, ...] = ()
+    limit: int = 1  # maximum number of targets with an active fault
+    faults: tuple[FaultEntry, ...] = ()  # the fault types
+
+    # Detection and diagnosis
     incidents: tuple[Incident, ...] = ()
     # The current rule-based diagnosis, by incident ID.
     verdicts: Mapping[str, Diagnosis] = field(default_factory=lambda: EMPTY_MAPPING)
     looks: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # deciding test results, by incident ID
     fault_records: tuple[FaultRecord, ...] = ()  # one for each fault of this session, injected or not, oldest first
-    diagnosis: DiagnosisRun | None = None
-    earlier: tuple[DiagnosisRun, ...] = ()
+    diagnosis: DiagnosisRun | None = None  # the current or latest diagnosis run
+    earlier: tuple[DiagnosisRun, ...] = ()  # previous diagnosis runs, newest first
+
+    # Timeline and progress
     timeline: tuple[TimelineEvent, ...] = ()
-    revert: RevertProgress | None = None
+    revert: RevertProgress | None = None  # progress of the kill switch
     playback: Playback | None = None
     chapter: Chapter | None = None
-    marks: tuple[tuple[float, str], ...] = ()  # the milestones of the fault records, each with its `ChartMark`
-    load_on: bool | None = None  # None if unknown
+    marks: tuple[tuple[float, str], ...] = ()  # (time, `ChartMark` value) for each milestone of the fault records
+    load_on: bool | None = None  # whether the workload is running; None if unknown
     starting: str = ""  # the startup task in progress before the first observation
     record_path: str = ""
+
+    # Special modes
     experiment: ExperimentRun | None = None
     drill: DrillSheet | None = None
     why_simulated: str = ""  # why the simulator replaced a real cluster; empty if it was requested

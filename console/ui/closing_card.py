@@ -27,7 +27,7 @@ from console.model.crash import EndReason
 from console.model.fault_outcome import OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
 from console.model.fault_record import FaultRecord
 from console.model.health.cluster_status import build_cluster_status
-from console.model.health.component_health import list_components
+from console.model.health.membership import list_components
 from console.model.view import Mode, View
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.ui.styled_text import wrap_after

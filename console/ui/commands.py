@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from console.extras import load_extra
 from console.model.component import natural_sort_key
 from console.model.fault import Fault, suggest_parameter
-from console.model.health.component_health import list_plain_servers
+from console.model.health.membership import list_plain_servers
 from console.model.own_load import parse_load_request
 from console.model.theme_names import THEME_NAMES
 from console.model.view import View

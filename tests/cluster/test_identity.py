@@ -10,13 +10,8 @@ from console.cluster.fold import fold_all
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.health.cluster_level import find_lost_majority
-from console.model.health.component_health import (
-    Condition,
-    evaluate_components,
-    evaluate_member,
-    list_components,
-    list_failing,
-)
+from console.model.health.component_health import Condition, evaluate_components, evaluate_member, list_failing
+from console.model.health.membership import list_components
 from console.model.observation import DOCKER, Observation
 from console.tikv.names import find_role
 

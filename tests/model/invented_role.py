@@ -13,7 +13,7 @@ from console.cli.status import to_data
 from console.model.component import Role
 from console.model.fault import InjectionRequest
 from console.model.health.cluster_level import Level
-from console.model.health.component_health import list_components
+from console.model.health.membership import list_components
 from console.model.observation import Reach
 from console.model.view import View
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, list_ports, parse_pod

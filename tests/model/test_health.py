@@ -7,15 +7,8 @@ import pytest
 from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store
 from console.model.component import Role
 from console.model.health.cluster_level import Level, count_well, evaluate_level, find_lost_majority, is_unobservable
-from console.model.health.component_health import (
-    Condition,
-    evaluate_member,
-    evaluate_store,
-    is_leftover,
-    list_components,
-    list_failing,
-    list_silent,
-)
+from console.model.health.component_health import Condition, evaluate_member, evaluate_store, list_failing, list_silent
+from console.model.health.membership import is_leftover, list_components
 from console.model.observation import Reach
 from console.util.structs import replace
 

@@ -19,7 +19,8 @@ from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.health.component_health import evaluate_store, list_components
+from console.model.health.component_health import evaluate_store
+from console.model.health.membership import list_components
 from console.model.platform import PlatformError
 from console.model.vocabulary import Symptom
 from console.platforms.processes import membership, platform, tiup, units

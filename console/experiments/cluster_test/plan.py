@@ -11,7 +11,7 @@ from console.model.cluster import Cluster
 from console.model.cluster_test import ScenarioResult, ScenarioVerdict
 from console.model.component import Role
 from console.model.fault import Refusal
-from console.model.health.component_health import list_components
+from console.model.health.membership import list_components
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError

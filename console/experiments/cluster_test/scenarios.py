@@ -13,7 +13,7 @@ from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
 from console.model.domains import Domain, DomainType
 from console.model.fault import InjectionRequest
-from console.model.health.component_health import list_components
+from console.model.health.membership import list_components
 from console.model.locations import list_domains
 from console.model.vocabulary import FaultWord
 

@@ -12,7 +12,8 @@ from console.model.cluster import Store
 from console.model.component import Role, natural_sort_key
 from console.model.diagnosis import SuggestedAction
 from console.model.health.cluster_level import count_well
-from console.model.health.component_health import Condition, evaluate_components, list_components
+from console.model.health.component_health import Condition, evaluate_components
+from console.model.health.membership import list_components
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.measures import measure_baseline_ops
 from console.model.placement import Placement

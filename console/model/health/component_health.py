@@ -1,36 +1,41 @@
 """Evaluates whether each server is healthy, and why.
 
-The header, guard, abort conditions, revert verification, load ramp, gauges and `status` all use these pure functions. A
-component with no data is UNKNOWN and never counts as healthy.
+The header, guard, abort conditions, revert verification, load ramp, gauges and `status` all use these functions. Their
+results depend only on the cluster snapshot, and `evaluate_components` memoizes them.
+
+Each source of evidence yields an `_Assessment`, or None if it is inconclusive. A stopped instance takes precedence over
+the port probe, and a failed probe over what PD reports. A component with no data is UNKNOWN and never counts as
+healthy. WELL, ILL and LOST are displayed as healthy, unhealthy and down.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
-from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role, natural_sort_key
+from console.model.component import SERVER_ROLES, Role
 from console.model.crash import EndReason
 from console.model.labeled_enum import LabeledEnum
 from console.model.observation import Reach
 from console.model.store_return import SERVING_STATES, StoreSigns, find_missing_sign
 
 from .health_problems import is_joining, is_leaving, is_tombstone
+from .membership import list_components
 
-_DOWN_STATES = ("exited", "dead", "removed", "paused")
+_STOPPED_STATES = ("exited", "dead", "removed", "paused")
 MAX_HEARTBEAT_AGE_S = 90.0  # the heartbeat interval is 10s by default, and 60s on some clusters
 MAX_EVENT_DELAY_S = 1.0  # the engine may report a start this late
-MAX_ANSWER_TRAVEL_S = 0.3  # a response this soon after an exit was already in flight
+MAX_RESPONSE_TRAVEL_S = 0.3  # a response this soon after an exit was already in flight
 MAX_SCRAPE_SILENCE_S = 9.0  # measured at a load of 15-20 per core: usually 1-4s, at most 8s
 MAX_WORKING_SILENCE_S = 60.0  # for a store that shows other activity; measured 29s at a load of 25 per core
 MAX_BUSY_HEARTBEAT_AGE_S = 18.0  # heartbeats were up to 4.5s late on a busy host
 MIN_WORKING_CPU_PCT = 1.0  # a paused process uses no CPU
 FIRST_SCRAPE_S = 15.0  # at session start, a store may need this long to serve its first scrape
 FIRST_PROBE_S = 3.0  # every known port has been probed by this session time
+_RAFT_APPENDS_SERIES = "append_n"  # the count of Raft log appends, present if the scrapes include Raft metrics
 _TLS_ERRORS = ("SpeaksTls", "BadTls")  # the process is running, but the TLS settings do not match
 
 
@@ -81,26 +86,29 @@ def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
         return ComponentHealth(name, Role.STORE, Condition.REMOVED, "removed from the cluster")
     if store.pd is not None and store.pd.is_destroyed:  # any response at its address comes from another store
         return ComponentHealth(name, Role.STORE, Condition.LOST, "it was destroyed or replaced")
-    if is_joining(store.pd) and _evaluate_instance(cluster, name) is None:
+    if is_joining(store.pd) and not is_down(cluster, name):
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "new store, no heartbeat yet")
-    port = _evaluate_store_port(cluster, store)
-    if port is None and name not in cluster.instances:
-        port = _evaluate_by_heartbeats(store.pd)
-    condition, why = _combine_with_instance(cluster, name, port) or _NO_DATA
+
+    port_assessment = _evaluate_store_port(cluster, store)
+    if port_assessment is None and name not in cluster.instances:
+        port_assessment = _evaluate_by_heartbeats(store.pd)
+    condition, why = _combine_with_instance(cluster, name, port_assessment) or _NO_DATA
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
-    pd = store.pd
-    if pd is None or pd.state is None:  # a responsive port does not prove that the store is serving
+
+    # The store is not known to be down, so PD's status decides.
+    pd_store = store.pd
+    if pd_store is None or pd_store.state is None:  # a responsive port does not prove that the store is serving
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, f"{why}, no status from PD")
-    if is_leaving(pd):
-        return ComponentHealth(name, Role.STORE, Condition.LEAVING, f"{pd.regions or 0} regions to move")
+    if is_leaving(pd_store):
+        return ComponentHealth(name, Role.STORE, Condition.LEAVING, f"{pd_store.regions or 0} regions to move")
     instance = cluster.instances.get(name)
     started_at = None
     if instance is not None and instance.started_at is not None:
         started_at = instance.started_at - MAX_EVENT_DELAY_S
-    missing = find_missing_sign(StoreSigns(pd.state, started_at, pd.beat_at))
-    if missing:
-        return ComponentHealth(name, Role.STORE, Condition.ILL, missing)
+    problem = find_missing_sign(StoreSigns(pd_store.state, started_at, pd_store.beat_at))
+    if problem:
+        return ComponentHealth(name, Role.STORE, Condition.ILL, problem)
     return ComponentHealth(name, Role.STORE, Condition.WELL, "PD reports it as Up")
 
 
@@ -117,22 +125,28 @@ def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
 
 
 def is_down(cluster: Cluster, name: str) -> bool:
-    """Return whether the platform reports that a component's instance is not running."""
-    return _evaluate_instance(cluster, name) is not None
+    """Return whether the platform reports that a component's instance is not running.
+
+    This is narrower than `Condition.LOST`, which also covers a running instance that is unreachable.
+    """
+    return _evaluate_stopped_instance(cluster, name) is not None
 
 
 def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     """Evaluate a PD member from its instance state, port probe and the other members' health reports."""
     if name in cluster.unstarted_members:
         return ComponentHealth(name, Role.PD, Condition.LOST, "it was added to PD but never started")
-    port = _evaluate_port(_choose_probe(cluster, name))
-    condition, why = _combine_with_instance(cluster, name, port) or _evaluate_by_others(cluster, name) or _NO_DATA
-    if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
+    port_assessment = _evaluate_port(_choose_probe(cluster, name))
+    assessment = _combine_with_instance(cluster, name, port_assessment)
+    if assessment is None:
+        assessment = _evaluate_by_peers(cluster, name)
+    condition, why = assessment or _NO_DATA
+    if condition is Condition.WELL and _never_responded_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port responds, but not as PD")
     if condition is not Condition.LOST:
         reporters = _list_members_reporting_unhealthy(cluster, name)
         if reporters:
-            return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(reporters, "unhealthy"))
+            return ComponentHealth(name, Role.PD, Condition.ILL, _format_reports(reporters, "unhealthy"))
     return ComponentHealth(name, Role.PD, condition, why)
 
 
@@ -145,8 +159,8 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
         return evaluate_store(cluster, name)
     if role is Role.PD:
         return evaluate_member(cluster, name)
-    port = _evaluate_port(_choose_probe(cluster, name))
-    assessment = _combine_with_instance(cluster, name, port)
+    port_assessment = _evaluate_port(_choose_probe(cluster, name))
+    assessment = _combine_with_instance(cluster, name, port_assessment)
     pd = cluster.stores[name].pd if name in cluster.stores else None  # set for TiFlash
     has_own_problem = assessment is not None and assessment.condition is not Condition.WELL
     if not has_own_problem and pd is not None and pd.state in ("Disconnected", "Down"):
@@ -155,9 +169,12 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
     return ComponentHealth(name, role, condition, why)
 
 
-def _combine_with_instance(cluster: Cluster, name: str, port: _Assessment | None) -> _Assessment | None:
+def _combine_with_instance(cluster: Cluster, name: str, port_assessment: _Assessment | None) -> _Assessment | None:
     """Return the assessment of the port, unless the instance state overrides it."""
-    return _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
+    stopped = _evaluate_stopped_instance(cluster, name)
+    if stopped is not None:
+        return stopped
+    return _evaluate_unobservable(cluster, name, port_assessment) or port_assessment
 
 
 def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> _Assessment:
@@ -176,11 +193,12 @@ def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> _Assessment:
     return _NO_DATA
 
 
-def _evaluate_instance(cluster: Cluster, name: str) -> _Assessment | None:
+def _evaluate_stopped_instance(cluster: Cluster, name: str) -> _Assessment | None:
+    """Return LOST if the platform reports that the instance is not running, otherwise None."""
     instance = cluster.instances.get(name)
     if instance is not None and instance.reason:
         return _Assessment(Condition.LOST, f"it {EndReason.find_label(instance.reason)}")
-    if instance is None or instance.state not in _DOWN_STATES:
+    if instance is None or instance.state not in _STOPPED_STATES:
         return None
     return _Assessment(Condition.LOST, f"its {cluster.traits.noun} is {instance.state}")
 
@@ -201,14 +219,14 @@ def _evaluate_by_heartbeats(store: PdStore | None) -> _Assessment | None:
     return None
 
 
-def _evaluate_unobservable(cluster: Cluster, name: str, port: _Assessment | None) -> _Assessment | None:
+def _evaluate_unobservable(cluster: Cluster, name: str, port_assessment: _Assessment | None) -> _Assessment | None:
     """Return UNKNOWN for an unreachable component on an unobservable host, because it may still be running."""
     instance = cluster.instances.get(name)
-    if instance is None or instance.state != "unobservable" or port is None:
+    if instance is None or instance.state != "unobservable" or port_assessment is None:
         return None
-    if port.condition is not Condition.LOST:
+    if port_assessment.condition is not Condition.LOST:
         return None
-    return _Assessment(Condition.UNKNOWN, f"{port.why}, and its host {instance.host} cannot be observed")
+    return _Assessment(Condition.UNKNOWN, f"{port_assessment.why}, and its host {instance.host} cannot be observed")
 
 
 def _describe_port(reach: Reach) -> str:
@@ -240,7 +258,7 @@ def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
         return False
     if store.metrics is None:  # a store that never responded may have been paused before the session
         return cluster.t < FIRST_SCRAPE_S and status.last_ok is not None
-    return "append_n" in store.metrics.values
+    return _RAFT_APPENDS_SERIES in store.metrics.values
 
 
 def is_waiting_for_scrape(name: str, probe: Probe, cluster: Cluster) -> bool:
@@ -271,6 +289,7 @@ def _evaluate_store_port(cluster: Cluster, store: Store) -> _Assessment | None:
 
 def list_silent(cluster: Cluster) -> list[str]:
     """List components that count as down only because of timeouts, which a CPU-starved console can also cause."""
+    # Only `_evaluate_port` gives these reasons, so they identify a condition that rests on the port probe.
     timeout_reasons = {_describe_port(Reach.SILENT), _describe_port(Reach.UNREACHABLE)}
     names = []
     for role in SERVER_ROLES:
@@ -280,23 +299,23 @@ def list_silent(cluster: Cluster) -> list[str]:
     return names
 
 
-def answers_directly(published_probe: Probe, direct: Probe) -> bool:
+def responds_directly(published_probe: Probe, direct: Probe) -> bool:
     """Return whether a process responds at its instance address although its published port is down.
 
     The container engine owns the published port, so the port closes when the engine stops.
     """
     if published_probe.down_since is None or direct.last_ok is None or not direct.reach.answered:
         return False
-    return direct.last_ok > published_probe.down_since + MAX_ANSWER_TRAVEL_S
+    return direct.last_ok > published_probe.down_since + MAX_RESPONSE_TRAVEL_S
 
 
 def _choose_probe(cluster: Cluster, name: str) -> Probe:
     published_probe = cluster.get_port_probe(name)
     direct = cluster.get_probe(name, "direct")
-    return direct if answers_directly(published_probe, direct) else published_probe
+    return direct if responds_directly(published_probe, direct) else published_probe
 
 
-def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
+def _never_responded_as_pd(probes: Mapping[str, Probe]) -> bool:
     """Return whether PD API requests to a port have always failed.
 
     Either another program is listening on the port, or PD is rejecting the console's requests.
@@ -305,18 +324,18 @@ def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
     return bool(member_probes) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in member_probes)
 
 
-def _evaluate_by_others(cluster: Cluster, name: str) -> _Assessment | None:
+def _evaluate_by_peers(cluster: Cluster, name: str) -> _Assessment | None:
     """Evaluate an unreachable PD member from the other members' health reports."""
     other_members = [member for member in cluster.members.values() if member.name != name]
     reporters = sorted(member.name for member in other_members if member.health.get(name))
     if not reporters:
         return None
-    return _Assessment(Condition.WELL, _format_views(reporters, "healthy"))
+    return _Assessment(Condition.WELL, _format_reports(reporters, "healthy"))
 
 
-def _format_views(members: list[str], view: str) -> str:
-    verb = "reports" if len(members) == 1 else "report"
-    return f"{', '.join(members)} {verb} it as {view}"
+def _format_reports(reporters: list[str], status: str) -> str:
+    verb = "reports" if len(reporters) == 1 else "report"
+    return f"{', '.join(reporters)} {verb} it as {status}"
 
 
 def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
@@ -324,81 +343,14 @@ def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
 
     A majority is required because a partitioned member reports all others as unhealthy.
     """
-    views = {}
+    health_by_reporter = {}
     for reporter in cluster.members.values():
         if reporter.name == name or name not in reporter.health:
             continue
         if not cluster.get_port_probe(reporter.name).lost:
-            views[reporter.name] = reporter.health[name]
-    reporters = sorted(n for n, healthy in views.items() if not healthy)
-    return reporters if len(reporters) * 2 > len(views) else []
-
-
-def has_votes(store: PdStore | None) -> bool:
-    """Return whether a store's replicas count toward quorum. TiFlash replicas are learners and do not vote."""
-    return store is None or not (is_tombstone(store) or store.engine == "tiflash")
-
-
-def is_stranger(cluster: Cluster, name: str) -> bool:
-    """Return whether an instance looks like a store or PD member but is not registered with PD.
-
-    This can be determined only if every server that PD lists matches a known instance.
-    """
-    instance = cluster.instances.get(name)
-    if instance is None or instance.role not in (Role.STORE, Role.PD):
-        return False
-    if instance.role is Role.PD:
-        listed_names = set(cluster.member_names.values())
-        if len(listed_names) != cluster.member_count:
-            return False
-        listed_names -= cluster.unstarted_members - cluster.instances.keys()
-    elif name in cluster.stores and cluster.stores[name].pd is not None:
-        return False
-    else:
-        listed_names = {n for n, s in cluster.stores.items() if s.pd is not None}
-    if name in listed_names or not listed_names <= cluster.instances.keys():
-        return False
-    return any(cluster.instances[n].state != "removed" for n in listed_names)  # otherwise the list is stale
-
-
-def is_leftover(cluster: Cluster, name: str) -> bool:
-    """Return whether an instance is unregistered and stopped, such as one left by `docker run ... --version`."""
-    instance = cluster.instances.get(name)
-    return instance is not None and instance.state in ("created", "exited", "dead") and is_stranger(cluster, name)
-
-
-def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[str]:
-    """List a role's component names in natural order, combining platform, PD and probe data.
-
-    Tombstones are excluded. If `voters` is true, non-voting stores are also excluded.
-    """
-    names = {name for name, instance in cluster.instances.items() if instance.role is role}
-    if role is Role.STORE:
-        names |= cluster.stores.keys() - set(list_plain_servers(cluster))  # PD lists TiFlash as a store
-        for name, store in cluster.stores.items():
-            if is_tombstone(store.pd) or (voters and not has_votes(store.pd)):
-                names.discard(name)
-        for name, instance in cluster.instances.items():
-            if instance.state != "running" and is_leftover(cluster, name):
-                names.discard(name)
-    elif role is Role.PD:
-        names = {name for name in names | set(cluster.members) if not is_stranger(cluster, name)}
-    elif role is Role.TIDB:
-        names |= {name for name, server in cluster.sql_servers.items() if server.address and not server.is_former}
-    return list(_sort_names(frozenset(names)))
-
-
-def list_plain_servers(cluster: Cluster) -> list[str]:
-    """List the servers other than PD members and stores, such as TiDB and TiFlash."""
-    names = []
-    for role in PLAIN_ROLES:
-        names += list_components(cluster, role)
-    return names
-
-
-@lru_cache(maxsize=8)
-def _sort_names(names: frozenset[str]) -> tuple[str, ...]:
-    return tuple(sorted(names, key=natural_sort_key))
+            health_by_reporter[reporter.name] = reporter.health[name]
+    reporters = sorted(reporter_name for reporter_name, is_healthy in health_by_reporter.items() if not is_healthy)
+    return reporters if len(reporters) * 2 > len(health_by_reporter) else []
 
 
 class _CachedStore(NamedTuple):
@@ -420,16 +372,16 @@ class _HealthCache:
     """
 
     # The snapshot, and its evaluations by the `role` and `voters` arguments.
-    last: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
-    by_store: Mapping[str, _CachedStore] = {}
+    latest: tuple[Cluster | None, dict[tuple[Role, bool], list[ComponentHealth]]] = (None, {})
+    by_store: Mapping[str, _CachedStore] = {}  # outlives the snapshot, because most observations change one store
 
 
 def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
     """Evaluate every server of a role, in natural order."""
-    evaluated_cluster, cache = _HealthCache.last
+    evaluated_cluster, cache = _HealthCache.latest
     if evaluated_cluster is not cluster:
         cache = {}
-        _HealthCache.last = cluster, cache
+        _HealthCache.latest = cluster, cache
     if (role, voters) not in cache:
         names = list_components(cluster, role, voters=voters)
         if role is Role.STORE:

@@ -230,7 +230,7 @@ def list_notes(cluster: Cluster) -> list[str]:
         if instance.role is Role.OTHER and _has_died(instance) and not _name_server(instance):
             notes.append(f"{instance.service}, in the same project, {_describe_death(instance)}")
     for name, server in cluster.sql_servers.items():
-        if server.is_former:
+        if server.is_scaled_in:
             notes.append(f"PD still lists SQL server {name}, which is not running")
     return notes
 

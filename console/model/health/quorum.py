@@ -24,7 +24,8 @@ from console.model.component import VOTING_ROLES, Role, format_names, natural_so
 from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterLayout
 from console.util.structs import replace
 
-from .component_health import Condition, evaluate_component, has_votes, is_stranger, list_components
+from .component_health import Condition, evaluate_component
+from .membership import has_votes, is_stranger, list_components
 from .worst_placement import AllowedPlacements
 
 # Reasons why a voter is unavailable, phrased to follow "is" or "are".

@@ -12,14 +12,9 @@ from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
 from console.model.domains import DomainType, normalize_domain_name
 from console.model.health.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
-from console.model.health.component_health import (
-    ComponentHealth,
-    Condition,
-    evaluate_components,
-    list_components,
-    list_plain_servers,
-)
+from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.health.component_status import UNSEEN, ComponentStatus
+from console.model.health.membership import list_components, list_plain_servers
 from console.model.health.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
 from console.model.locations import map_locations
 from console.model.view import View

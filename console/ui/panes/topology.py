@@ -8,9 +8,9 @@ from textual import events
 
 from console.model.component import PLAIN_ROLES, Role
 from console.model.health.cluster_status import build_cluster_status
-from console.model.health.component_health import list_components
 from console.model.health.component_status import Links, LinkState
 from console.model.health.health_problems import find_health_problems
+from console.model.health.membership import list_components
 from console.ui.cluster_map.box_plan import plan_boxes
 from console.ui.cluster_map.boxes import draw_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas

@@ -9,8 +9,8 @@ from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Sto
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.failure_words import describe_failure
 from console.model.health.cluster_status import build_cluster_status
-from console.model.health.component_health import list_components
 from console.model.health.health_problems import find_health_problems
+from console.model.health.membership import list_components
 from console.model.observation import Reach
 from console.model.view import View
 from console.tikv.names import find_role

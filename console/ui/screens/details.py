@@ -10,7 +10,7 @@ from textual.app import ComposeResult
 from textual.reactive import reactive
 
 from console.model.cluster import Instance, PdStore, Probe, name_vantage
-from console.model.health.component_health import list_plain_servers
+from console.model.health.membership import list_plain_servers
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
 from console.ui.host import BLANK_VIEW
