@@ -190,8 +190,8 @@ def test_every_symptom_is_raised_and_understood(symptom: Symptom) -> None:
 
 @pytest.mark.parametrize("complaint", ClientErrorKind)
 def test_every_complaint_is_read_and_has_its_words(complaint: ClientErrorKind) -> None:
-    read = {kind for _, kind in client_log._COMPLAINT_BY_TEXT} | {ClientErrorKind.PD_ERROR}
-    assert complaint in read, f"{complaint}: add its text to _COMPLAINT_BY_TEXT in console/cluster/workload.py"
+    read = {kind for _, kind in client_log._ERROR_KIND_BY_TEXT} | {ClientErrorKind.PD_ERROR}
+    assert complaint in read, f"{complaint}: add its text to _ERROR_KIND_BY_TEXT in console/cluster/workload.py"
     assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].template, f"{complaint}: add its words to {SYMPTOM_TABLE}"
 
 

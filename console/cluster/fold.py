@@ -20,7 +20,7 @@ from console.model.cluster import (
 from console.model.component import PLAIN_ROLES, Role
 from console.model.consistency import CheckState, Verdict
 from console.model.crash import CRASH_LOG_KIND
-from console.model.health.component_health import is_stranger
+from console.model.health.membership import is_stranger
 from console.model.load_tool import STATE_KIND
 from console.model.observation import (
     CHECK,
@@ -43,7 +43,9 @@ from console.util.finite_number import read_finite
 from console.util.structs import replace
 
 from . import application, engine, load_tool, own_load, pd, pd_stores, reads, servers, workload
-from .servers import add_answer, add_store
+from .fallback_throughput import add_check_interval, add_sql_intervals
+from .probes import add_probe_response
+from .servers import add_store
 
 SICK_LAG_MS = 200.0  # higher lag means that the console is stalled (docs/facts/diagnosis.md 3.1)
 MAX_CHECK_TICKS = 3600  # one tick per second
@@ -70,9 +72,9 @@ def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
         if role not in PLAIN_ROLES:
             cluster = add_store(cluster, cluster.stores.get(obs.src) or Store(obs.src))
 
-    cluster = add_answer(cluster, obs, obs.kind, response)
+    cluster = add_probe_response(cluster, obs, obs.kind, response)
     if obs.src in cluster.sql_traffic.servers and response.reach is not Reach.OK:
-        return servers.add_sql_intervals(cluster, obs.t)  # with all TiDB servers down, no scrapes arrive
+        return add_sql_intervals(cluster, obs.t)  # with all TiDB servers down, no scrapes arrive
     return cluster
 
 
@@ -134,7 +136,7 @@ def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     if before is not None and before.run != state.run:
         earlier_checks = _add_earlier_check(earlier_checks, before)
         before = None
-    cluster = servers.add_check_interval(cluster, state, obs.t)
+    cluster = add_check_interval(cluster, state, obs.t)
     check = _continue_check(before or CheckState(state.run), state)
     return replace(cluster, consistency=check, earlier_checks=earlier_checks)
 
@@ -236,7 +238,7 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
         cluster = folded if obs.src == APPLICATION else application.keep_application_count(cluster, folded)
 
     if cluster.workload.skips_empty_reports:
-        cluster = workload.add_skipped_report(cluster, obs.t)
+        cluster = workload.add_empty_report(cluster, obs.t)
     return cluster if obs.t <= cluster.t else replace(cluster, t=obs.t)
 
 

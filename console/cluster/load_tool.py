@@ -13,7 +13,7 @@ from console.model.load_tool import LoadToolState, ToolDowntime, ToolPhase, Tool
 from console.model.observation import Observation
 from console.util.structs import replace
 
-from .workload import start_anew
+from .workload import ThroughputSource, switch_source
 
 MAX_DOWNTIMES = 200
 
@@ -26,7 +26,7 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     load = cluster.workload
     if cluster.load_tool is None and load.counted_by == "client":
-        load = replace(start_anew(load, by_stores=False), properties={})  # drop the old client's data
+        load = replace(switch_source(load, ThroughputSource.CLIENT), properties={})  # drop the old client's data
     downtimes = () if cluster.load_tool is None else cluster.load_tool.downtimes
     downtimes = _update_downtimes(downtimes, report, load.pending_errors, obs.t)
     tool = LoadToolState(report.name, report.phase, report.failure, downtimes)

@@ -17,7 +17,7 @@ from console.model.observation import Observation
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
 from console.util.structs import replace
 
-from .workload import MAX_INTERVALS, start_anew
+from .workload import MAX_INTERVALS, ThroughputSource, switch_source
 
 MAX_FIGURE = 2**63
 
@@ -88,7 +88,7 @@ def _is_plausible(tick: LoadTick) -> bool:
 
 def _add_tick(load: Workload, t: float, tick: LoadTick, rate: int) -> Workload:
     if load.counted_by != "client" or load.last_summary is None:
-        load = start_anew(load, by_stores=False)
+        load = switch_source(load, ThroughputSource.CLIENT)
     interval = Interval(
         t=t,
         seconds=tick.seconds,

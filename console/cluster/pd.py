@@ -1,6 +1,7 @@
 """Folds PD API responses into the cluster: members, health, regions and configuration.
 
-The store list is folded in `pd_stores.py`.
+A PD server has two names: its *member name* in PD's responses, and its *component name* in the console. The cluster is
+keyed by component name, and `Cluster.member_names` translates. The store list is folded in `pd_stores.py`.
 """
 
 from __future__ import annotations
@@ -14,13 +15,13 @@ from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.cluster import Cluster, Member, PdRegion, RegionChange, RegionList, Regions
 from console.model.component import Role
-from console.model.health.component_health import is_stranger
+from console.model.health.membership import is_stranger
 from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import find_component_at
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 
-from .servers import add_answer
+from .probes import add_probe_response
 
 MAX_COMPARED_AGE_S = 12.0  # changes relative to an older list cannot be timestamped
 MAX_ERROR_LENGTH = 200
@@ -87,9 +88,9 @@ def _add_change(old_region: PdRegion | None, region: PdRegion, t: float) -> PdRe
     if region.leader != old_region.leader and region.leader is not None:
         change = RegionChange(t, of_leader=True, left=old_region.leader, reached=region.leader)
     elif old_stores != new_stores:
-        left = min(old_stores - new_stores, default=None)
-        reached = min(new_stores - old_stores, default=None)
-        change = RegionChange(t, of_leader=False, left=left, reached=reached)
+        from_store = min(old_stores - new_stores, default=None)
+        to_store = min(new_stores - old_stores, default=None)
+        change = RegionChange(t, of_leader=False, left=from_store, reached=to_store)
     region = replace(region, change=change)
     return old_region if region == old_region else region
 
@@ -116,7 +117,8 @@ def _get_member(cluster: Cluster, name: str) -> Member:
     return cluster.members.get(name) or Member(name)
 
 
-def _add_member(cluster: Cluster, member: Member) -> Cluster:
+def _put_member(cluster: Cluster, member: Member) -> Cluster:
+    """Add or replace a member. New members beyond `caps.MAX_MEMBERS` are ignored."""
     if member.name not in cluster.members and len(cluster.members) >= caps.MAX_MEMBERS:
         return cluster
     return replace(cluster, members={**cluster.members, member.name: member})
@@ -128,10 +130,10 @@ def fold_response(cluster: Cluster, obs: Observation, endpoint: str) -> tuple[Cl
     member = _get_member(cluster, obs.src)
     if endpoint in _LEADER_ENDPOINTS:
         member = replace(member, error_code=response.status if response.reach is Reach.ERROR else None)
-    return add_answer(_add_member(cluster, member), obs, endpoint, response), response
+    return add_probe_response(_put_member(cluster, member), obs, endpoint, response), response
 
 
-def is_pd_leader_known(cluster: Cluster) -> bool:
+def has_current_leader_response(cluster: Cluster) -> bool:
     """Return whether the latest responses served by the PD leader are current.
 
     Sparse recordings omit repeated responses and pending requests. In those, one member's last good response is stale
@@ -159,7 +161,12 @@ def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
         return cluster
     changed_at = t if cluster.leader is not None else cluster.leader_changed
     return replace(
-        cluster, leader=name, leader_since=t, leader_changed=changed_at, previous_leader=cluster.leader, pd_clock=None
+        cluster,
+        leader=name,
+        leader_since=t,
+        leader_changed=changed_at,
+        previous_leader=cluster.leader,
+        pd_clock_offset=None,
     )
 
 
@@ -173,61 +180,79 @@ def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
     leader = find_member_component(cluster, read_text(response.body.get("leader")))
     etcd_leader = find_member_component(cluster, read_text(response.body.get("etcd_leader")))
     member = replace(_get_member(cluster, obs.src), leader=leader, etcd_leader=etcd_leader)
-    return _set_leader(_add_member(cluster, member), obs.t, leader)
+    return _set_leader(_put_member(cluster, member), obs.t, leader)
 
 
-def find_member_component(cluster: Cluster, name: str | None) -> str | None:
+def find_member_component(cluster: Cluster, member_name: str | None) -> str | None:
     """Return the component name for a PD member name."""
-    return None if name is None else cluster.member_names.get(name, name)
+    return None if member_name is None else cluster.member_names.get(member_name, member_name)
 
 
 def _update_members(cluster: Cluster, body: Mapping[str, Any]) -> Cluster:
-    """Match PD's member list to the polled components and their instances."""
+    """Match PD's member list to the polled components and their instances.
+
+    `body["members"]` maps member names to client URLs. `body["unstarted"]` holds the members that were added to etcd
+    but never started, which have only a peer URL.
+    """
     client_urls = _read_member_urls(body.get("members"))
-    peer_urls = _read_member_urls(body.get("unstarted"))
-    names = _name_members(cluster, client_urls, peer_urls)
+    unstarted_peer_urls = _read_member_urls(body.get("unstarted"))
+    component_by_member = _map_members_to_components(cluster, client_urls, unstarted_peer_urls)
+    # An unpolled member is known only from PD's list, so it is obsolete once PD removes or renames it. It may have been
+    # stored under either of its names.
+    possible_names = {*cluster.member_names.values(), *component_by_member}
+    obsolete_names = possible_names - set(component_by_member.values()) - cluster.probes.keys()
 
-    # A member of the initial cluster has a name before it starts, but no client URL.
-    unstarted = {names[name] for name, url in client_urls.items() if not url and names[name] not in cluster.probes}
+    unstarted = {component_by_member[member_name] for member_name in unstarted_peer_urls}
+    for member_name, client_url in client_urls.items():
+        component = component_by_member[member_name]
+        # A member of the initial cluster has a name before it starts, but no client URL.
+        if not client_url and component not in cluster.probes:
+            unstarted.add(component)
+
     learner_names = map(str, read_list(body.get("learners"))[: caps.MAX_MEMBERS])
-    named_cluster = replace(
+    cluster = replace(
         cluster,
-        member_names=names,
-        member_count=min(read_int(body.get("n")) or len(names), caps.MAX_MEMBERS),
-        unstarted_members=frozenset(unstarted | {names[name] for name in peer_urls}),
-        learners=frozenset(names[name] for name in learner_names if name in names),
+        member_names=component_by_member,
+        member_count=min(read_int(body.get("n")) or len(component_by_member), caps.MAX_MEMBERS),
+        unstarted_members=frozenset(unstarted),
+        learners=frozenset(component_by_member[name] for name in learner_names if name in component_by_member),
     )
+    return _sync_members(cluster, obsolete_names)
 
-    added_members = {name: Member(name) for name in names.values() if name not in cluster.members}
-    # An unpolled member is known only from PD's list, so drop it when PD removes or renames it.
-    former_names = {*cluster.member_names.values(), *names} - set(names.values()) - cluster.probes.keys()
+
+def _sync_members(cluster: Cluster, obsolete_names: set[str]) -> Cluster:
+    """Add the members that PD lists. Drop obsolete and unregistered ones, together with their probes."""
+    added_members = {name: Member(name) for name in cluster.member_names.values() if name not in cluster.members}
     members = {}
     for name, member in {**cluster.members, **added_members}.items():
-        if name not in former_names and not is_stranger(named_cluster, name):
+        is_dropped = name in obsolete_names or is_stranger(cluster, name)
+        if not is_dropped:
             members[name] = member
 
     dropped_names = cluster.members.keys() - members.keys()
     probes = {name: by_endpoint for name, by_endpoint in cluster.probes.items() if name not in dropped_names}
-    return replace(named_cluster, members=members, probes=probes)
+    return replace(cluster, members=members, probes=probes)
 
 
 def _read_member_urls(value: Any) -> dict[str, str]:
     return {str(name): str(url) for name, url in islice(read_mapping(value).items(), caps.MAX_MEMBERS)}
 
 
-def _name_members(cluster: Cluster, client_urls: Mapping[str, str], peer_urls: Mapping[str, str]) -> dict[str, str]:
+def _map_members_to_components(
+    cluster: Cluster, client_urls: Mapping[str, str], peer_urls: Mapping[str, str]
+) -> dict[str, str]:
     """Map PD member names to component names, using client URLs for started members and peer URLs for the rest."""
     instances = [instance for instance in cluster.instances.values() if instance.role is Role.PD]
-    names = {}
-    for name, url in client_urls.items():
+    component_by_member = {}
+    for member_name, url in client_urls.items():
         component = find_component_at(url, instances)
         if not component:
-            component = name if name in cluster.instances else find_component_at(name, instances)
-        names[name] = component or cluster.member_names.get(name, name)
-    for name, url in peer_urls.items():
-        unclaimed = [instance for instance in instances if instance.service not in names.values()]
-        names[name] = find_component_at(url, unclaimed) or name
-    return names
+            component = member_name if member_name in cluster.instances else find_component_at(member_name, instances)
+        component_by_member[member_name] = component or cluster.member_names.get(member_name, member_name)
+    for member_name, url in peer_urls.items():
+        unclaimed = [instance for instance in instances if instance.service not in component_by_member.values()]
+        component_by_member[member_name] = find_component_at(url, unclaimed) or member_name
+    return component_by_member
 
 
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
@@ -237,7 +262,7 @@ def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     leader_name = read_text(response.body.get("name")) if isinstance(response.body, Mapping) else None
     name = find_member_component(cluster, leader_name)
-    cluster = _add_member(cluster, replace(_get_member(cluster, obs.src), leader=name))
+    cluster = _put_member(cluster, replace(_get_member(cluster, obs.src), leader=name))
     # A member that was just resumed still claims to be the leader, so accept a name only if all members agree.
     claims = set()
     for member in cluster.members.values():
@@ -265,7 +290,7 @@ def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
     if applied_index != member.applied:
         member = replace(member, applied=applied_index, applied_at=obs.t)
     member = replace(member, has_etcd_leader=response.body.get("leader") not in (None, "", "0"))
-    return _add_member(cluster, member)
+    return _put_member(cluster, member)
 
 
 def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
@@ -284,7 +309,7 @@ def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
     for name, is_healthy in health.items():
         is_unchanged = member.health.get(name) == is_healthy
         since[name] = member.health_since.get(name, obs.t) if is_unchanged else obs.t
-    return _add_member(cluster, replace(member, health=health, health_since=since))
+    return _put_member(cluster, replace(member, health=health, health_since=since))
 
 
 def fold_ping(cluster: Cluster, obs: Observation) -> Cluster:

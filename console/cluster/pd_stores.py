@@ -17,7 +17,7 @@ from console.tikv.pd_responses import find_superseded
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 
-from .pd import OLD_HEARTBEATS_S, fold_response, is_pd_leader_known, read_int, read_text
+from .pd import OLD_HEARTBEATS_S, fold_response, has_current_leader_response, read_int, read_text
 
 _HEARTBEAT_TOLERANCE_NS = 1_000_000_000
 CLOCK_TOLERANCE_S = 2.0  # the best precision that polling can achieve
@@ -27,67 +27,86 @@ KEPT_RESTARTS = 10
 
 def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
     """Apply a `stores` observation, an unordered list of `{id, addr, state, last_heartbeat, ...}` rows."""
-    was_leader_unknown = bool(cluster.members) and not is_pd_leader_known(cluster)
+    # Evaluate this first, because recording a successful response ends the outage.
+    follows_outage = bool(cluster.members) and not has_current_leader_response(cluster)
     cluster, response = fold_response(cluster, obs, "stores")
     if response.reach is not Reach.OK or not isinstance(response.body, list):
         return cluster
-    if not response.body and not was_leader_unknown:
+    if not response.body and not follows_outage:
         return cluster
 
     rows = [row for row in response.body[: caps.MAX_STORES] if _is_store_row(row)]
-    stores_by_id = _map_stores_by_id(cluster)
-
-    # After PD resumes, its leader serves old heartbeats for a while. These must not overwrite newer ones.
-    ignores_old_heartbeats = cluster.pd_resumed is not None and obs.t - cluster.pd_resumed < OLD_HEARTBEATS_S
-    has_resumed = was_leader_unknown
-    if not has_resumed and not ignores_old_heartbeats:
-        # A heartbeat older than the known one means that a new leader is serving stale data.
-        has_resumed = any(_is_older_heartbeat(stores_by_id, row) for row in rows)
-    if cluster.stores and has_resumed:
+    known_stores = _map_stores_by_id(cluster)
+    if cluster.stores and (follows_outage or _reveals_new_leader(cluster, obs.t, rows, known_stores)):
         cluster = replace(cluster, pd_resumed=obs.t)
-        ignores_old_heartbeats = True
-    cluster = replace(cluster, pd_clock=_estimate_clock_offset(cluster.pd_clock, obs.t, rows, stores_by_id))
+    clock_offset = _estimate_clock_offset(cluster.pd_clock_offset, obs.t, rows, known_stores)
+    cluster = replace(cluster, pd_clock_offset=clock_offset)
+    cluster = replace(cluster, stores=_merge_rows(cluster, obs.t, rows, known_stores))
+    return _drop_departed_stores(cluster, rows)
 
+
+def _has_resumed_recently(cluster: Cluster, t: float) -> bool:
+    """Return whether PD resumed so recently that its leader may still serve old heartbeats."""
+    return cluster.pd_resumed is not None and t - cluster.pd_resumed < OLD_HEARTBEATS_S
+
+
+def _reveals_new_leader(
+    cluster: Cluster, t: float, rows: Sequence[Mapping[str, Any]], known_stores: Mapping[int, Store]
+) -> bool:
+    """Return whether a heartbeat unexpectedly went back in time, which means that a new leader serves stale data."""
+    if _has_resumed_recently(cluster, t):
+        return False
+    return any(_is_older_heartbeat(known_stores, row) for row in rows)
+
+
+def _merge_rows(
+    cluster: Cluster, t: float, rows: Sequence[Mapping[str, Any]], known_stores: Mapping[int, Store]
+) -> dict[str, Store]:
+    """Return the cluster's stores, updated from PD's rows."""
+    ignores_old_heartbeats = _has_resumed_recently(cluster, t)
     stores = dict(cluster.stores)
     superseded_ids = find_superseded(rows)
     for row, name in zip(rows, name_stores(cluster, rows), strict=True):
-        before = stores_by_id.get(int(row["id"]))
-        if before is not None and before.name != name:
-            stores = _rename_store(stores, int(row["id"]), name, cluster.probes)
+        store_id = int(row["id"])
+        known_store = known_stores.get(store_id)
+        if known_store is not None and known_store.name != name:
+            stores = _rename_store(stores, store_id, name, cluster.probes)
         address = read_text(row.get("addr")) or name
         store = stores.get(name) or Store(name)
-        if ignores_old_heartbeats and store.pd is not None and _is_older_heartbeat(stores_by_id, row):
+        if ignores_old_heartbeats and store.pd is not None and _is_older_heartbeat(known_stores, row):
             continue  # the whole row is stale, because all its fields come from the heartbeat
-        pd = _build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock)
-        if pd.id in superseded_ids:
-            pd = replace(pd, is_destroyed=True)
-        stores[name] = replace(store, pd=pd)
-    return _drop_departed(replace(cluster, stores=stores), rows)
+        pd_store = _build_pd_store(store.pd, row, address, t, cluster.pd_clock_offset)
+        if pd_store.id in superseded_ids:
+            pd_store = replace(pd_store, is_destroyed=True)
+        stores[name] = replace(store, pd=pd_store)
+    return stores
 
 
 def _is_store_row(row: Any) -> bool:
     return isinstance(row, Mapping) and read_int(row.get("id")) is not None
 
 
-def _drop_departed(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Cluster:
-    """Remove stores that PD no longer lists, because PD omits tombstones.
+def _drop_departed_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Cluster:
+    """Move the stores that have left the cluster from `stores` to `departed`.
 
-    A store with a running instance is removed only if it was leaving. Partial store lists are ignored.
+    PD omits tombstones, so a store has departed once a complete list no longer includes it. If its instance is still
+    running, PD must also have reported it as leaving.
     """
-    is_complete = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
+    is_list_complete = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
+    if not is_list_complete:
+        return cluster
     listed_ids = {row["id"] for row in rows}
     pd_stores = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
-    unlisted_stores = {name: pd for name, pd in pd_stores.items() if pd.id not in listed_ids}
-    if not is_complete:
-        return cluster
+    unlisted_stores = {name: pd_store for name, pd_store in pd_stores.items() if pd_store.id not in listed_ids}
     if not unlisted_stores and not cluster.departed:
         return cluster
+
     running = {name for name, instance in cluster.instances.items() if instance.state == "running"}
-    gone_names = {name for name, pd in unlisted_stores.items() if is_leaving(pd) or name not in running}
-    departed_before = cluster.departed - pd_stores.keys()  # A new store may take the name.
-    departed_names = gone_names | set(sorted(departed_before)[: caps.MAX_STORES])
-    stores = {name: store for name, store in cluster.stores.items() if name not in gone_names}
-    return replace(cluster, stores=stores, departed=frozenset(departed_names))
+    departed_now = {name for name, pd_store in unlisted_stores.items() if is_leaving(pd_store) or name not in running}
+    departed_earlier = sorted(cluster.departed - pd_stores.keys())  # A new store may take the name.
+    departed = departed_now | set(departed_earlier[: caps.MAX_STORES])
+    stores = {name: store for name, store in cluster.stores.items() if name not in departed_now}
+    return replace(cluster, stores=stores, departed=frozenset(departed))
 
 
 def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str]:
@@ -111,7 +130,8 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     for row, address, id_name in zip(rows, addresses, id_names, strict=True):
         name = address_book.find_component(address) or previous_names.get(int(row["id"])) or name_by_address(address)
         names.append(id_name if row["id"] in superseded_ids else name)
-    return replace_shared_names(replace_shared_names(names, addresses), id_names)
+    names = replace_shared_names(names, addresses)
+    return replace_shared_names(names, id_names)  # for stores that share even their address
 
 
 def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:

@@ -1,9 +1,20 @@
-"""Folds load generator output into the cluster: throughput reports and client logs (docs/facts/tikv.md 0.1)."""
+"""Folds load generator output into the cluster: throughput reports and client logs (docs/facts/tikv.md 0.1).
+
+Reports come in three formats:
+
+- go-ycsb prints cumulative summaries, which `SummaryReader` converts to intervals.
+- sysbench and Java YCSB print one row per interval, with the time since they started (`IntervalRow.elapsed_s`).
+- go-tpc prints one row per operation type, with the time that the row covers (`IntervalRow.active_s`). It prints
+  nothing while no operation completes, so the console adds *empty reports* in its place.
+
+Errors in the client's log are grouped into *bursts* by component and error type, and stored in `Workload.complaints`.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from enum import Enum, auto
 from statistics import median
 
 from console.boundary.shapes import read_mapping
@@ -36,14 +47,14 @@ MIN_BASELINE_INTERVALS = 8
 RECENT_INTERVALS = 3
 MAX_REPORT_DELAY_S = 2.0
 MIN_REPORTS_FOR_PERIOD = 2  # the first report is shorter than the others
-MAX_COMPLAINTS = 200
+MAX_ERROR_BURSTS = 200
 MAX_PROPERTIES = 100
 _STORE_ADDRESS = re.compile(r"\[(?:target|store|addr)=([\w.-]+:\d+)\]")
 _PROPERTY_LINE = re.compile(r'^"([\w.-]+)"="(.*)"$')
 _PD_ADDRESS = re.compile(r"(?:address|stream-addr|url)=https?://([\w.-]+)")
-_HEALTHY_ANSWER = "unknown service grpc.health"  # the store responded, but has no health service
+_HEALTHY_RESPONSE = "unknown service grpc.health"  # the store responded, but has no health service
 # The first match wins, because a refused dial also logs "connection error".
-_COMPLAINT_BY_TEXT: tuple[tuple[str, ClientErrorKind], ...] = (
+_ERROR_KIND_BY_TEXT: tuple[tuple[str, ClientErrorKind], ...] = (
     ("connection refused", ClientErrorKind.REFUSED),
     ("connection reset by peer", ClientErrorKind.RESET),
     ("no such host", ClientErrorKind.NO_SUCH_HOST),
@@ -63,7 +74,16 @@ _KNOWN_PREFIXES = _GO_YCSB_PREFIXES + _JAVA_YCSB_PREFIXES
 _THROUGHPUT_PATTERN = re.compile(r"Takes\(s\)|\b(?:tps|qps|tpm|ops/sec):?", re.IGNORECASE)  # from other load tools
 _SAME_INTERVAL_S = 0.5  # a client prints one line per operation type, in quick succession
 _MAX_INTERVAL_S = 300.0
-_BURST_S = 5.0  # the same error starts a new burst after a gap this long
+_MAX_BURST_GAP_S = 5.0  # the same error starts a new burst after a gap this long
+
+
+class ThroughputSource(Enum):
+    """Where the workload's intervals come from. `fallback_throughput.py` describes the precedence."""
+
+    CLIENT = auto()  # a load generator
+    CHECK = auto()  # the clients of the consistency check
+    TIDB = auto()  # TiDB's statement counters
+    STORES = auto()  # TiKV's request counters
 
 
 def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
@@ -78,23 +98,31 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
     elif (row := parse_interval(line)) is not None:
         load = _add_interval(load, obs.t, row)
     elif code := parse_error_code(line):
-        load = _add_errors(load, ((code, 1),))
+        load = _add_error_codes(load, ((code, 1),))
     elif line.startswith("[20"):  # a log line starts with its date
         load = _add_log_line(load, obs.t, line, cluster.instances.values())
     elif line.startswith('"'):
         load = _add_property(load, line)
-    elif line.startswith("Run finished") or is_last_word(line):
+    elif line.startswith("Run finished") or is_last_word(line):  # the tool's final summary
         load = replace(load, finished=cluster.load_tool is None)  # The supervisor reports its own tool's exit.
     elif not is_decoration(line):
         load = _add_unknown_line(load, line)
     return replace(cluster, workload=load)
 
 
-def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Workload:
-    """Reset the workload history when the source changes, because metrics from two sources are not comparable."""
-    counters = replace(load.counters, restarts=load.counters.restarts + 1)
-    load = replace(load, by_stores=by_stores, by_sql=by_sql, by_check=False, skips_empty_reports=False)
-    return replace(load, intervals=(), counters=counters, finished=False, pending_errors=())
+def switch_source(load: Workload, source: ThroughputSource) -> Workload:
+    """Start a new workload history for a source, because metrics from two sources are not comparable."""
+    return replace(
+        load,
+        by_stores=source in (ThroughputSource.STORES, ThroughputSource.TIDB),
+        by_sql=source is ThroughputSource.TIDB,
+        by_check=source is ThroughputSource.CHECK,
+        skips_empty_reports=False,
+        intervals=(),
+        counters=replace(load.counters, restarts=load.counters.restarts + 1),
+        finished=False,
+        pending_errors=(),
+    )
 
 
 def _add_unknown_line(load: Workload, line: str) -> Workload:
@@ -115,10 +143,10 @@ def fold_suppressed(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_errors(cluster: Cluster, obs: Observation) -> Cluster:
     """Add the error codes from lines that the source suppressed."""
-    return replace(cluster, workload=_add_errors(cluster.workload, read_error_codes(read_mapping(obs.data))))
+    return replace(cluster, workload=_add_error_codes(cluster.workload, read_error_codes(read_mapping(obs.data))))
 
 
-def _add_errors(load: Workload, codes: ErrorCodes) -> Workload:
+def _add_error_codes(load: Workload, codes: ErrorCodes) -> Workload:
     return replace(load, pending_errors=sum_error_codes([load.pending_errors, codes]))
 
 
@@ -141,7 +169,7 @@ def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Wor
     if not summary:
         return replace(load, malformed=load.malformed + 1)
     if load.counted_by != "client":
-        load = start_anew(load, by_stores=False)
+        load = switch_source(load, ThroughputSource.CLIENT)
     reader = SummaryReader(load.counters, load.intervals)
     if not reader.read(summary, t):
         return replace(load, counters=reader.counters)
@@ -157,19 +185,22 @@ def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Wor
 def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     """Add an interval reported by the client, or merge another operation type into the latest interval."""
     if load.counted_by != "client":
-        load = start_anew(load, by_stores=False)
-    intervals = list(load.intervals)
+        load = switch_source(load, ThroughputSource.CLIENT)
     is_same_report = load.last_summary is not None and t - load.last_summary < _SAME_INTERVAL_S
-    if intervals and row.elapsed_s is None and is_same_report:
-        interval = intervals.pop()
+    if load.intervals and row.elapsed_s is None and is_same_report:
+        earlier_intervals = load.intervals[:-1]
+        interval = load.intervals[-1]
+    elif row.active_s is not None:
+        earlier_intervals, dropped_codes = _drop_empty_reports(load.intervals, t - row.active_s + _SAME_INTERVAL_S)
+        load = _add_error_codes(load, dropped_codes)
+        previous = _find_previous_interval(load, earlier_intervals)
+        interval = _start_go_tpc_interval(load, previous, t, row.active_s)
     else:
-        if row.active_s is not None:
-            dropped_codes = _pop_assumed_reports(intervals, after=t - row.active_s + _SAME_INTERVAL_S)
-            load = _add_errors(load, dropped_codes)
-        previous = intervals[-1] if intervals else None
-        interval = _start_interval(load, previous, t, row)
+        earlier_intervals = load.intervals
+        previous = _find_previous_interval(load, earlier_intervals)
+        interval = _start_elapsed_interval(previous, t, row.elapsed_s or 0.0)
     return replace(
-        _set_intervals(load, [*intervals, _add_row(interval, row)]),
+        _set_intervals(load, [*earlier_intervals, _add_row(interval, row)]),
         last_summary=t,
         finished=False,
         not_understood=0,
@@ -177,41 +208,48 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     )
 
 
-def _pop_assumed_reports(intervals: list[Interval], after: float) -> ErrorCodes:
-    """Remove trailing empty intervals that end after `after`, and return their error codes.
+def _drop_empty_reports(intervals: tuple[Interval, ...], after: float) -> tuple[tuple[Interval, ...], ErrorCodes]:
+    """Drop trailing empty reports that end after `after`. Return the remaining intervals and the dropped error codes.
 
-    `add_skipped_report` adds such intervals when a report is merely late.
+    `add_empty_report` also adds one when a report is merely late. The late report then replaces it.
     """
+    kept_count = len(intervals)
     codes = list[ErrorCodes]()
-    while intervals:
-        last = intervals[-1]
-        if last.count or last.errors or last.t <= after:
+    for interval in reversed(intervals):
+        if interval.count or interval.errors or interval.t <= after:
             break
-        codes.append(intervals.pop().error_codes)
-    return sum_error_codes(codes)
+        codes.append(interval.error_codes)
+        kept_count -= 1
+    return intervals[:kept_count], sum_error_codes(codes)
 
 
-def _start_interval(load: Workload, previous: Interval | None, t: float, row: IntervalRow) -> Interval:
-    """Return an empty interval from the previous report until `t`.
+def _find_previous_interval(load: Workload, intervals: Sequence[Interval]) -> Interval | None:
+    """Return the latest interval of the running process, or None before its first report."""
+    if not intervals or load.finished or load.last_summary is None:
+        return None
+    return intervals[-1]
 
-    For the first report of a process, the duration comes from the report itself.
-    """
-    reported_s = row.active_s or row.elapsed_s or 0.0
-    is_first = previous is None or load.finished or load.last_summary is None
-    if is_first and row.active_s is not None:
+
+def _start_go_tpc_interval(load: Workload, previous: Interval | None, t: float, active_s: float) -> Interval:
+    """Return an empty interval from the previous go-tpc report until `t`."""
+    if previous is None:
         # go-tpc counts from its first completion, which can be just before the report.
-        seconds = max(reported_s, _estimate_report_period(load))
-        return Interval(
-            t=t, seconds=min(_MAX_INTERVAL_S, seconds), count=0, ops=0.0, mean_us=None, errors=0, p99_us=None
-        )
+        return _build_empty_interval(t, min(_MAX_INTERVAL_S, max(active_s, _estimate_report_period(load))))
+    gap_s = t - previous.t
+    # If the tool had been running during a longer gap, empty reports would have filled it.
+    was_stopped = gap_s > active_s + previous.seconds + MAX_REPORT_DELAY_S
+    covered_s = active_s if was_stopped else max(gap_s, active_s)
+    seconds = min(_MAX_INTERVAL_S, covered_s)
+    return _build_empty_interval(t, seconds, idle_s=seconds)
 
-    seconds = reported_s if previous is None or is_first else t - previous.t
-    if row.elapsed_s is not None:
-        seconds = min(seconds, row.elapsed_s)
-    elif previous is not None and seconds > reported_s + previous.seconds + MAX_REPORT_DELAY_S:
-        seconds = reported_s  # the tool was not running, or empty intervals would have been added
-    seconds = min(_MAX_INTERVAL_S, max(seconds, row.active_s or 0.0))
-    idle_s = 0.0 if row.active_s is None else seconds
+
+def _start_elapsed_interval(previous: Interval | None, t: float, elapsed_s: float) -> Interval:
+    """Return an empty interval that ends at `t`, and starts at the previous report or the tool's start."""
+    seconds = elapsed_s if previous is None else min(t - previous.t, elapsed_s)
+    return _build_empty_interval(t, min(_MAX_INTERVAL_S, max(seconds, 0.0)))
+
+
+def _build_empty_interval(t: float, seconds: float, idle_s: float = 0.0) -> Interval:
     return Interval(t=t, seconds=seconds, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None, idle_s=idle_s)
 
 
@@ -250,8 +288,8 @@ def _combine_ops(interval: Interval, row: IntervalRow, seconds: float) -> float:
     return (interval.ops * interval.seconds + row.ops * row.active_s) / seconds
 
 
-def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
-    """Add an empty interval if the load tool is running and its next report is overdue.
+def add_empty_report(cluster: Cluster, now: float) -> Cluster:
+    """Add an empty report if the load tool is running and its next report is overdue.
 
     Tools such as go-tpc print nothing while no operation completes.
     """
@@ -263,7 +301,7 @@ def add_skipped_report(cluster: Cluster, now: float) -> Cluster:
     is_overdue = due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S
     if not is_overdue or not _can_report(cluster):
         return cluster
-    empty = Interval(t=due, seconds=period_s, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None)
+    empty = _build_empty_interval(due, period_s)
     load = replace(_set_intervals(load, [*load.intervals, empty]), last_summary=due)
     return replace(cluster, workload=load)
 
@@ -299,7 +337,7 @@ def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Insta
         return load
     if "error" in line or "cannot" in line:
         address = pd_match[1]
-        return _add_complaint(load, t, resolve_component(address, instances), ClientErrorKind.PD_ERROR, address)
+        return _add_client_error(load, t, resolve_component(address, instances), ClientErrorKind.PD_ERROR, address)
     return load
 
 
@@ -307,29 +345,29 @@ def _add_store_log_line(load: Workload, t: float, line: str, address: str, insta
     if not any(message in line for message in _STORE_MESSAGES):
         return load
     service = resolve_component(address, instances)
-    if _HEALTHY_ANSWER in line:
-        return _remove_complaints(load, service)
-    for text, kind in _COMPLAINT_BY_TEXT:
+    if _HEALTHY_RESPONSE in line:
+        return _clear_client_errors(load, service)
+    for text, kind in _ERROR_KIND_BY_TEXT:
         if text in line:
-            return _add_complaint(load, t, service, kind, address)
+            return _add_client_error(load, t, service, kind, address)
     return load
 
 
-def _remove_complaints(load: Workload, service: str) -> Workload:
+def _clear_client_errors(load: Workload, service: str) -> Workload:
     """Clear the client errors for a component that has responded."""
-    kept_complaints = {(name, kind): burst for (name, kind), burst in load.complaints.items() if name != service}
-    if len(kept_complaints) == len(load.complaints):
+    kept_bursts = {(name, kind): burst for (name, kind), burst in load.complaints.items() if name != service}
+    if len(kept_bursts) == len(load.complaints):
         return load
-    return replace(load, complaints=kept_complaints)
+    return replace(load, complaints=kept_bursts)
 
 
-def _add_complaint(load: Workload, t: float, service: str, kind: ClientErrorKind, address: str) -> Workload:
-    complaints = load.complaints
-    earlier_complaint = complaints.get((service, kind))
-    if earlier_complaint and t - earlier_complaint.at <= _BURST_S:
-        complaint = replace(earlier_complaint, at=t, count=earlier_complaint.count + 1)
+def _add_client_error(load: Workload, t: float, service: str, kind: ClientErrorKind, address: str) -> Workload:
+    bursts = load.complaints
+    earlier_burst = bursts.get((service, kind))
+    if earlier_burst and t - earlier_burst.at <= _MAX_BURST_GAP_S:
+        burst = replace(earlier_burst, at=t, count=earlier_burst.count + 1)
     else:
-        complaint = ClientErrorBurst(at=t, first=t, kind=kind, address=address)
-    if earlier_complaint is None and len(complaints) >= MAX_COMPLAINTS:
+        burst = ClientErrorBurst(at=t, first=t, kind=kind, address=address)
+    if earlier_burst is None and len(bursts) >= MAX_ERROR_BURSTS:
         return load
-    return replace(load, complaints={**complaints, (service, kind): complaint})
+    return replace(load, complaints={**bursts, (service, kind): burst})
