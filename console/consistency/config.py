@@ -1,4 +1,4 @@
-"""Configures and starts the subprocess that runs a consistency check or the built-in workload.
+"""Configures and starts the *client process*, a subprocess that runs a consistency check or the built-in workload.
 
 A separate process is used so that UI rendering and console crashes cannot disturb it. It reads its config from the
 first line of stdin, and writes its state to stdout once per second. When stdin closes, it removes its keys and exits.
@@ -13,7 +13,7 @@ import time
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
@@ -37,22 +37,22 @@ StateT_co = TypeVar("StateT_co", covariant=True)
 
 
 class CheckConfig(msgspec.Struct, frozen=True):
-    """The configuration passed to a check's subprocess."""
+    """The configuration passed to a client process."""
 
-    run: str
-    parts: int
-    lab: str
+    run: str  # the run name, which is part of every key
+    parts: int  # the number of key ranges
+    lab: str  # the lab ID
     platform: str
     address: str
     project: str
-    database: str
+    database: str  # path of the console's SQLite database
     settings: Settings
-    simulated_at: str = ""  # the address of an embedded simulation, if any
-    zero: float = 0.0  # the origin of the session clock
+    simulated_at: str = ""  # the network address of an embedded simulation, if any
+    zero: float = 0.0  # the event loop time at which the session clock reads 0
     speed: float = 1.0  # the speed of the session clock
     stale_reads: bool = False
     check_rate: float = MAX_CHECK_RATE
-    only_removes: bool = False  # only remove the keys of an earlier check
+    is_cleanup_only: bool = False  # only remove the keys of an earlier check
     through_sql: bool = False  # store the keys in a TiDB database
     oracles: tuple[Oracle, ...] = ()
     settle_s: float = 0.0  # how long to wait for the cluster to settle, on the session clock
@@ -60,14 +60,14 @@ class CheckConfig(msgspec.Struct, frozen=True):
 
 
 def build_config(
-    lab: Lab, database: Path, settings: Settings, run_id: str, parts: int, *, sql_address: str = ""
+    lab: Lab, database: Path, settings: Settings, run_id: str, range_count: int, *, sql_address: str = ""
 ) -> CheckConfig:
     """Build the config for a check in a lab. `sql_address` overrides the endpoint in the settings."""
     sql = replace(settings.sql, address=sql_address or settings.sql.address)
     needed_settings = Settings(tls=settings.tls, map=settings.map, sql=sql)
     return CheckConfig(
         run=run_id,
-        parts=parts,
+        parts=range_count,
         lab=lab.id,
         platform=lab.platform,
         address=lab.address,
@@ -147,7 +147,7 @@ class ClientProcess(Generic[StateT_co]):
 
 
 def start_check_process(config: CheckConfig) -> ClientProcess[CheckState]:
-    """Start the recorder's process. Raises OSError."""
+    """Start the client process of a consistency check. Raises OSError."""
     return ClientProcess("console.consistency.process", config, CheckState)
 
 
@@ -165,23 +165,38 @@ def remove_old_histories(database: Path, settings: RecordSettings) -> None:
             shutil.rmtree(folder)
 
 
-async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[tuple[str, bool]]:
-    """Remove the keys of checks and workloads whose process has died.
+class RemovalResult(NamedTuple):
+    """The result of removing the keys of one run."""
 
-    Returns one pair per run: a message, and whether its keys may still exist. Raises StorageError or OSError.
-    """
-    messages = []
-    for run_id, parts, cluster_id in await list_abandoned_keys(db, lab.id):
-        config = replace(
-            build_config(lab, db.path, settings, run_id, parts),
-            only_removes=True,
-            through_sql=not parts,
-            cluster_id=cluster_id,
-        )
-        states = [state async for state in (await asyncio.to_thread(start_check_process, config)).follow_states()]
-        error = states[-1].error if states and not states[-1].is_running else "the recorder failed to remove them"
-        leftover_kind = "keys" if parts else "database"
+    message: str
+    may_remain: bool  # the keys may still exist
+
+
+async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> list[RemovalResult]:
+    """Remove the keys of checks and workloads whose process has died. Raises StorageError or OSError."""
+    results = []
+    for run_id, range_count, cluster_id in await list_abandoned_keys(db, lab.id):
+        through_sql = not range_count  # the journal stores no ranges for a run that uses a SQL database
+        config = build_config(lab, db.path, settings, run_id, range_count)
+        config = replace(config, is_cleanup_only=True, through_sql=through_sql, cluster_id=cluster_id)
+        last_state = await _run_to_exit(config)
+
+        if last_state is None or last_state.is_running:
+            error = "the recorder failed to remove them"
+        else:
+            error = last_state.error
+        is_cluster_gone = last_state is not None and last_state.is_cluster_gone
+        leftover_kind = "database" if through_sql else "keys"
         owner = "load" if is_load_run(run_id) else "consistency check"
-        may_remain = bool(error) and not (states and states[-1].is_cluster_gone)
-        messages.append((f"found leftover {leftover_kind} from {owner} {run_id}; {error or 'removed'}", may_remain))
-    return messages
+        message = f"found leftover {leftover_kind} from {owner} {run_id}; {error or 'removed'}"
+        results.append(RemovalResult(message, may_remain=bool(error) and not is_cluster_gone))
+    return results
+
+
+async def _run_to_exit(config: CheckConfig) -> CheckState | None:
+    """Run a client process until it exits. Return its last state, or None if it reported none."""
+    process = await asyncio.to_thread(start_check_process, config)
+    last_state = None
+    async for state in process.follow_states():
+        last_state = state
+    return last_state

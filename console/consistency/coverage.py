@@ -14,7 +14,7 @@ _IN_FORCE = (InjectionState.INTENT, InjectionState.APPLYING, InjectionState.APPL
 class FaultCoverage:
     """Finds faults that did not affect a check, because their target stores served none of its operations.
 
-    Call `add_look` about once per second, and `finish` when recording ends.
+    Call `add_sample` about once per second, and `finish` when recording ends.
     """
 
     def __init__(self, earlier_injections: Iterable[Injection]) -> None:
@@ -28,7 +28,7 @@ class FaultCoverage:
         self._served_before: Collection[str] = ()
         self.unmet: list[str] = []  # faults that ended without coverage, such as `kill on tikv0`
 
-    def add_look(
+    def add_sample(
         self, injections: Sequence[Injection], served_stores: Collection[str], stores: Collection[str]
     ) -> None:
         """Add a sample of the latest injections and the stores that served keys since the previous sample.

@@ -154,7 +154,7 @@ class KeySpace:
                 await self.sql.drop_database(REMOVE_TIMEOUT_S)
             else:
                 await keys.remove_keys(
-                    self._raw_client, config.run, config.parts, REMOVE_TIMEOUT_S, is_leftover=config.only_removes
+                    self._raw_client, config.run, config.parts, REMOVE_TIMEOUT_S, is_leftover=config.is_cleanup_only
                 )
         except keys.RemovalError as error:
             if config.simulated_at:

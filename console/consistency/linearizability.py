@@ -5,12 +5,17 @@ memories", SIAM J. Comput. 26, 1997, section 4). A write, the swaps that follow 
 form a chain that no other write can interrupt. The history is linearizable if each chain is consistent with real time,
 and no two chains each have an operation that ended before an operation of the other began.
 
+For example, let these operations run one after another: write 1, write 2, read 1. The chains are [write 1, read 1] and
+[write 2]. Write 1 ended before write 2 began, and write 2 ended before the read began. Each chain must therefore come
+before the other, so the read is stale.
+
 If values repeat, the check falls back to the search in `search.py`.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from math import inf
@@ -29,7 +34,7 @@ class _Zone(NamedTuple):
     """The time span of a chain: the earliest end time and the latest start time of its operations."""
 
     first_end: float
-    last_beginning: float
+    last_start: float
     head: Any  # the first value of the chain
 
 
@@ -39,18 +44,18 @@ def check_register(operations: list[Operation], budget: StepBudget) -> Violation
     readers: dict[Any, list[Operation]] = {}
     is_unique = True
     for operation in operations:
-        saw, new_value = find_effect(operation)
-        if new_value is not NO_VALUE:
-            if new_value is None or new_value in writers:  # None repeats the initial value
+        observed, written = find_effect(operation)
+        if written is not NO_VALUE:
+            if written is None or written in writers:  # None repeats the initial value
                 is_unique = False
-            writers[new_value] = operation
-        elif saw is not NO_VALUE and operation.outcome is not OperationOutcome.UNKNOWN:
-            readers.setdefault(saw, []).append(operation)
+            writers[written] = operation
+        elif observed is not NO_VALUE and operation.outcome is not OperationOutcome.UNKNOWN:
+            readers.setdefault(observed, []).append(operation)
 
     for operation in operations:
-        saw = find_effect(operation).saw
-        needs_writer = saw is not NO_VALUE and saw is not None
-        if needs_writer and saw not in writers and operation.outcome is not OperationOutcome.UNKNOWN:
+        observed = find_effect(operation).observed
+        needs_writer = observed is not NO_VALUE and observed is not None
+        if needs_writer and observed not in writers and operation.outcome is not OperationOutcome.UNKNOWN:
             return _blame_missing_write(operation, operations)
 
     if is_unique:
@@ -63,23 +68,23 @@ def _blame_contradiction(evidence: list[Operation]) -> Violation:
     """Build the violation for the result of `search_contradiction`."""
     culprit = evidence[0]
     conflicting_operations = sorted(evidence[1:], key=_find_end)
-    saw = find_effect(culprit).saw
+    observed = find_effect(culprit).observed
     overlaps_culprit = any(operation.ended >= culprit.began for operation in conflicting_operations)
-    if len(conflicting_operations) > 1 or overlaps_culprit or saw is None:
+    if len(conflicting_operations) > 1 or overlaps_culprit or observed is None:
         objection = "no write order explains that"
     elif conflicting_operations:
-        objection = f"no write of {format_value(saw)} fits in between"
+        objection = f"no write of {format_value(observed)} fits in between"
     else:
-        objection = f"no write of {format_value(saw)} fits before"
-    return Violation(culprit, conflicting_operations, objection=objection)
+        objection = f"no write of {format_value(observed)} fits before"
+    return Violation(culprit, conflicting=conflicting_operations, objection=objection)
 
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> Violation:
     """Build the violation for an observed value that was never written, citing a failed write of it if one exists."""
-    saw = find_effect(reader).saw
+    observed = find_effect(reader).observed
     for operation in operations:
         is_failed_write = operation.function != "read" and operation.outcome is OperationOutcome.NOT_DONE
-        if is_failed_write and get_new_value(operation) == saw:
+        if is_failed_write and get_new_value(operation) == observed:
             return blame_source(reader, operation)
     return blame_source(reader, None)
 
@@ -95,16 +100,19 @@ class _Chains:
         self._readers = readers
         self._heads: list[Any] = [None]  # the first chain starts with the empty register
         self._swaps: dict[Any, Operation] = {}  # keyed by the value that each swap replaced
+        self._unchained_swaps: dict[Any, Operation] = {}  # the swaps that `_measure_zones` found in no chain
         self._zones: list[_Zone] = []
 
     def find_violation(self) -> Violation | None:
-        return self._link_swaps() or self._measure_zones() or self._compare_zones()
+        """Run the steps of the check until one finds a violation. Each step builds on the previous one."""
+        return self._link_swaps() or self._measure_zones() or self._find_swap_cycle() or self._compare_zones()
 
     def _link_swaps(self) -> Violation | None:
         """Link each swap to the value that it replaced. Return a violation if two swaps replaced the same value."""
         # An unknown write took effect if its value was observed, including by a proven swap. Others are ignored.
-        proven_values = [value for value, writer in self._writers.items() if self._is_proven(value, writer)]
-        for value in proven_values:  # the list grows during iteration
+        worklist = deque(value for value, writer in self._writers.items() if self._is_proven(value, writer))
+        while worklist:
+            value = worklist.popleft()
             writer = self._writers[value]
             if writer.function != "cas":
                 self._heads.append(value)
@@ -117,9 +125,10 @@ class _Chains:
             if rival is not writer:
                 first, second = sorted((rival, writer), key=_GET_BEGAN)
                 sources = [source] if source else []
-                return Violation(second, [first], [*sources, *self._list_proof(first), *self._list_proof(second)])
+                context = [*sources, *self._list_proof(first), *self._list_proof(second)]
+                return Violation(culprit=second, conflicting=[first], context=context)
             if source and not self._is_proven(replaced_value, source):
-                proven_values.append(replaced_value)
+                worklist.append(replaced_value)  # this swap proves that its source took effect
         return None
 
     def _is_proven(self, value: Any, writer: Operation) -> bool:
@@ -143,80 +152,94 @@ class _Chains:
 
     def _measure_zones(self) -> Violation | None:
         """Compute each chain's zone. Return a violation if a step ended before an earlier step of its chain began."""
-        unreached_swaps = dict(self._swaps)
+        self._unchained_swaps = dict(self._swaps)
         for head in self._heads:
-            first_end = -inf if head is None else inf
-            last_beginning = -inf
-            latest = None
+            first_end = -inf if head is None else inf  # the empty register precedes every operation
+            last_start = -inf
+            last_started = None
             for step in self._list_steps(head):
                 for operation in step:
                     end = _find_end(operation)
-                    if latest and end < last_beginning:
-                        return _blame_order(latest, operation, self._writers)
+                    if last_started and end < last_start:
+                        return _blame_order(last_started, operation, self._writers)
                     first_end = min(first_end, end)
                 for operation in step:
-                    if operation.began > last_beginning:
-                        last_beginning = operation.began
-                        latest = operation
+                    if operation.began > last_start:
+                        last_start = operation.began
+                        last_started = operation
                     if operation.function == "cas" and operation.outcome is not OperationOutcome.NOT_DONE:
-                        unreached_swaps.pop(operation.value[0], None)
-            self._zones.append(_Zone(first_end, last_beginning, head))
-        for value, swap in unreached_swaps.items():  # the remaining swaps form a cycle
-            return Violation(swap, (), [self._writers[value]], "that value can only result from this same swap")
+                        self._unchained_swaps.pop(operation.value[0], None)
+            self._zones.append(_Zone(first_end, last_start, head))
         return None
+
+    def _find_swap_cycle(self) -> Violation | None:
+        """Return a violation if a swap belongs to no chain. Such swaps form a cycle, each replacing another's value."""
+        if not self._unchained_swaps:
+            return None
+        replaced_value, swap = next(iter(self._unchained_swaps.items()))
+        objection = "that value can only result from this same swap"
+        return Violation(culprit=swap, context=[self._writers[replaced_value]], objection=objection)
 
     def _compare_zones(self) -> Violation | None:
         """Return a violation if two chains must each precede the other."""
         self._zones.sort(key=attrgetter("first_end"))
-        widest: list[_Zone] = []  # running maximum of the zones by `last_beginning`
+        latest_starting: list[_Zone] = []  # item n is the zone with the latest start among zones 0 to n
         for index, zone in enumerate(self._zones):
             # Each of these chains has an operation that ended before this chain's last one began, so it must come
             # first. Checking the chain with the latest start is enough: if this chain must precede any of them, it must
             # precede that one.
-            count = bisect_left(self._zones, zone.last_beginning, 0, index, key=attrgetter("first_end"))
-            rival = widest[count - 1] if count else None
-            if rival is not None and rival.last_beginning > zone.first_end:
+            preceding_count = bisect_left(self._zones, zone.last_start, 0, index, key=attrgetter("first_end"))
+            rival = latest_starting[preceding_count - 1] if preceding_count else None
+            if rival is not None and rival.last_start > zone.first_end:
                 older = list(chain(*self._list_steps(rival.head)))
                 newer = list(chain(*self._list_steps(zone.head)))
                 return _blame_overlap(older, rival.first_end, newer, self._writers)
-            is_narrower = bool(widest) and widest[-1].last_beginning > zone.last_beginning
-            widest.append(widest[-1] if is_narrower else zone)
+            starts_earlier = bool(latest_starting) and latest_starting[-1].last_start > zone.last_start
+            latest_starting.append(latest_starting[-1] if starts_earlier else zone)
         return None
 
 
 def _blame_order(earlier_operation: Operation, later_operation: Operation, writers: dict[Any, Operation]) -> Violation:
     """Build the violation for two operations whose real-time order contradicts their order in the chain."""
-    saw, new_value = find_effect(earlier_operation)
-    if saw is NO_VALUE or new_value == find_effect(later_operation).saw:
+    observed, written = find_effect(earlier_operation)
+    if observed is NO_VALUE or written == find_effect(later_operation).observed:
         return blame_source(later_operation, earlier_operation)
-    sources = (writers.get(find_effect(operation).saw) for operation in (earlier_operation, later_operation))
-    return Violation(earlier_operation, [later_operation], [operation for operation in sources if operation])
+    sources = (writers.get(find_effect(operation).observed) for operation in (earlier_operation, later_operation))
+    context = [operation for operation in sources if operation]
+    return Violation(culprit=earlier_operation, conflicting=[later_operation], context=context)
 
 
 def _blame_overlap(
     older: list[Operation], older_end: float, newer: list[Operation], writers: dict[Any, Operation]
 ) -> Violation:
-    """Build the violation for two chains that must each precede the other."""
+    """Build the violation for two chains that must each precede the other.
+
+    The evidence has one operation for each direction, and `older_end` is the earliest end time in the older chain.
+    """
+    # The newer chain must come first: its first operation ended before a stale operation of the older chain began.
     replacing_write = min(newer, key=_find_end)
     older_after_write = [operation for operation in older if operation.began > replacing_write.ended]
     stale = min(older_after_write, key=_GET_BEGAN)
-    # This operation shows that the newer chain follows the older one. Prefer the write, to keep the evidence short.
+
+    # The older chain must come first: this operation began after `older_end`. Prefer the write, for shorter evidence.
     newer_after_older = [operation for operation in newer if operation.began > older_end]
     following_operation = min(newer_after_older, key=lambda each: (each is not replacing_write, each.began))
     preceding_operations = [operation for operation in older if _find_end(operation) < following_operation.began]
 
+    # Cite the writes of the observed values, and at least one operation that `following_operation` follows.
     context = []
     for operation in (stale, replacing_write, following_operation):
-        saw = find_effect(operation).saw
-        if saw in writers:
-            context.append(writers[saw])
+        observed = find_effect(operation).observed
+        if observed in writers:
+            context.append(writers[observed])
     if preceding_operations and not any(operation in context for operation in preceding_operations):
         context.append(preceding_operations[-1])
 
-    if following_operation.began > stale.ended:
-        return Violation(following_operation, [replacing_write, stale], context)
-    return Violation(stale, [replacing_write], [*context, following_operation])
+    if following_operation.began > stale.ended:  # blame the operation that completed the contradiction
+        return Violation(culprit=following_operation, conflicting=[replacing_write, stale], context=context)
+    return Violation(culprit=stale, conflicting=[replacing_write], context=[*context, following_operation])
 
 
 def _find_end(operation: Operation) -> float:
+    """Return an operation's end time. An operation with an unknown outcome never ends."""
     return inf if operation.outcome is OperationOutcome.UNKNOWN else operation.ended

@@ -118,7 +118,7 @@ def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
     """Return the distinct register values that these operations definitely observed, in completion order."""
     certain = [operation for operation in operations if operation.outcome is not OperationOutcome.UNKNOWN]
     certain.sort(key=lambda operation: operation.ended)
-    seen_values = (find_effect(operation).saw for operation in certain)
+    seen_values = (find_effect(operation).observed for operation in certain)
     return list(dict.fromkeys(value for value in seen_values if value is not NO_VALUE))
 
 

@@ -24,7 +24,7 @@ from console.util.structs import replace
 from .child import join_errors, run_child, write_state
 from .config import CONCLUDE_LINE, HISTORY_FOLDER, CheckConfig
 from .coverage import FaultCoverage
-from .history import HistoryWriter
+from .history_writer import HistoryWriter
 from .key_space import KeySpace, KeysRemainError
 from .oracles.checker import OracleClients
 from .oracles.composite_checker import CompositeChecker
@@ -55,7 +55,7 @@ class CheckProcess:
         oracle_clients = oracle_clients or self._create_oracle_clients(lab)
         oracle_clients.raw.bind(self._keys.cluster)
         self._oracles = CompositeChecker(config, lab, oracle_clients)
-        self._concludes = False
+        self._wants_oracle_results = False
         self._state = CheckState(config.run, began=self._now(), stale_reads=config.stale_reads)
         self._recorder: Recorder | None = None
         self._journal = Journal(db, config.lab)
@@ -70,19 +70,19 @@ class CheckProcess:
         return (read_loop_time() - self._config.zero) * self._config.speed
 
     async def run(self, commands: asyncio.StreamReader) -> CheckState:
-        """Run the check, or only the cleanup if `only_removes` is set, and return the final state."""
-        helpers = [asyncio.create_task(self._follow_commands(commands)), asyncio.create_task(self._keep_reporting())]
+        """Run the check, or only the cleanup if `is_cleanup_only` is set, and return the final state."""
+        helpers = [asyncio.create_task(self._follow_commands(commands)), asyncio.create_task(self._emit_periodically())]
         try:
-            if not self._config.only_removes:
+            if not self._config.is_cleanup_only:
                 await self._keys.claim()
             try:
-                if not self._config.only_removes:
+                if not self._config.is_cleanup_only:
                     async with self._keys.hold_lab(self.stop):
                         await self._record_in_own_cluster()
             finally:
                 await self._remove_keys()
         except (PlatformError, StorageError, OSError) as error:
-            self._note_error(str(error))
+            self._add_error(str(error))
         finally:
             for task in helpers:
                 task.cancel()
@@ -98,7 +98,7 @@ class CheckProcess:
         """Process commands, which toggle stale reads or request oracle results. End of input stops the check."""
         while line := await commands.readline():
             if line.strip() == CONCLUDE_LINE:
-                self._concludes = True
+                self._wants_oracle_results = True
                 continue
             self._state = replace(self._state, stale_reads=line.strip() == b"stale")
             if self._recorder is not None:
@@ -111,7 +111,7 @@ class CheckProcess:
             async with self._keys.cluster.cancel_on_replacement():
                 await self._record()
         except ClusterReplacedError:
-            self._report()
+            self._update_and_emit()  # evaluate what was recorded so far
             self._recorder = None
             analysis = self._state.analysis
             if analysis.verdict is not Verdict.VIOLATED:  # a violation was recorded in the original cluster
@@ -119,49 +119,61 @@ class CheckProcess:
             self._state = replace(self._state, analysis=analysis)
 
     async def _record(self) -> None:
-        config = self._config
-        workloads = list_workloads(through_sql=config.through_sql)
+        """Create the keys, record a history, read every key a final time, and collect the oracle results."""
+        workloads = list_workloads(through_sql=self._config.through_sql)
         await self._keys.create(workloads)
         await self._oracles.prepare()
         self._coverage = FaultCoverage(await self._journal.list_recent())
-        folder = Path(config.database).parent / HISTORY_FOLDER / config.run
-        with contextlib.ExitStack() as stack:
+
+        folder = Path(self._config.database).parent / HISTORY_FOLDER / self._config.run
+        with contextlib.ExitStack() as history_files:
             folder.mkdir(parents=True, exist_ok=True)
             sinks: dict[Model, HistorySink] = {}
             for workload in workloads:
-                sinks[workload.model] = stack.enter_context(HistoryWriter(folder / f"{workload.model}.jsonl"))
-            recorder = self._recorder = Recorder(
-                client=self._keys.client,
-                run_id=config.run,
-                parts=config.parts,
-                rate=config.check_rate,
-                now=self._now,
-                sinks=sinks,
-                sql=self._keys.sql,
-            )
-            recorder.context.stale_reads = self._state.stale_reads
+                sinks[workload.model] = history_files.enter_context(HistoryWriter(folder / f"{workload.model}.jsonl"))
+            recorder = self._recorder = self._create_recorder(sinks)
             self._state = replace(self._state, phase=CheckPhase.RECORDING, history=str(folder), began=self._now())
-            self._report()
+            self._update_and_emit()
             await self._run_until_stopped(recorder)
+
             self._state = replace(self._state, phase=CheckPhase.FINISHING)
-            self._report()
-            unread = await recorder.read_all(FINAL_READ_TIMEOUT_S)
-            self._report()
-        self._recorder = None
-        analysis = self._state.analysis
-        if unread and analysis.verdict is Verdict.VALID:
-            reason = f"{pluralize(unread, 'key')} could not be read at the end"
-            self._state = replace(self._state, analysis=replace(analysis, verdict=Verdict.NOT_TESTED, reason=reason))
-        if self._concludes:
+            self._update_and_emit()
+            unread_count = await recorder.read_all(FINAL_READ_TIMEOUT_S)
+            self._update_and_emit()  # the verdict now includes the final reads
+        self._recorder = None  # later updates keep that verdict
+        self._require_final_reads(unread_count)
+
+        if self._wants_oracle_results:
             results = await self._oracles.conclude()
-            await self._keys.cluster.refute()  # the oracles do not verify the cluster ID
+            # The oracles do not verify the cluster ID. This raises ClusterReplacedError if it has changed.
+            await self._keys.cluster.refute()
             self._state = replace(self._state, oracles=results)
+
+    def _create_recorder(self, sinks: dict[Model, HistorySink]) -> Recorder:
+        recorder = Recorder(
+            client=self._keys.client,
+            run_id=self._config.run,
+            parts=self._config.parts,
+            rate=self._config.check_rate,
+            now=self._now,
+            sinks=sinks,
+            sql=self._keys.sql,
+        )
+        recorder.context.stale_reads = self._state.stale_reads
+        return recorder
+
+    def _require_final_reads(self, unread_count: int) -> None:
+        """Withdraw a VALID verdict if a key could not be read at the end, because its writes may have been lost."""
+        analysis = self._state.analysis
+        if unread_count and analysis.verdict is Verdict.VALID:
+            reason = f"{pluralize(unread_count, 'key')} could not be read at the end"
+            self._state = replace(self._state, analysis=replace(analysis, verdict=Verdict.NOT_TESTED, reason=reason))
 
     async def _run_until_stopped(self, recorder: Recorder) -> None:
         recording = asyncio.create_task(recorder.record())
         stopped_task = asyncio.create_task(self._stop.wait())
         spreading_task = asyncio.create_task(self._keys.keep_spreading())
-        covering_task = asyncio.create_task(self._keep_covering(recorder, self._coverage))
+        coverage_task = asyncio.create_task(self._track_coverage(recorder, self._coverage))
         watching_task = asyncio.create_task(self._oracles.watch())
         try:
             await asyncio.wait({recording, stopped_task}, return_when=asyncio.FIRST_COMPLETED)
@@ -170,7 +182,7 @@ class CheckProcess:
             await asyncio.wait({recording})
             raise
         finally:
-            for task in (stopped_task, spreading_task, covering_task, watching_task):
+            for task in (stopped_task, spreading_task, coverage_task, watching_task):
                 task.cancel()
         recorder.stop()
         with contextlib.suppress(asyncio.CancelledError):
@@ -179,23 +191,23 @@ class CheckProcess:
             await recording
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from errors
-        await self._note_faults(recorder, self._coverage)
+        await self._sample_coverage(recorder, self._coverage)
         self._coverage.finish()
         if not self._stop.is_set():
-            self._note_error(f"stopped at the limit of {MAX_OPERATIONS:,} operations")
+            self._add_error(f"stopped at the limit of {MAX_OPERATIONS:,} operations")
 
-    async def _keep_covering(self, recorder: Recorder, coverage: FaultCoverage) -> None:
+    async def _track_coverage(self, recorder: Recorder, coverage: FaultCoverage) -> None:
         while True:
             await asyncio.sleep(TICK_S)
-            await self._note_faults(recorder, coverage)
+            await self._sample_coverage(recorder, coverage)
 
-    async def _note_faults(self, recorder: Recorder, coverage: FaultCoverage) -> None:
-        served_parts = set(recorder.served)
-        recorder.served.clear()
-        if served_parts:  # With SQL, these are TiDB servers, so add the leader stores behind them.
-            served_parts |= self._keys.list_sql_leaders()
+    async def _sample_coverage(self, recorder: Recorder, coverage: FaultCoverage) -> None:
+        """Record the active faults, and the servers that served operations since the previous sample."""
+        serving_servers = recorder.take_serving_servers()
+        if serving_servers:  # With SQL, these are TiDB servers, so add the leader stores behind them.
+            serving_servers |= self._keys.list_sql_leaders()
         try:
-            coverage.add_look(await self._journal.list_recent(), served_parts, self._keys.list_stores())
+            coverage.add_sample(await self._journal.list_recent(), serving_servers, self._keys.list_stores())
         except StorageError as error:
             _log.warning("check %s: failed to read the journal: %s", self._config.run, error)
 
@@ -206,12 +218,12 @@ class CheckProcess:
         try:
             await self._keys.remove()
         except KeysRemainError as error:
-            self._note_error(str(error))
+            self._add_error(str(error))
             is_removed = False
         analysis = self._state.analysis
         result = (
             {}
-            if config.only_removes
+            if config.is_cleanup_only
             else {"verdict": analysis.verdict, "said": analysis.reason, "checked": analysis.checked}
         )
         await audit.append(
@@ -221,35 +233,39 @@ class CheckProcess:
             {"lab": config.lab, "id": config.run, "keys_removed": is_removed, **result},
         )
 
-    def _note_error(self, text: str) -> None:
+    def _add_error(self, text: str) -> None:
         _log.warning("check %s: %s", self._config.run, text)
         self._state = replace(self._state, error=join_errors(self._state.error, text))
 
-    async def _keep_reporting(self) -> None:
+    async def _emit_periodically(self) -> None:
         while True:
-            self._report()
+            self._update_and_emit()
             await asyncio.sleep(TICK_S)
 
-    def _report(self) -> None:
-        state = replace(self._state, ticks=(), unled=self._keys.unled)
-        recorder = self._recorder
-        if recorder is not None:
-            analysis = recorder.evaluate()
-            if analysis.verdict is Verdict.VALID and (unmet := self._coverage.describe_unmet()):
-                analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason=unmet)
-            violated_at = state.violated_at
-            if analysis.verdict is Verdict.VIOLATED and violated_at is None:
-                violated_at = max(operation.ended for operation in analysis.evidence)
-            state = replace(
-                state,
-                analysis=analysis,
-                violated_at=violated_at,
-                not_done=recorder.outcomes[OperationOutcome.NOT_DONE],
-                longest_gap_s=round(recorder.longest_gap_s, 2),
-                ticks=(recorder.take_tick(),),
-            )
+    def _update_and_emit(self) -> None:
+        """Bring the state up to date with the recorder, and emit it."""
+        state = replace(self._state, ticks=(), unled=self._keys.unled)  # `unled`: stores that lead no checked key
+        if self._recorder is not None:
+            state = self._add_recorder_results(state, self._recorder)
         self._state = state
         self._emit(state)
+
+    def _add_recorder_results(self, state: CheckState, recorder: Recorder) -> CheckState:
+        """Evaluate the history so far, and take the recorder's tick. Each tick is returned only once."""
+        analysis = recorder.evaluate()
+        if analysis.verdict is Verdict.VALID and (uncovered_faults := self._coverage.describe_unmet()):
+            analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason=uncovered_faults)
+        violated_at = state.violated_at
+        if analysis.verdict is Verdict.VIOLATED and violated_at is None:
+            violated_at = max(operation.ended for operation in analysis.evidence)
+        return replace(
+            state,
+            analysis=analysis,
+            violated_at=violated_at,
+            not_done=recorder.outcomes[OperationOutcome.NOT_DONE],
+            longest_gap_s=round(recorder.longest_gap_s, 2),
+            ticks=(recorder.take_tick(),),
+        )
 
 
 if __name__ == "__main__":

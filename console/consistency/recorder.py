@@ -209,6 +209,12 @@ class Recorder:
         self._error_codes.clear()
         return tick
 
+    def take_serving_servers(self) -> set[str]:
+        """Return the servers that served an operation since the last call."""
+        servers = set(self.served)
+        self.served.clear()
+        return servers
+
     def _update_longest_gap(self) -> None:
         if not self._is_stopping:
             oldest_write = min(key_range.written_at for key_range in self._ranges)

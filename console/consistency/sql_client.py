@@ -46,6 +46,8 @@ SCHEMA_DEADLINE_S = 90.0  # after a TiDB server dies, schema changes wait for it
 LEADER_COLUMN = 4  # LEADER_STORE_ID of SHOW TABLE REGIONS
 _STALE_CLAUSE = "AS OF TIMESTAMP NOW(3) - INTERVAL 1 SECOND"
 _CLUSTERED_KEY = "PRIMARY KEY /*T![clustered_index] CLUSTERED */"
+# The statements of one request. The return value becomes `RawResult.found`: `(result,)`, or None if there is no result.
+# The tuple distinguishes a missing key, `(None,)`, from no result. Raise `RollbackError(result)` to roll back instead.
 _Work = Callable[[SqlSession], Awaitable[tuple[Any, ...] | None]]
 
 
@@ -79,13 +81,13 @@ class SqlClient:
 
     async def check_reach(self) -> None:
         """Raise PlatformError unless login succeeds and the endpoint belongs to the cluster under test."""
-        result = await self.run(self._verify_cluster, admin_timeout_s=LOGIN_DEADLINE_S)
+        result = await self._run_admin(self._verify_cluster, LOGIN_DEADLINE_S)
         if result.error:
             remedy = sql_errors.suggest_login_remedy(result.code)
             raise PlatformError(f"failed to connect to TiDB ({result.error}); {remedy}")
 
     async def _verify_cluster(self, session: SqlSession) -> None:
-        await self._cluster.prove()
+        await self._cluster.prove()  # raises unless PD confirms the expected cluster ID
         await verify_cluster(session, self._pd)
 
     async def create_tables(self, range_starts: Sequence[bytes], workloads: Sequence[Workload] = ()) -> None:
@@ -129,19 +131,19 @@ class SqlClient:
             await self._verify_cluster(session)
             await session.execute(statement)
 
-        return await self.run(change, admin_timeout_s=SCHEMA_DEADLINE_S)
+        return await self._run_admin(change, SCHEMA_DEADLINE_S)
 
     async def map_leaders(self) -> dict[int, int]:
         """Map the tables' region IDs to their leader store IDs, in key order. Tables that fail are skipped."""
         leaders = {}
         for table in self._tables:
-            result = await self.run(
-                partial(_select_all, statement=f"SHOW TABLE {table} REGIONS"), admin_timeout_s=DEADLINE_S
-            )
-            if result.found:
-                for row in result.found[0]:
-                    if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):
-                        leaders[row[0]] = row[LEADER_COLUMN]
+            result = await self._run_admin(partial(_select_all, statement=f"SHOW TABLE {table} REGIONS"), DEADLINE_S)
+            if not result.found:
+                continue
+            (rows,) = result.found
+            for row in rows:
+                if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):
+                    leaders[row[0]] = row[LEADER_COLUMN]
         return leaders
 
     async def get(self, key: bytes, _store: int | None = None, *, is_stale: bool = False) -> RawResult:
@@ -154,7 +156,8 @@ class SqlClient:
         async def read(session: SqlSession) -> tuple[Any, ...]:
             clause = _STALE_CLAUSE if is_stale else ""
             rows = await session.execute(f"SELECT v FROM {self._kv} {clause} WHERE k = %s", key.decode())
-            return (rows[0][0] if rows else None,)
+            value = rows[0][0] if rows else None
+            return (value,)
 
         return await self.run(read)
 
@@ -163,9 +166,9 @@ class SqlClient:
 
         async def read(session: SqlSession) -> tuple[Any, ...]:
             statement = f"SELECT k FROM {self._kv} WHERE k >= %s AND k < %s LIMIT %s"
-            return (
-                [row[0] for row in await session.execute(statement, prefix.decode(), f"{prefix.decode()}~", limit)],
-            )
+            rows = await session.execute(statement, prefix.decode(), f"{prefix.decode()}~", limit)
+            keys = [row[0] for row in rows]
+            return (keys,)
 
         return await self.run(read)
 
@@ -180,9 +183,9 @@ class SqlClient:
 
         async def write(session: SqlSession) -> None:
             rows = await session.execute(f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
-            first_value = rows[0][0] if rows else None
-            if first_value != expected:
-                raise RollbackError(first_value)
+            current_value = rows[0][0] if rows else None
+            if current_value != expected:
+                raise RollbackError(current_value)
             await self._write(session, key, value)
 
         return await self.run(write, commits=True)
@@ -199,30 +202,28 @@ class SqlClient:
         """Return None, because TiDB chooses the store."""
         return None
 
-    async def run(self, work: _Work, *, commits: bool = False, admin_timeout_s: float | None = None) -> RawResult:
-        """Run one request, in a transaction if `commits` is set. Raises SqlSetupError.
+    async def run(self, work: _Work, *, commits: bool = False) -> RawResult:
+        """Run one request, in a transaction if `commits` is set. Raises SqlSetupError."""
+        return await self._run_in_pool(self._pool, work, self._profile.timeout_s, commits=commits)
 
-        Args:
-            admin_timeout_s: If set, use this timeout and a separate pool, so that measured connections are unaffected.
-        """
-        pool = self._pool if admin_timeout_s is None else self._admin_pool
+    async def _run_admin(self, work: _Work, timeout_s: float) -> RawResult:
+        """Run one request on a separate connection, so that the measured connections are unaffected."""
+        return await self._run_in_pool(self._admin_pool, work, timeout_s, commits=False)
+
+    async def _run_in_pool(self, pool: SqlPool, work: _Work, timeout_s: float, *, commits: bool) -> RawResult:
         is_committing = False
         try:
             with pool.borrow() as session:
-                async with asyncio.timeout(admin_timeout_s or self._profile.timeout_s):
+                async with asyncio.timeout(timeout_s):
                     await pool.connect(session)
                     self.sent[session.host] += 1
                     if commits:
                         await session.execute("BEGIN /*T! PESSIMISTIC */")
-                    try:
-                        found = await work(session)
-                    except RollbackError as rollback:
-                        await session.execute("ROLLBACK")
-                        return RawResult(OperationOutcome.NOT_DONE, session.host, rollback.args)
-                    if commits:
+                    result = await _run_or_roll_back(session, work)
+                    if commits and result.outcome is OperationOutcome.DONE:
                         is_committing = True
                         await session.execute("COMMIT")
-                    return RawResult(OperationOutcome.DONE, session.host, found or ())
+                    return result
         except SqlSetupError:
             raise
         except Exception as error:  # noqa: BLE001 - the library raises whatever its parser meets in garbage
@@ -231,7 +232,9 @@ class SqlClient:
     async def _report_failure(self, error: Exception, host: str, *, is_committing: bool) -> RawResult:
         code = sql_errors.classify_error(error)
         if code in sql_errors.MISSING_TABLE_CODES:
-            with contextlib.suppress(ClusterReplacedError):  # `ClusterIdentity` then cancels the whole run.
+            # The tables may be missing because the cluster was replaced, so compare the cluster ID. If it has changed,
+            # `ClusterIdentity` cancels the whole run.
+            with contextlib.suppress(ClusterReplacedError):
                 await self._cluster.refute()
         is_unknown = is_committing and code not in sql_errors.CONFLICT_CODES
         outcome = OperationOutcome.UNKNOWN if is_unknown else OperationOutcome.NOT_DONE
@@ -242,6 +245,15 @@ class SqlClient:
         """Close all connections."""
         self._pool.close()
         self._admin_pool.close()
+
+
+async def _run_or_roll_back(session: SqlSession, work: _Work) -> RawResult:
+    try:
+        found = await work(session)
+    except RollbackError as rollback:
+        await session.execute("ROLLBACK")
+        return RawResult(OperationOutcome.NOT_DONE, session.host, found=rollback.args)
+    return RawResult(OperationOutcome.DONE, session.host, found=found or ())
 
 
 async def _select_all(session: SqlSession, statement: str) -> tuple[Any, ...]:

@@ -66,8 +66,8 @@ def describe_violation(violation: Violation, word_moments: MomentWording) -> str
         if operation.outcome is OperationOutcome.UNKNOWN:
             clauses.append(f"{name_write(operation)} took effect")
         elif operation.function == "read" or operation.found:
-            saw = "it" if act else format_value(find_effect(operation).saw)
-            clauses.append(f"client {format_name(operation.client)} had read {saw} {time_text[operation.ended]}")
+            observed = "it" if act else format_value(find_effect(operation).observed)
+            clauses.append(f"client {format_name(operation.client)} had read {observed} {time_text[operation.ended]}")
         else:
             outcome = "acknowledged" if operation.outcome is OperationOutcome.DONE else "refused"
             clauses.append(f"{name_write(operation)} was {outcome} {time_text[operation.ended]}")

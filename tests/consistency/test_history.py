@@ -11,8 +11,8 @@ import pytest
 
 from console.boundary.caps import Cap
 from console.cli.main import run as run_command
-from console.consistency import history, history_text
-from console.consistency.history import HistoryWriter
+from console.consistency import history_parser, history_text
+from console.consistency.history_writer import HistoryWriter
 from console.model.consistency import Operation, OperationOutcome
 
 from .histories import format_lines
@@ -133,7 +133,7 @@ def test_jepsen_history_formats_get_their_verdicts(check: Any, rows: Any, model:
 def test_unreadable_history_is_a_one_line_error(
     check: Any, content: Any, cause: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(history, "HISTORY_FILE", Cap(1_000_000, 10))
+    monkeypatch.setattr(history_parser, "HISTORY_FILE", Cap(1_000_000, 10))
     code, output = check(content)
     assert code == 2
     assert cause in output

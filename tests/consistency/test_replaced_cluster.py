@@ -80,7 +80,7 @@ def test_writer_ends_with_one_line_and_no_verdict(tmp_path: Path, monkeypatch: p
 def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Path) -> None:
     async def play(lab: WorldLab) -> None:
         db = Database.open_in_memory(tmp_path)
-        config = replace(order_check(lab, db), only_removes=True)
+        config = replace(order_check(lab, db), is_cleanup_only=True)
         await add_keys(db, config.lab, config.run, config.parts, config.cluster_id)
         replace_cluster(lab)
         lab.world.raw.committed[b"chaos-console-check.00.run.r1."] = b"1"
