@@ -1,11 +1,21 @@
 """The mutable state used by `fusion.py`: episodes, and the causes that group them.
 
-An episode is one continuous occurrence of a finding. A cause has three types of episodes: its own, which are direct
-evidence and determine how long it lasts; effects, which begin while it is active; and aftermath, which begins after it
-ends. An episode that outlasts its cause is split, and the remainder is marked `is_rest`.
+An episode is one continuous occurrence of a finding. A cause has three types of episodes: its *own*, which are direct
+evidence and determine how long it lasts; *effects*, which begin while it is active; and *aftermath*, which begins after
+it ends. An episode that outlasts its cause is split, and the later part is a *remainder*.
 
-A finding is strong (`Finding.alone`) if it can open an incident without other evidence. An end time of infinity means
-that the episode or cause is still active.
+A cause has three end times. The first two are infinity while it is active.
+
+- `evidence_end` is when the last of its own episodes ended.
+- `find_end()` is when the fault itself ended. For a reported cause, only facts count (`Incident.cause_ended`).
+- `find_recovery()` is when its effects ended too (`Incident.ended`).
+
+`Finding` and `Incident` are serialized, so their fields have fixed names:
+
+- `Finding.alone`: the finding is *strong*, which means that it can open an incident without other evidence.
+- `Finding.is_left_over`: it comes from a remainder.
+- `Finding.again`: the time at which its latest recurrence was seen.
+- `Incident.sure`: the incident is *confirmed*.
 """
 
 from __future__ import annotations
@@ -24,7 +34,7 @@ from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal, Sympto
 MIN_CONFIRMED_S = 0.7  # two sources must each see a symptom this long to confirm an incident
 SHORT_S = 8.0  # an outage this short may be one cycle of a recurring failure
 LOOP_GAP_S = 15.0  # maximum gap between two cycles
-MAX_TURNS = 8  # number of recent episodes searched for a recurrence
+MAX_CYCLES = 8  # number of recent episodes searched for a recurrence
 # A port stays closed while its process starts, which can take minutes. The aftermath begins only once it responds.
 STARTING_SYMPTOMS = (Symptom.REFUSED, Symptom.CLOSED)
 
@@ -35,7 +45,7 @@ class Episode:
 
     finding: Finding
     role: Role | None  # the component's role
-    is_rest: bool = False  # the remainder of a finding that outlasted its cause
+    is_remainder: bool = False  # the remainder of a finding that outlasted its cause
     cause: Cause | None = None
     is_own: bool = False  # True if it determines the cause's duration, False for an effect
     is_aftermath: bool = False  # an aftereffect of a cause that has ended
@@ -73,8 +83,8 @@ class Identity:
 
     id: str
     opened: float  # when the incident was first reported
-    sure: bool = False  # confirmed; never reset
-    ended: float | None = None
+    is_confirmed: bool = False  # never reset
+    recovered_at: float | None = None
     restarted_before: tuple[str, ...] = ()  # earlier components of the same rolling restart
 
 
@@ -87,12 +97,12 @@ class Cause:
     episodes: list[Episode] = field(default_factory=list)
     components: set[str] = field(default_factory=set)
     roles: set[Role | None] = field(default_factory=set)  # roles of the `own` episodes
-    kinds: Kind = field(default_factory=lambda: Kind(0))  # the kinds that the `own` episodes show
-    until: float = -math.inf  # latest end of the `own` episodes
+    kinds: Kind = field(default_factory=lambda: Kind(0))  # the kinds that the `own` episodes indicate
+    evidence_end: float = -math.inf  # latest end of the `own` episodes
 
     @property
-    def is_stated(self) -> bool:
-        """Whether the platform or PD reported the cause directly."""
+    def is_reported(self) -> bool:
+        """Whether the platform or PD reported the cause directly, as a fact. Other causes are inferred."""
         return self.root.strength is EvidenceStrength.FACT
 
     @property
@@ -105,19 +115,22 @@ class Cause:
         self.episodes.append(episode)
         episode.cause = self
         if episode.is_own:
-            self.until = max(self.until, episode.end)
-            self.kinds |= episode.row.shows
+            self.evidence_end = max(self.evidence_end, episode.end)
+            self.kinds |= episode.row.indicates
             self.roles.add(episode.role)
             if episode.finding.component:
                 self.components.add(episode.finding.component)
 
-    def keep_episodes(self, kept_episodes: list[Episode], merged_until: float) -> None:
-        """Replace the episodes. To limit their number, repeats that ended before `merged_until` are merged."""
+    def rebuild(self, kept_episodes: list[Episode], merged_until: float) -> None:
+        """Reset the cause to these episodes, and recompute every field that derives from them.
+
+        To limit their number, a repeat that ended before `merged_until` is merged into its first occurrence.
+        """
         self.episodes = []
         self.components = set()
         self.roles = set()
         self.kinds = Kind(0)
-        self.until = -math.inf
+        self.evidence_end = -math.inf
 
         remaining_episodes = []
         first_by_key: dict[object, Episode] = {}
@@ -132,20 +145,20 @@ class Cause:
         for episode in remaining_episodes:
             self.add_episode(episode)
 
-    def find_beginning(self) -> float:
+    def find_onset(self) -> float:
         """Return the estimated start time of the cause.
 
         If the platform or PD reported the cause, this is the reported time. Otherwise it is the earliest onset from a
         precisely timed signal, unless another signal shows an onset more than `SHORT_S` earlier.
         """
-        if self.is_stated:
+        if self.is_reported:
             return self.root.finding.onset
 
         # Clients log errors long after they stall, so in that case a remainder can also date the cause.
         includes_remainders = self.root.row.signal is Signal.CLIENT
         candidates = [self.root]
         for episode in self.episodes:
-            if episode.is_rest and not includes_remainders:
+            if episode.is_remainder and not includes_remainders:
                 continue
             if episode.finding.alone:
                 candidates.append(episode)
@@ -161,16 +174,16 @@ class Cause:
 
     def find_end(self) -> float:
         """Return when the cause ended, or infinity while it is active."""
-        if self.is_stated:
+        if self.is_reported:
             return max(episode.end for episode in self.own if episode.strength is EvidenceStrength.FACT)
-        return self.until
+        return self.evidence_end
 
-    def is_between_turns(self, t: float) -> bool:
+    def is_between_cycles(self, t: float) -> bool:
         """Return whether the cause is a recurring failure, such as flapping, whose next cycle may still come."""
-        if t - self.until >= LOOP_GAP_S:
+        if t - self.evidence_end >= LOOP_GAP_S:
             return False
         own_episodes = self.own
-        for episode in own_episodes[-MAX_TURNS:]:
+        for episode in own_episodes[-MAX_CYCLES:]:
             if not episode.is_short:
                 continue
             occurrences = sum(other.finding.key == episode.finding.key for other in own_episodes)
@@ -183,9 +196,9 @@ class Cause:
 
         PD reports a recovery up to one heartbeat late. That delays the confirmation but does not change the time.
         """
-        if t - self.until < MOMENT_S or self.is_between_turns(t):
+        if t - self.evidence_end < MOMENT_S or self.is_between_cycles(t):
             return None
-        recovered_at = self.until
+        recovered_at = self.evidence_end
         for episode in self.episodes:
             if not episode.finding.alone:
                 continue
@@ -195,7 +208,7 @@ class Cause:
                 recovered_at = max(recovered_at, episode.end)
         return recovered_at
 
-    def is_certain(self, t: float) -> bool:
+    def is_confirmed(self, t: float) -> bool:
         """Return whether the evidence confirms an incident.
 
         A symptom that only one source sees for a second or two may be noise from the host.
@@ -204,10 +217,10 @@ class Cause:
         for episode in self.episodes:
             if not episode.finding.alone or episode.is_aftermath:
                 continue
-            if episode.is_rest and episode is not self.root:
+            if episode.is_remainder and episode is not self.root:
                 continue
             observed_s = min(episode.end, t) - episode.finding.seen
-            if episode.is_own and max(observed_s, 0.0) >= episode.row.timing.needs_s:
+            if episode.is_own and max(observed_s, 0.0) >= episode.row.timing.confirm_s:
                 return True
             if observed_s >= MIN_CONFIRMED_S:
                 confirming_sources.add(episode.finding.vantage)
@@ -215,16 +228,16 @@ class Cause:
 
     def build_incident(self, identity: Identity, t: float) -> Incident:
         """Build the current incident, with one merged finding per symptom and component."""
-        may_recur = identity.ended is None and self.is_between_turns(t)
+        may_recur = identity.recovered_at is None and self.is_between_cycles(t)
         end = math.inf if may_recur else self.find_end()
         return Incident(
             id=identity.id,
-            began=self.find_beginning(),
+            began=self.find_onset(),
             opened=identity.opened,
             findings=self._merge_findings(),
             components=tuple(sorted(self.components)),
-            ended=identity.ended,
-            sure=identity.sure,
+            ended=identity.recovered_at,
+            sure=identity.is_confirmed,
             cause_ended=None if end == math.inf else end,
             restarted_before=identity.restarted_before,
             domain=find_failed_domain(self.root.domains, self.components),
@@ -239,7 +252,7 @@ class Cause:
             if earlier_finding is not None:
                 finding = _merge_episode(earlier_finding, episode)
             elif episode is not self.root:
-                finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_rest)
+                finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_remainder)
             findings[finding.key] = finding
         return tuple(sorted(findings.values(), key=lambda finding: (finding.seen, finding.vantage, finding.symptom)))
 
@@ -247,22 +260,22 @@ class Cause:
 def _merge_episode(earlier_finding: Finding, episode: Episode) -> Finding:
     """Merge two occurrences of a finding, keeping the earlier onset and the later end and values."""
     later_finding = episode.finding
-    is_recurrence = not episode.is_rest and not episode.is_aftermath
+    is_recurrence = not episode.is_remainder and not episode.is_aftermath
     if earlier_finding.is_left_over and is_recurrence:
         return later_finding  # the earlier occurrence belonged to a previous cause
 
     times = earlier_finding.times
-    again = earlier_finding.again
+    last_seen_at = earlier_finding.again
     if is_recurrence:
         times += later_finding.times
-        again = later_finding.again or later_finding.seen
+        last_seen_at = later_finding.again or later_finding.seen
     return replace(
         later_finding,
         onset=earlier_finding.onset,
         seen=earlier_finding.seen,
         alone=earlier_finding.alone or later_finding.alone,
         times=times,
-        again=again,
+        again=last_seen_at,
         is_aftermath=earlier_finding.is_aftermath,
         is_left_over=earlier_finding.is_left_over,
     )

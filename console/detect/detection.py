@@ -42,15 +42,18 @@ _RUNNING_STATES = ("running", "paused")
 LOG = logging.getLogger(__name__)
 TICK_S = 0.25
 PROBE_KINDS = ("status", "ping", "direct")
-CALM_TICK_S = 0.5  # detector interval while there are no findings or urgent observations
+IDLE_TICK_S = 0.5  # detector interval while there are no findings or urgent observations
 # After this long without observations, findings no longer change. The longest detector timeout is three minutes.
 MAX_DETECTOR_WAIT_S = 200.0
 # Each process beyond MAX_UNTHROTTLED adds a delay between detector runs. In a large cluster, urgent observations arrive
 # in bursts and each run checks every process.
 MAX_UNTHROTTLED = 32
 DELAY_PER_PROCESS_S = 0.001
-EVALUATED_STORES_PER_S = 250  # limits how often detectors scan all stores in a large cluster
-NO_NEWS_FACTOR = 7  # scan this much less often while only successful probe results arrive
+# A *scan* is a run of all detectors, including those that visit every store. In a large cluster, scans are spaced by
+# the store count divided by this rate, times one of the factors. Only `PROMPT_DETECTORS` run in between.
+EVALUATED_STORES_PER_S = 250
+ACTIVE_SCAN_FACTOR = 0.25  # while there are active findings
+IDLE_SCAN_FACTOR = 7  # while only successful probe results arrive
 MAX_PAUSE_S = 1.0  # a longer gap means that the console stalled, because it emits four ticks per second
 # Recordings have no ticks, so a gap of twice the longest previous pause is treated as an interrupted recording. No
 # fault silences the engine, all servers and the clients at the same time.
@@ -119,13 +122,19 @@ class Detection:
         self._urgency = UrgencyFilter()
         self._ledger = Ledger()
         self._fusion = Fusion()
-        self._last_run_t = self._last_full_run_t = 0.0
-        self._has_news = False  # an urgent observation has arrived since the last run
-        self._has_store_news = False  # a store may have changed since the last full run
-        self._answered: set[tuple[str, str]] = set()  # (source, kind) of probe results since the last run
+
+        # These determine when the detectors run.
+        self._last_run_t = 0.0
+        self._last_scan_t = 0.0
+        self._has_urgent_observation = False  # since the last run
+        self._has_store_changes = False  # a store may have changed since the last scan
+        self._unevaluated_probes: set[tuple[str, str]] = set()  # (source, kind) of probe results since the last run
+
+        # These detect gaps in a recording.
         self._last_observation_t = 0.0
-        self._count = 0  # observations processed
+        self._observation_count = 0
         self._longest_pause = 0.0  # between observations, excluding recording gaps
+
         self._incidents: tuple[Incident, ...] = ()
         self.failed_parts: set[str] = set()  # source names under which internal failures are reported
 
@@ -140,44 +149,59 @@ class Detection:
         return tuple(self._ledger.active.values())
 
     def feed(self, obs: Observation) -> bool:
-        """Process one observation; return whether an incident changed. The injector's observations are dropped."""
+        """Process one observation; return whether an incident changed. The injector's observations are dropped.
+
+        The observation is folded immediately. The detectors run when their interval has passed, and also before a probe
+        result would overwrite one that they have not seen.
+        """
         if obs.src == LAB:
             return False
-        if not self._is_record_paused(obs.t):
+
+        # Learn the stream's normal pauses.
+        if not self._is_recording_gap(obs.t):
             self._longest_pause = max(self._longest_pause, obs.t - self._last_observation_t)
         self._last_observation_t = obs.t
-        self._count = self._count + 1
+        self._observation_count += 1
+
+        # A hidden observation is not folded, but it still counts as time passing.
         visible_obs = reduce_to_data_plane(obs) if self.blind else obs
         if visible_obs is None:
-            if obs.t - self._last_run_t >= self._choose_interval():
-                return self._run_detectors()
-            return False
+            is_run_due = obs.t - self._last_run_t >= self._choose_interval()
+            return is_run_due and self._run_detectors()
+
         if not self.cluster.sparse and 0 < self.cluster.t < obs.t - MAX_PAUSE_S:
-            # A gap in all sources means that the console stalled, so the next responses will appear late.
-            gap = {"lag_ms": (obs.t - self.cluster.t) * 1000}
-            self._fold_observation(Observation(obs.t, CONSOLE, "tick", gap))
+            self._record_console_stall(until=obs.t)
+
         # Detectors must see each probe result before the next one replaces it.
         has_changed = False
-        if (obs.src, obs.kind) in self._answered:
+        if (obs.src, obs.kind) in self._unevaluated_probes:
             has_changed = self._run_detectors()
         if obs.kind in PROBE_KINDS:
-            self._answered.add((obs.src, obs.kind))
+            self._unevaluated_probes.add((obs.src, obs.kind))
+
         self._fold_observation(visible_obs)
         if obs.kind == FORGOTTEN_KIND and isinstance(obs.data, str):
             self._ledger.clear_component(obs.data)
-        if obs.kind in ("event", CRASH_LOG_KIND):  # evaluate exits immediately, even in large clusters
-            self._last_full_run_t = -math.inf
+
+        # Schedule the next run, and start it if it is due.
+        if obs.kind in ("event", CRASH_LOG_KIND):
+            self._last_scan_t = -math.inf  # makes a scan overdue, so that large clusters evaluate exits immediately
         if self._urgency.is_urgent(obs):
-            self._has_news = True
-        self._has_store_news = self._has_store_news or _is_store_news(obs)
+            self._has_urgent_observation = True
+        self._has_store_changes = self._has_store_changes or _has_store_data(obs)
         if obs.t - self._last_run_t < self._choose_interval():
             return has_changed
         return self._run_detectors() or has_changed
 
+    def _record_console_stall(self, until: float) -> None:
+        """Fold a gap in all sources as event loop lag, so that the late responses that follow count as noise."""
+        lag = {"lag_ms": (until - self.cluster.t) * 1000}
+        self._fold_observation(Observation(until, CONSOLE, "tick", lag))
+
     def _choose_interval(self) -> float:
         """Return the minimum time between detector runs, which is shorter after urgent observations."""
-        if not self._has_news:
-            return TICK_S if self._ledger.active else CALM_TICK_S
+        if not self._has_urgent_observation:
+            return TICK_S if self._ledger.active else IDLE_TICK_S
         excess_count = len(self.cluster.stores) + len(self.cluster.members) - MAX_UNTHROTTLED
         return min(TICK_S, max(0.0, excess_count * DELAY_PER_PROCESS_S))
 
@@ -187,7 +211,7 @@ class Detection:
         settled_at = self._last_observation_t + MAX_DETECTOR_WAIT_S
         while t - self.cluster.t > TICK_S:
             lag = {}
-            if self._is_record_paused(self.cluster.t):
+            if self._is_recording_gap(self.cluster.t):
                 lag["lag_ms"] = (self.cluster.t - self._last_observation_t) * 1000
             step = self.cluster.t + TICK_S
             self._fold_observation(Observation(step if step < settled_at else t, CONSOLE, "tick", lag))
@@ -218,30 +242,31 @@ class Detection:
         reason = f"it failed and was disabled ({type(error).__name__}: {str(error)[:200]})"
         self.cluster = fold(self.cluster, Observation(t, CONSOLE, f"source/{name}", {"ok": False, "error": reason}))
 
-    def _is_record_paused(self, t: float) -> bool:
+    def _is_recording_gap(self, t: float) -> bool:
         """Return whether the recording has a gap much longer than its normal pauses."""
-        pauses_known = self.cluster.sparse and self._count >= MIN_RECORD_OBSERVATIONS
+        pauses_known = self.cluster.sparse and self._observation_count >= MIN_RECORD_OBSERVATIONS
         return pauses_known and t - self._last_observation_t > max(MIN_RECORD_GAP_S, 2 * self._longest_pause)
 
     def _choose_detectors(self) -> list[Detector]:
-        """Return the detectors to run now. In a large cluster, those that scan every store run less often."""
-        calm_s = len(self.cluster.stores) / EVALUATED_STORES_PER_S
+        """Return the detectors to run now. If that is all of them, record the scan."""
+        scan_period_s = len(self.cluster.stores) / EVALUATED_STORES_PER_S
         if self._ledger.active:
-            factor = TICK_S
-        elif self._has_store_news:
+            factor = ACTIVE_SCAN_FACTOR
+        elif self._has_store_changes:
             factor = 1
         else:
-            factor = NO_NEWS_FACTOR
-        if calm_s > 1 and self.cluster.t - self._last_full_run_t < calm_s * factor:
+            factor = IDLE_SCAN_FACTOR
+        is_large_cluster = scan_period_s > 1
+        if is_large_cluster and self.cluster.t - self._last_scan_t < scan_period_s * factor:
             return [d for d in self._detectors if isinstance(d, PROMPT_DETECTORS)]
-        self._last_full_run_t = self.cluster.t
-        self._has_store_news = False
+        self._last_scan_t = self.cluster.t
+        self._has_store_changes = False
         return list(self._detectors)
 
     def _run_detectors(self) -> bool:
         self._last_run_t = self.cluster.t
-        self._has_news = False
-        self._answered.clear()
+        self._has_urgent_observation = False
+        self._unevaluated_probes.clear()
         self._ledger.begin_tick(self.cluster)
         for detector in self._choose_detectors():
             try:
@@ -258,7 +283,7 @@ class Detection:
         return True
 
 
-def _is_store_news(obs: Observation) -> bool:
+def _has_store_data(obs: Observation) -> bool:
     """Return whether an observation carries more store data than a liveness result."""
     if obs.kind == "stores" and isinstance(obs.data, dict):
         return obs.data.get("body") != []

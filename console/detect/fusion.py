@@ -27,7 +27,7 @@ from console.tikv.names import guess_role
 from console.util.structs import replace
 
 from .cause import SHORT_S, Cause, Episode, Identity
-from .fusion_rules import MatchRule, evaluate_episode
+from .fusion_rules import Relation, evaluate_episode
 from .ledger import FindingKey
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength
 
@@ -51,8 +51,8 @@ class Fusion:
         self.domains: Sequence[Domain] = ()  # the cluster's current zones and hosts
         self._incidents: dict[str, Incident] = {}
         self._causes: list[Cause] = []  # causes that can still change
-        self._recent: list[Episode] = []
-        self._active: dict[FindingKey, Episode] = {}
+        self._recent: list[Episode] = []  # episodes that can still move to another cause
+        self._active: dict[FindingKey, Episode] = {}  # the open episode of each active finding
         self._last_incident_number = 0
         self._assigned_at = -math.inf
         self._has_pending_changes = False
@@ -70,7 +70,7 @@ class Fusion:
         1. `_record_finding`: each active finding has exactly one open episode.
         2. `_assign_episodes`: each recent episode belongs to one cause, or to none if it is too weak to be a root.
         3. `_transfer_identities`: each cause has a unique identity, and causes are sorted by onset.
-        4. `_update_causes`: no episode outlasts the onset of its cause's successor, and each cause has an incident.
+        4. `_update_causes`: no episode outlasts the next onset on its components, and each cause has an incident.
         5. `_retire_old`: only episodes from the last `REVIEW_S` seconds can still move to another cause.
 
         Args:
@@ -110,14 +110,18 @@ class Fusion:
             episode = Episode(finding, component_role)
             episode.domains = tuple(domain for domain in self.domains if finding.component in domain.servers)
             self._recent.append(episode)
-        elif episode.is_rest:  # a remainder keeps the time at which it was split off
+        elif episode.is_remainder:  # a remainder keeps the time at which it was split off
             finding = replace(finding, onset=episode.finding.onset, seen=episode.finding.seen)
         episode.finding = finding
         if finding.active:
             self._active[finding.key] = episode
 
     def _assign_episodes(self, t: float) -> None:
-        """Assign each recent episode to the cause that best explains it, or start a new cause."""
+        """Assign each recent episode to the cause that best explains it, or start a new cause.
+
+        The result is stored in `Episode.cause`. A dissolved cause still refers to its root, so `_transfer_identities`
+        can follow `old_cause.root.cause` to the cause that replaced it.
+        """
         # Undo the previous assignment. A cause with a recent root is dissolved, and the others keep their old episodes.
         recent = set(self._recent)
         self._recent = [episode for episode in self._recent if not episode.is_withdrawn]
@@ -125,22 +129,22 @@ class Fusion:
         by_component: dict[str | None, list[Cause]] = defaultdict(list)
         for cause in self._causes:
             old_episodes = [episode for episode in cause.episodes if episode not in recent]
-            cause.keep_episodes(old_episodes, merged_until=t - 2 * REVIEW_S)
+            cause.rebuild(old_episodes, merged_until=t - 2 * REVIEW_S)
             for component in cause.components:
                 by_component[component].append(cause)
 
         for episode in sorted(self._recent, key=_rank_episode):
             name = episode.finding.component
             candidates = (*by_component[name], *self._causes[-MAX_RIVALS:])
-            matched_rule, chosen_cause = _choose_cause(episode, candidates, t)
+            relation, chosen_cause = _choose_cause(episode, candidates, t)
             if chosen_cause is None and _can_be_root(episode, t):
-                matched_rule = MatchRule.OWN
+                relation = Relation.OWN
                 chosen_cause = Cause(episode)
                 self._causes.append(chosen_cause)
 
             episode.cause = None
-            episode.is_own = matched_rule is MatchRule.OWN
-            episode.is_aftermath = matched_rule is MatchRule.AFTERMATH
+            episode.is_own = relation is Relation.OWN
+            episode.is_aftermath = relation is Relation.AFTERMATH
             if chosen_cause is not None:
                 if episode.is_own and name is not None and name not in chosen_cause.components:
                     by_component[name].append(chosen_cause)
@@ -154,9 +158,9 @@ class Fusion:
         has_removed = False
         # Causes with an unchanged root come first, so that they keep their ID in a merge.
         for old_cause in sorted(old_causes, key=_has_lost_root):
-            successor = None if old_cause.root.is_withdrawn else old_cause.root.cause
-            if successor is not None and successor.identity in (None, old_cause.identity):
-                successor.identity = old_cause.identity
+            new_cause = None if old_cause.root.is_withdrawn else old_cause.root.cause
+            if new_cause is not None and new_cause.identity in (None, old_cause.identity):
+                new_cause.identity = old_cause.identity
             elif old_cause.identity is not None:
                 removed_incident = self._incidents.pop(old_cause.identity.id, None)
                 if removed_incident is not None:
@@ -180,14 +184,14 @@ class Fusion:
 
             # The first split separates the cause from its aftermath. The second handles episodes that began in the
             # aftermath, ending them where the next cause begins.
-            self._split_episodes(cause, min(cause.until, next_onset), t)
+            self._split_episodes(cause, min(cause.evidence_end, next_onset), t)
             self._split_episodes(cause, next_onset, t)
 
-            identity.sure = identity.sure or cause.is_certain(t)
-            if identity.ended is None or cause.find_end() > identity.ended:
-                ended_at = min(cause.find_recovery(t) or math.inf, next_onset)
-                identity.ended = None if ended_at == math.inf else ended_at
-            if cause.is_stated and not identity.restarted_before and cause.root.finding.fault in ORDERLY_ENDS:
+            identity.is_confirmed = identity.is_confirmed or cause.is_confirmed(t)
+            if identity.recovered_at is None or cause.find_end() > identity.recovered_at:
+                recovered_at = min(cause.find_recovery(t) or math.inf, next_onset)
+                identity.recovered_at = None if recovered_at == math.inf else recovered_at
+            if cause.is_reported and not identity.restarted_before and cause.root.finding.fault in ORDERLY_ENDS:
                 identity.restarted_before = self._find_restarts_before(identity.id, cause, role)
 
             incident = cause.build_incident(identity, t)
@@ -208,12 +212,15 @@ class Fusion:
         return next_onsets
 
     def _split_episodes(self, cause: Cause, end: float, t: float) -> None:
-        """Split the episodes that continue past `end`. Each remainder is later assigned to a cause as a new episode."""
+        """Split the episodes that continue past `end`.
+
+        Each remainder replaces its episode in `_active` and is queued in `_recent`, so the next update assigns it.
+        """
         for episode in cause.episodes:
             finding = episode.finding
             if finding.onset < end < min(episode.end, t):
                 remaining_finding = replace(finding, onset=end, seen=max(end, finding.seen))
-                remainder = Episode(remaining_finding, episode.role, is_rest=True)
+                remainder = Episode(remaining_finding, episode.role, is_remainder=True)
                 episode.finding = replace(finding, cleared=end)
                 self._has_pending_changes = True
                 self._recent.append(remainder)
@@ -251,7 +258,7 @@ class Fusion:
         """Stop reassigning old episodes, and drop causes that can no longer gain any."""
         oldest = t - REVIEW_S
         self._recent = [episode for episode in self._recent if _find_review_start(episode) >= oldest]
-        self._causes = [cause for cause in self._causes if cause.until >= oldest - REVIEW_S]
+        self._causes = [cause for cause in self._causes if cause.evidence_end >= oldest - REVIEW_S]
 
 
 class _EpisodeRank(NamedTuple):
@@ -269,7 +276,7 @@ class _CauseRank(NamedTuple):
     """The sort key for choosing among the causes that match an episode."""
 
     is_later: bool  # prefer causes that began before the episode
-    rule: MatchRule
+    relation: Relation
     is_elsewhere: bool  # the cause is on another component
     is_apart: bool  # the onsets are too far apart to be simultaneous
     is_on_pd: bool  # among simultaneous causes, prefer a store over PD
@@ -278,8 +285,8 @@ class _CauseRank(NamedTuple):
 
 def _has_lost_root(cause: Cause) -> bool:
     """Return whether a cause's root is now unassigned, or belongs to a cause with a different root."""
-    successor = cause.root.cause
-    return successor is None or successor.root is not cause.root
+    new_cause = cause.root.cause
+    return new_cause is None or new_cause.root is not cause.root
 
 
 def _find_review_start(episode: Episode) -> float:
@@ -291,7 +298,7 @@ def _find_review_start(episode: Episode) -> float:
 def _rank_episode(episode: Episode) -> _EpisodeRank:
     finding = episode.finding
     timing = episode.row.timing
-    is_blip = episode.strength is EvidenceStrength.SPREAD and episode.end - finding.seen < timing.needs_s
+    is_blip = episode.strength is EvidenceStrength.SHARED_EFFECT and episode.end - finding.seen < timing.confirm_s
     # A periodically sampled onset is imprecise, so it must be earlier by more than the period to sort first.
     onset = finding.onset if timing.is_exact else finding.onset + SHORT_S
     return _EpisodeRank(
@@ -299,7 +306,7 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
         is_component_blip=is_blip and finding.component is not None,
         has_no_component=finding.component is None,
         is_from_workload=finding.vantage is Vantage.WORKLOAD,
-        is_ambiguous=bool(episode.row.follows),
+        is_ambiguous=bool(episode.row.side_effect_of),
         onset=onset,
     )
 
@@ -311,30 +318,30 @@ def _can_be_root(episode: Episode, t: float) -> bool:
     incident once it outlasts its cause by more than the timing tolerance between signals.
     """
     finding = episode.finding
-    if not episode.is_rest or episode.strength is not EvidenceStrength.SPREAD:
+    if not episode.is_remainder or episode.strength is not EvidenceStrength.SHARED_EFFECT:
         return finding.alone
     return finding.symptom.has(Trait.STALL) and min(episode.end, t) - finding.onset > MOMENT_S
 
 
-def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[MatchRule, Cause | None]:
-    """Return the match result and the cause that best explains an episode."""
-    rule_by_cause = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
-    candidates = [cause for cause, rule in rule_by_cause.items() if rule is not MatchRule.SPLIT]
+def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Relation, Cause | None]:
+    """Return the cause that best explains an episode, preceded by their relation."""
+    relation_by_cause = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
+    candidates = [cause for cause, relation in relation_by_cause.items() if relation is not Relation.NO_MATCH]
     if not candidates:
-        return MatchRule.SPLIT, None
-    best = min(candidates, key=lambda cause: _rank_cause(cause, episode, rule_by_cause[cause]))
-    return rule_by_cause[best], best
+        return Relation.NO_MATCH, None
+    best = min(candidates, key=lambda cause: _rank_cause(cause, episode, relation_by_cause[cause]))
+    return relation_by_cause[best], best
 
 
-def _rank_cause(cause: Cause, episode: Episode, rule: MatchRule) -> _CauseRank:
+def _rank_cause(cause: Cause, episode: Episode, relation: Relation) -> _CauseRank:
     root = cause.root
     later_s = root.finding.onset - episode.finding.onset
     is_apart = abs(later_s) > root.row.timing.slack_s
     # A cause known only from client symptoms must not outrank a cause with a known component.
-    is_vague = not cause.components and root.strength is EvidenceStrength.SPREAD
+    is_vague = not cause.components and root.strength is EvidenceStrength.SHARED_EFFECT
     return _CauseRank(
-        is_later=later_s > MOMENT_S and not episode.is_rest,
-        rule=max(rule, MatchRule.EFFECT) if is_vague else rule,
+        is_later=later_s > MOMENT_S and not episode.is_remainder,
+        relation=max(relation, Relation.EFFECT) if is_vague else relation,
         is_elsewhere=episode.finding.component not in cause.components,
         is_apart=is_apart,
         is_on_pd=not is_apart and root.role is Role.PD,

@@ -1,6 +1,6 @@
 """Rules that decide whether an episode belongs to a cause. The first rule that does not return None wins.
 
-`EvidenceStrength` is ordered from strongest to weakest, so a lower value is stronger evidence.
+`join_*` rules attach the episode to the cause, and `reject_*` rules exclude the cause. `cause.py` defines the terms.
 """
 
 from __future__ import annotations
@@ -11,53 +11,62 @@ from enum import IntEnum, auto
 from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
-from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength, Kind, Signal, is_own_exit
+from .symptoms import (
+    DIRECT_OR_STRONGER,
+    MOMENT_S,
+    ORDERLY_ENDS,
+    SHARED_OR_WEAKER,
+    EvidenceStrength,
+    Kind,
+    Signal,
+    is_own_exit,
+)
 
 # Aftereffects end within these times, for continuing and new symptoms. Longer ones have another cause.
 AFTERMATH_S = 25.0
 NEW_AFTERMATH_S = 12.0
 DOMAIN_SPREAD_S = 5.0  # maximum onset difference between servers in one zone or host
-DEATH_GAP_S = 60.0  # maximum time from a start to the next exit in a crash loop
+MAX_CRASH_LOOP_GAP_S = 60.0  # maximum time from a start to the next exit in a crash loop
 # Gaps allowed while a cause continues. Clients log errors in bursts, and some requests survive packet loss.
 _PAUSE_S_BY_SIGNALS = {(Signal.CLIENT, Signal.CLIENT): SHORT_S, (Signal.TIMEOUT, Signal.TIMEOUT): MOMENT_S}
 
 
-class MatchRule(IntEnum):
+class Relation(IntEnum):
     """How an episode relates to a cause. If several causes match, the lowest value wins."""
 
     OWN = auto()  # direct evidence of the cause
     EFFECT = auto()
     AFTERMATH = auto()
-    SPLIT = auto()  # belongs to another cause
+    NO_MATCH = auto()  # belongs to another cause
 
 
-def join_same_moment(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
+def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Join components of one role that fail at the same time and in the same way."""
     finding = episode.finding
     root = cause.root
-    is_outage = episode.strength <= EvidenceStrength.SIGN and episode.row.shows is Kind.OUTAGE
-    if not is_outage or episode.is_rest or finding.component in cause.components:
+    is_outage = episode.strength in DIRECT_OR_STRONGER and episode.row.indicates is Kind.OUTAGE
+    if not is_outage or episode.is_remainder or finding.component in cause.components:
         return None
     is_alike = finding.symptom is root.finding.symptom and episode.role is root.role
-    is_simultaneous = abs(finding.onset - root.finding.onset) <= MOMENT_S and cause.until > finding.onset
-    return MatchRule.OWN if is_alike and is_simultaneous else None
+    is_simultaneous = abs(finding.onset - root.finding.onset) <= MOMENT_S and cause.evidence_end > finding.onset
+    return Relation.OWN if is_alike and is_simultaneous else None
 
 
-def join_same_domain(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
+def join_same_domain(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Join servers of any role in one zone or host that fail at the same time and in the same way."""
     finding = episode.finding
     root = cause.root
-    if finding.component in cause.components or episode.is_rest or episode.strength > EvidenceStrength.SIGN:
+    if finding.component in cause.components or episode.is_remainder or episode.strength not in DIRECT_OR_STRONGER:
         return None
     if not cause.components:
         return None
-    is_alike = finding.fault is root.finding.fault and bool(episode.row.shows & root.row.shows)
-    is_simultaneous = abs(finding.onset - root.finding.onset) <= DOMAIN_SPREAD_S and cause.until > finding.onset
+    is_alike = finding.fault is root.finding.fault and bool(episode.row.indicates & root.row.indicates)
+    is_simultaneous = abs(finding.onset - root.finding.onset) <= DOMAIN_SPREAD_S and cause.evidence_end > finding.onset
     is_colocated = any(domain.servers >= cause.components for domain in episode.domains)
-    return MatchRule.OWN if is_alike and is_simultaneous and is_colocated else None
+    return Relation.OWN if is_alike and is_simultaneous and is_colocated else None
 
 
-def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
+def join_announced_exit(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Join an exit with its stop request, the memory limit that caused it, or other reports of the same exit."""
     finding = episode.finding
     if not finding.symptom.has(Trait.PROCESS_END):
@@ -68,11 +77,11 @@ def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule
     for earlier in cause.own:
         is_concurrent = earlier.finding.component == finding.component and earlier.end >= finding.onset
         if is_concurrent and earlier.finding.symptom in announcing_symptoms and earlier.finding.key != finding.key:
-            return MatchRule.OWN
+            return Relation.OWN
     return None
 
 
-def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
+def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Join repeated exits into one crash loop if the process was restarted immediately or crashed again."""
     finding = episode.finding
     if finding.symptom is not Symptom.EXITED or finding.fault in ORDERLY_ENDS:
@@ -86,28 +95,29 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | No
         return None
 
     last_exit = exits[-1]
-    if last_exit.finding.fault in ORDERLY_ENDS or finding.onset - last_exit.end > DEATH_GAP_S:
+    if last_exit.finding.fault in ORDERLY_ENDS or finding.onset - last_exit.end > MAX_CRASH_LOOP_GAP_S:
         return None
     is_crash = finding.fault is FaultWord.CRASH
     was_crash = last_exit.finding.fault is FaultWord.CRASH
     if is_crash != was_crash:
         return None  # a kill and a crash are separate causes
     was_auto_restarted = last_exit.is_short or any(each.finding.symptom is Symptom.RESTARTING for each in exits)
-    return MatchRule.OWN if was_auto_restarted or is_own_exit(finding) else None
+    return Relation.OWN if was_auto_restarted or is_own_exit(finding) else None
 
 
-def split_stronger(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Split off facts that were not joined above, and symptoms that are stronger evidence than the cause's root."""
+def reject_stronger(episode: Episode, cause: Cause, _t: float) -> Relation | None:
+    """Reject facts that were not joined above, and symptoms that are stronger evidence than the cause's root."""
+    # Stronger evidence has a lower value.
     is_stronger = episode.strength is EvidenceStrength.FACT or episode.strength < cause.root.strength
-    return MatchRule.SPLIT if is_stronger else None
+    return Relation.NO_MATCH if is_stronger else None
 
 
-def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Split off symptoms that this kind of cause cannot produce, or that are on components it cannot affect."""
+def reject_unrelated(episode: Episode, cause: Cause, _t: float) -> Relation | None:
+    """Reject symptoms that this kind of cause cannot produce, or that are on components it cannot affect."""
     row = episode.row
-    if _can_affect(cause, episode) and cause.kinds & (row.shows | row.follows):
+    if _can_affect(cause, episode) and cause.kinds & (row.indicates | row.side_effect_of):
         return None
-    return MatchRule.SPLIT
+    return Relation.NO_MATCH
 
 
 def _can_affect(cause: Cause, episode: Episode) -> bool:
@@ -116,111 +126,118 @@ def _can_affect(cause: Cause, episode: Episode) -> bool:
     if name is None or name in cause.components:  # any cause can affect clients
         return True
     if not cause.components:  # load affects all stores
-        return episode.strength >= EvidenceStrength.SPREAD or cause.root.strength is EvidenceStrength.LOAD
-    strength = episode.row.strength
-    if strength is EvidenceStrength.SPREAD:
+        return episode.strength in SHARED_OR_WEAKER or cause.root.strength is EvidenceStrength.LOAD
+    # The episode is on another component. The type of symptom decides, even if this finding is weak.
+    symptom_strength = episode.row.strength
+    if symptom_strength is EvidenceStrength.SHARED_EFFECT:
         return episode.role in cause.roles
-    if strength < EvidenceStrength.ECHO:
-        return False
+    if symptom_strength in DIRECT_OR_STRONGER:
+        return False  # that component has its own problem
     return any(each.finding.alone and each.finding.component == name for each in cause.episodes)
 
 
-def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
-    """Split off episodes that began before the cause. The remainder of an earlier cause's episode may still join."""
-    finding = episode.finding
+def reject_earlier(episode: Episode, cause: Cause, _t: float) -> Relation | None:
+    """Reject episodes that began before the cause. The remainder of an earlier cause's episode may still join."""
     root = cause.root
-    early_s = root.finding.onset - finding.onset
-    slack_s = root.row.timing.slack_s
-    if episode.is_rest:
-        return MatchRule.SPLIT if early_s > AFTERMATH_S or episode.end <= root.finding.onset else None
+    early_s = root.finding.onset - episode.finding.onset
+    if episode.is_remainder:
+        return Relation.NO_MATCH if early_s > AFTERMATH_S or episode.end <= root.finding.onset else None
 
-    is_refusal = finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED)
-    is_same_outage = is_refusal and episode.end > root.finding.onset
-    seen_slack_s = slack_s if finding.alone else 0.0
-    was_seen_before = finding.seen < root.finding.onset - seen_slack_s and not is_same_outage
-
-    # A short episode may be the first cycle of an inferred cause. A long one that ends now had another cause.
-    if root.row.timing.is_exact:
-        gap_s = MOMENT_S
-    elif episode.is_short:
-        gap_s = SHORT_S
-    else:
-        gap_s = -MOMENT_S
-    was_over = episode.end < root.finding.onset - gap_s - root.row.timing.unseen_s
-
-    began_too_early = early_s > max(slack_s, episode.row.timing.slack_s)
-    if was_seen_before or was_over or began_too_early:
-        return MatchRule.SPLIT
+    began_too_early = early_s > max(root.row.timing.slack_s, episode.row.timing.slack_s)
+    if began_too_early or _was_seen_before(episode, root) or _has_ended_before(episode, root):
+        return Relation.NO_MATCH
     return None
 
 
-def join_lasting(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
+def _was_seen_before(episode: Episode, root: Episode) -> bool:
+    """Return whether an episode was detected before the root began. Ongoing refusals count as the same outage."""
+    finding = episode.finding
+    is_refusal = finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED)
+    if is_refusal and episode.end > root.finding.onset:
+        return False
+    slack_s = root.row.timing.slack_s if finding.alone else 0.0
+    return finding.seen < root.finding.onset - slack_s
+
+
+def _has_ended_before(episode: Episode, root: Episode) -> bool:
+    """Return whether an episode ended too early to belong to the root's cause."""
+    timing = root.row.timing
+    if timing.is_exact:
+        latest_end = root.finding.onset - MOMENT_S
+    elif episode.is_short:  # it may be the first cycle of an inferred cause
+        latest_end = root.finding.onset - SHORT_S
+    else:  # a long episode that ends around the root's onset had another cause
+        latest_end = root.finding.onset + MOMENT_S
+    return episode.end < latest_end - timing.unseen_s
+
+
+def join_while_active(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Join a symptom that begins while the cause is active, as an effect or as direct evidence."""
-    if episode.finding.onset >= cause.until:
+    if episode.finding.onset >= cause.evidence_end:
         return None
     finding = episode.finding
     timing = episode.row.timing
     is_simultaneous = timing.is_exact and finding.onset - cause.root.finding.onset <= timing.slack_s
-    fits_cause = is_simultaneous or bool(episode.row.shows & cause.kinds)
-    is_sign = fits_cause and _is_sign_of(episode, cause)
+    fits_cause = is_simultaneous or bool(episode.row.indicates & cause.kinds)
+    is_direct_evidence = fits_cause and _is_direct_evidence(episode, cause)
     is_starting = finding.symptom in STARTING_SYMPTOMS and finding.alone
-    if is_sign or is_starting:
-        return MatchRule.OWN
-    return MatchRule.EFFECT
+    if is_direct_evidence or is_starting:
+        return Relation.OWN
+    return Relation.EFFECT
 
 
-def join_next_turn(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
+def join_next_cycle(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Join the next cycle of an intermittent inferred cause, such as a flapping link or a queue that keeps filling."""
     finding = episode.finding
-    if not _is_sign_of(episode, cause):
+    if not _is_direct_evidence(episode, cause):
         return None
     for earlier in cause.own:
         if earlier.finding.key == finding.key and earlier.is_short and finding.onset - earlier.end <= LOOP_GAP_S:
-            return MatchRule.OWN
+            return Relation.OWN
 
-    is_brief = cause.until - cause.root.finding.onset <= SHORT_S
+    is_brief = cause.evidence_end - cause.root.finding.onset <= SHORT_S
     signals = (cause.root.row.signal, episode.row.signal)
     max_pause_s = SHORT_S if is_brief else _PAUSE_S_BY_SIGNALS.get(signals, 0.0)
-    return MatchRule.OWN if finding.onset - cause.until < max_pause_s else None
+    return Relation.OWN if finding.onset - cause.evidence_end < max_pause_s else None
 
 
-def join_aftermath(episode: Episode, cause: Cause, t: float) -> MatchRule | None:
+def join_aftermath(episode: Episode, cause: Cause, t: float) -> Relation | None:
     """Join a brief symptom that begins shortly after the cause has ended, as aftermath."""
-    latest_onset = cause.until + episode.row.timing.late_s
-    max_duration_s = AFTERMATH_S if episode.is_rest else NEW_AFTERMATH_S
+    latest_onset = cause.evidence_end + episode.row.timing.late_s
+    max_duration_s = AFTERMATH_S if episode.is_remainder else NEW_AFTERMATH_S
     is_brief = min(episode.end, t) <= latest_onset + max_duration_s
-    return MatchRule.AFTERMATH if episode.finding.onset <= latest_onset and is_brief else None
+    return Relation.AFTERMATH if episode.finding.onset <= latest_onset and is_brief else None
 
 
-FUSION_RULES: tuple[Callable[[Episode, Cause, float], MatchRule | None], ...] = (
+FUSION_RULES: tuple[Callable[[Episode, Cause, float], Relation | None], ...] = (
     join_same_moment,
     join_same_domain,
-    join_announced_death,
+    join_announced_exit,
     join_crash_loop,
-    split_stronger,
-    split_unrelated,
-    split_earlier,
-    join_lasting,
-    join_next_turn,
+    reject_stronger,
+    reject_unrelated,
+    reject_earlier,
+    join_while_active,
+    join_next_cycle,
     join_aftermath,
 )
 
 
-def evaluate_episode(episode: Episode, cause: Cause, t: float) -> MatchRule:
+def evaluate_episode(episode: Episode, cause: Cause, t: float) -> Relation:
     """Apply the fusion rules in order, and return how an episode relates to a cause at time `t`."""
     for rule in FUSION_RULES:
         match = rule(episode, cause, t)
         if match is not None:
             return match
-    return MatchRule.SPLIT
+    return Relation.NO_MATCH
 
 
-def _is_sign_of(episode: Episode, cause: Cause) -> bool:
+def _is_direct_evidence(episode: Episode, cause: Cause) -> bool:
     """Return whether an episode is direct evidence of an inferred cause, comparable to its root."""
-    if cause.is_stated or episode.is_rest or episode.strength is EvidenceStrength.HINT:
+    if cause.is_reported or episode.is_remainder or episode.strength is EvidenceStrength.HINT:
         return False
     root = cause.root
-    is_comparable = episode.strength is root.strength or root.strength >= EvidenceStrength.ECHO
+    is_comparable = episode.strength is root.strength or root.strength not in DIRECT_OR_STRONGER
     if not is_comparable:
         return False
     if cause.components:

@@ -16,8 +16,8 @@ from .noise import Noise, NoiseReason
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal, describe_finding
 
 FindingKey = tuple[Vantage, Symptom, str | None]
-WITHDRAWN = -math.inf  # end time that marks a finding as a false positive
-FIGURE_PERIOD_S = 1.0  # minimum time between updates of a finding's values
+WITHDRAWN = -math.inf  # the end time of a false positive; it precedes the onset, which no real end does
+VALUE_UPDATE_PERIOD_S = 1.0  # minimum time between updates of a finding's values
 DEPARTURE_S = 10.0  # time for an idle console to notice that PD removed a store
 
 
@@ -91,21 +91,25 @@ class Ledger:
         *,
         value: float | None = None,
         baseline: float | None = None,
-        other: str = "",
+        detail: str = "",
         fault: FaultWord | None = None,
         signal: Signal | None = None,
-        alone: bool = True,
+        is_strong: bool = True,
         is_extreme: bool = False,
     ) -> None:
         """Add a finding, or update an active one while keeping its onset. Unreliable signals are ignored.
 
         Args:
+            detail: The text for `{detail}` in the symptom's template. It is stored as `Finding.other`.
+            fault: For a fact, the diagnosis that it establishes.
             signal: Overrides the symptom's default signal.
-            alone: Whether the finding is strong enough to open an incident.
-            is_extreme: Whether it can open an incident even on a busy host.
+            is_strong: Whether the finding can open an incident. It is stored as `Finding.alone`, and never reset.
+            is_extreme: Whether it stays strong even on a busy host.
         """
         if component in self._departed_components:  # A removed store no longer affects the cluster.
             return
+
+        # Filter noise. A busy host only weakens a finding, and any other reason discards it.
         row = SYMPTOMS[symptom]
         signal = signal or row.signal
         is_fact = row.strength is EvidenceStrength.FACT
@@ -114,54 +118,68 @@ class Ledger:
             return
         is_host_suspect = noise_reason is NoiseReason.BUSY_HOST and not is_extreme
         if row.strength is EvidenceStrength.HINT or is_host_suspect:
-            alone = False
+            is_strong = False
 
+        # A new finding starts weak, and is promoted by the first strong report, which may be this one.
         key = signal.vantage, symptom, component
         onset = min(onset, self._t)
         is_new = key not in self.active
-        known_finding = Finding(*key, onset=onset, seen=self._t, text="", alone=False) if is_new else self.active[key]
-        has_become_strong = alone and not known_finding.alone
-        if has_become_strong:  # discard the weak phase, which may have been noise
-            seen_at = known_finding.seen if self._t - known_finding.seen <= MOMENT_S else self._t
-            known_finding = replace(known_finding, onset=max(known_finding.onset, onset), seen=seen_at)
+        finding = Finding(*key, onset=onset, seen=self._t, text="", alone=False) if is_new else self.active[key]
+        has_become_strong = is_strong and not finding.alone
+        if has_become_strong:
+            finding = self._promote(finding, onset)
 
         # Updates that change only the value are rate-limited.
-        has_changed = is_new or has_become_strong or (other, fault) != (known_finding.other, known_finding.fault)
+        has_changed = is_new or has_become_strong or (detail, fault) != (finding.other, finding.fault)
         if not has_changed:
-            is_value_due = value != known_finding.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S
+            is_value_due = value != finding.value and self._t - self._updated_at[key] >= VALUE_UPDATE_PERIOD_S
             if not is_value_due:
                 return
 
-        finding = replace(
-            known_finding, alone=alone or known_finding.alone, value=value, baseline=baseline, other=other, fault=fault
-        )
+        finding = replace(finding, value=value, baseline=baseline, other=detail, fault=fault)
         self.active[key] = self._record_change(finding)
         self._updated_at[key] = self._t
-        if value is None or is_fact:
-            return
-        if value > (baseline or 0.0):
+        if not is_fact and value is not None and value > (baseline or 0.0):
             self._peak_values[key] = max(value, self._peak_values.get(key, value))
 
-    def report_series(self, symptom: Symptom, component: str | None, series: Baseline, *, alone: bool = True) -> None:
+    def _promote(self, finding: Finding, onset: float) -> Finding:
+        """Make a weak finding strong. Its weak phase is discarded, because it may have been noise."""
+        seen_at = finding.seen if self._t - finding.seen <= MOMENT_S else self._t
+        return replace(finding, alone=True, onset=max(finding.onset, onset), seen=seen_at)
+
+    def report_series(
+        self, symptom: Symptom, component: str | None, series: Baseline, *, is_strong: bool = True
+    ) -> None:
         """Report a finding while a series is anomalous, and clear it otherwise."""
         if series.is_unusual:
             level = series.level
             baseline = series.expected
             is_extreme = series.is_extreme
             self.report(
-                symptom, component, series.since, value=level, baseline=baseline, alone=alone, is_extreme=is_extreme
+                symptom,
+                component,
+                series.since,
+                value=level,
+                baseline=baseline,
+                is_strong=is_strong,
+                is_extreme=is_extreme,
             )
         else:
             self.clear(symptom, component, series.since)
 
     def clear(self, symptom: Symptom, component: str | None, t: float, signal: Signal | None = None) -> None:
-        """End a finding at `t`, which may be in the past. Clearing one that is not active does nothing."""
+        """End a finding at `t`, which may be in the past or `WITHDRAWN`. It need not be active."""
         if not self.active:  # fast path for a healthy cluster
             return
         finding = self.find(symptom, component, signal)
         if finding is not None:
             ended_at = WITHDRAWN if t == WITHDRAWN else max(t, finding.onset)
             self._end_finding(finding, ended_at)
+
+    def withdraw(self, symptom: Symptom, component: str | None) -> None:
+        """End a finding as a false positive, which removes it from its incident. It need not be active."""
+        if self.active:
+            self.clear(symptom, component, WITHDRAWN)
 
     def clear_all(self, symptoms: Container[Symptom], but: Container[str | None] = ()) -> None:
         """Clear all findings with these symptoms, except on the components in `but`."""

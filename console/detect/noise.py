@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from enum import Enum
 from functools import cached_property
 
-from console.cluster.pd import OLD_HEARTBEATS_S, is_pd_leader_known
+from console.cluster.pd import OLD_HEARTBEATS_S, has_current_leader_response
 from console.model.cluster import Cluster, Probe
 from console.model.health.cluster_level import is_console_delayed, is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
@@ -35,8 +35,8 @@ class NoiseReason(Enum):
     BUSY_HOST = "the host is overloaded, which slows every process"
 
 
-_TIMED_SIGNALS = (Signal.TIMEOUT, Signal.DELAY, Signal.PD, Signal.HEARTBEATS, Signal.PACE, Signal.READS)
-_SLOWED_BY_HOST = (Signal.WAITS, Signal.SCORES, Signal.HEARTBEATS, Signal.PACE)
+_TIMED_SIGNALS = (Signal.TIMEOUT, Signal.DELAY, Signal.PD, Signal.HEARTBEATS, Signal.PERFORMANCE, Signal.READS)
+_SLOWED_BY_HOST = (Signal.WAITS, Signal.SCORES, Signal.HEARTBEATS, Signal.PERFORMANCE)
 _NETWORK_SIGNALS = (Signal.DELAY, Signal.LINKS)
 
 
@@ -75,7 +75,7 @@ class Noise:
         """Return the most serious reason to distrust a component's signal, or None."""
         return next(self._list_noise_reasons(signal, component or ""), None)
 
-    def is_void(self, signal: Signal, component: str | None = None) -> bool:
+    def is_unusable(self, signal: Signal, component: str | None = None) -> bool:
         """Return whether a signal is currently meaningless. Detectors must not update baselines from it either."""
         return self.find_noise_reason(signal, component) not in (None, NoiseReason.BUSY_HOST)
 
@@ -135,12 +135,12 @@ class Noise:
         )
         if not is_served:
             return False
-        return not cluster.sparse or is_pd_leader_known(cluster)
+        return not cluster.sparse or has_current_leader_response(cluster)
 
 
 def _shows_outage(symptom: Symptom) -> bool:
     row = SYMPTOMS[symptom]
-    return row.strength <= EvidenceStrength.ECHO and bool(row.shows & (Kind.OUTAGE | Kind.PEER_LINK))
+    return row.strength <= EvidenceStrength.LOCAL_EFFECT and bool(row.indicates & (Kind.OUTAGE | Kind.PEER_LINK))
 
 
 def list_published_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:

@@ -22,9 +22,11 @@ from console.model.observation import name_engine_source
 from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
 from console.tikv.names import find_role
 
-MAX_STALLED_SHARE = 0.02  # of the baseline; slow-link signatures need anything higher to be FALLEN
+# Two fractions of the baseline define a stall. It spans consecutive intervals below `STALL_SHARE`, and at least one of
+# them must be at or below this lower fraction. The slow-link signatures need any higher rate to be FALLEN.
+NO_THROUGHPUT_SHARE = 0.02
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
-MIN_OWN_AVERAGE = 0.9  # a rate-limited client catches up after an outage, then returns to its average
+AVERAGE_TOLERANCE = 0.9  # a rate-limited client catches up after an outage, then returns to its average
 # Every interval in a run must be slow, because a brief host stall leaves at least one interval unaffected.
 LATENCY_TUNING = Tuning(
     ratio=HIGH_LATENCY_RATIO, least=HIGH_LATENCY_MARGIN_MS, run=6, warm_up=20, window=120, adapts=True
@@ -52,7 +54,7 @@ class _IntervalDetector(Detector):
             ledger.clear_all(self.raises)
         for interval in find_newer_intervals(load, self._evaluated_at):
             self._evaluated_at = interval.t
-            if not ledger.noise.is_void(Signal.PACE):
+            if not ledger.noise.is_unusable(Signal.PERFORMANCE):
                 self._evaluate_interval(interval, load, ledger)
 
     @abstractmethod
@@ -69,38 +71,50 @@ class ThroughputDetector(_IntervalDetector):
     tuning = THROUGHPUT_TUNING
 
     def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None:
-        series = self._series
-        is_standalone = not load.by_stores
+        # The client's average since its own start provides a baseline from before the session.
+        lifetime_ops = 0.0
+        if load.counted_by == "client":
+            lifetime_ops = (load.counters.count or 0) / max(1.0, load.counters.takes_s)
+        baseline_ops = self._series.expected or lifetime_ops
         midpoint = interval.t - interval.seconds / 2
 
-        # The client's cumulative average provides a baseline from before the session.
-        average = 0.0
-        if load.counted_by == "client":
-            average = (load.counters.count or 0) / max(1.0, load.counters.takes_s)
-        baseline = series.expected or average
-
-        # A stall: the current run of low intervals, newest first, includes one with almost no throughput.
-        low_intervals = list(takewhile(lambda each: each.ops < STALL_SHARE * baseline, reversed(load.intervals)))
-        stalled_count = sum(each.ops <= MAX_STALLED_SHARE * baseline for each in low_intervals)
-        if stalled_count:
-            subject = "the clients" if is_standalone else "the servers"
-            onset = _estimate_onset(low_intervals[-1], baseline)
-            ledger.report(Symptom.STALLED, None, onset, other=subject, alone=is_standalone and stalled_count > 1)
-        elif not low_intervals:
-            ledger.clear(Symptom.STALLED, None, midpoint)
-
-        # Reduced throughput that is not a stall.
-        series.add_value(midpoint, interval.ops, learn=not stalled_count)
+        is_stalled = _evaluate_stall(load, baseline_ops, midpoint, ledger)
+        self._series.add_value(midpoint, interval.ops, learn=not is_stalled)
         if load.by_application:  # the console controls the probe rate, and lowers it while a probe is pending
             return
-        is_at_average = 0 < MIN_OWN_AVERAGE * average <= series.level <= average / MIN_OWN_AVERAGE
-        if series.is_unusual and is_at_average:
+        if self._has_returned_to_average(lifetime_ops):  # the baseline was too high, so learn it again
             ledger.clear(Symptom.FALLEN, None, interval.t)
             self._series = Baseline(self.tuning)
-        elif not stalled_count:
-            is_at_stall_level = series.is_unusual and series.level <= MAX_STALLED_SHARE * baseline
-            if not is_at_stall_level:
-                ledger.report_series(Symptom.FALLEN, None, series, alone=is_standalone)
+        elif not is_stalled:
+            self._evaluate_drop(load, baseline_ops, ledger)
+
+    def _has_returned_to_average(self, lifetime_ops: float) -> bool:
+        """Return whether an apparent drop has only brought the client back to its lifetime average."""
+        if not self._series.is_unusual or lifetime_ops <= 0:
+            return False
+        return AVERAGE_TOLERANCE * lifetime_ops <= self._series.level <= lifetime_ops / AVERAGE_TOLERANCE
+
+    def _evaluate_drop(self, load: Workload, baseline_ops: float, ledger: Ledger) -> None:
+        """Report or clear reduced throughput, unless the recent samples still come from a stall."""
+        series = self._series
+        is_at_stall_level = series.is_unusual and series.level <= NO_THROUGHPUT_SHARE * baseline_ops
+        if not is_at_stall_level:
+            ledger.report_series(Symptom.FALLEN, None, series, is_strong=not load.by_stores)
+
+
+def _evaluate_stall(load: Workload, baseline_ops: float, t: float, ledger: Ledger) -> bool:
+    """Report a stall, or clear it at `t`. Return whether the workload is stalled."""
+    newest_first = reversed(load.intervals)
+    low_intervals = list(takewhile(lambda each: each.ops < STALL_SHARE * baseline_ops, newest_first))
+    stalled_count = sum(each.ops <= NO_THROUGHPUT_SHARE * baseline_ops for each in low_intervals)
+    if stalled_count:
+        subject = "the servers" if load.by_stores else "the clients"
+        onset = _estimate_onset(low_intervals[-1], baseline_ops)
+        is_strong = not load.by_stores and stalled_count > 1
+        ledger.report(Symptom.STALLED, None, onset, detail=subject, is_strong=is_strong)
+    elif not low_intervals:
+        ledger.clear(Symptom.STALLED, None, t)
+    return stalled_count > 0
 
 
 class ClientLatencyDetector(_IntervalDetector):
@@ -112,7 +126,7 @@ class ClientLatencyDetector(_IntervalDetector):
     def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None:
         if interval.mean_us is not None and interval.count >= MIN_OPS_PER_S * max(1.0, interval.seconds):
             self._series.add_value(interval.t, interval.mean_us / 1000)
-            ledger.report_series(Symptom.CLIENT_SLOW, None, self._series, alone=not load.by_stores)
+            ledger.report_series(Symptom.CLIENT_SLOW, None, self._series, is_strong=not load.by_stores)
 
 
 def is_load_off(cluster: Cluster) -> bool:
@@ -141,11 +155,11 @@ def find_newer_intervals(load: Workload, t: float) -> list[Interval]:
 
 
 MAX_QUIET_INTERVALS = 3.5
-COMPLAINT_LASTS_S = 4.0
+CLIENT_ERROR_LASTS_S = 4.0
 KEEPALIVE_S = 13.0  # time for a client to drop a silent connection: a ping after 10s, plus a 3s timeout
 OLD_LINES_S = 0.5  # a session starts by reading the log tail, whose lines may be of any age
 # The number of errors required to open an incident. The default is one.
-_MIN_COUNT_BY_COMPLAINT = {
+_MIN_COUNT_BY_ERROR = {
     ClientErrorKind.NO_SUCH_HOST: 2,
     ClientErrorKind.DEADLINE: 4,
 }
@@ -161,7 +175,7 @@ class ClientLogDetector(Detector):
 
     def __init__(self) -> None:
         self._first_line: float | None = None
-        self._complaints: set[tuple[str, ClientErrorKind]] = set()  # errors that have an active finding
+        self._reported_errors: set[tuple[str, ClientErrorKind]] = set()  # those with an active finding
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Check the age of the last output line, and report recent client errors."""
@@ -171,22 +185,22 @@ class ClientLogDetector(Detector):
         if self._first_line is None:
             self._first_line = load.last_line
 
-        recent = {key: burst for key, burst in load.complaints.items() if cluster.t - burst.at <= COMPLAINT_LASTS_S}
-        for name, kind in self._complaints - recent.keys():
+        recent = {key: burst for key, burst in load.complaints.items() if cluster.t - burst.at <= CLIENT_ERROR_LASTS_S}
+        for name, kind in self._reported_errors - recent.keys():
             ended_burst = load.complaints.get((name, kind))
             ended_at = cluster.t if ended_burst is None else ended_burst.at
             ledger.clear(SYMPTOM_BY_COMPLAINT[kind], name, ended_at)
-        self._complaints = set(recent)
+        self._reported_errors = set(recent)
 
         for (name, kind), burst in recent.items():
             if find_role(cluster, name) not in SERVER_ROLES:
                 continue
             is_new = burst.at > (self._first_line or 0.0) + OLD_LINES_S
-            is_standalone = is_new and burst.count >= _MIN_COUNT_BY_COMPLAINT.get(kind, 1)
+            is_strong = is_new and burst.count >= _MIN_COUNT_BY_ERROR.get(kind, 1)
             onset = burst.first
             if kind is ClientErrorKind.KEEPALIVE:
                 onset -= KEEPALIVE_S
-            ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, alone=is_standalone)
+            ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, is_strong=is_strong)
 
 
 def _expects_output(cluster: Cluster) -> bool:
@@ -209,7 +223,9 @@ def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> 
     is_starting = instance is not None and (instance.started_at or 0.0) > last_summary
     if has_recent_output or is_starting or load.finished or is_load_off(cluster):
         ledger.clear(Symptom.NO_LINES, name, last_output)
-    elif _can_read_output(instance, cluster, last_output + 2 * period_s) and not ledger.noise.is_void(Signal.PACE):
+    elif _can_read_output(instance, cluster, last_output + 2 * period_s) and not ledger.noise.is_unusable(
+        Signal.PERFORMANCE
+    ):
         ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2)
 
 
@@ -250,7 +266,7 @@ class ViolationDetector(Detector):
             message = check.analysis.reason.removesuffix(".")
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)
             ledger.report(
-                Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, other=message, fault=FaultWord.INCONSISTENCY
+                Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, detail=message, fault=FaultWord.INCONSISTENCY
             )
         elif check is None or not check.is_running or check.run != self._reported_check:
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)

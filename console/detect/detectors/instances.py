@@ -7,18 +7,19 @@ from collections import defaultdict, deque
 from collections.abc import Mapping
 
 from console.detect.baseline import NEW_NORMAL_S
-from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
+from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure, is_failure_code
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import SERVER_ROLES, Role
 from console.model.crash import CRASH_SIGNALS, Crash, EndReason
-from console.model.health.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
+from console.model.health.component_health import MAX_EVENT_DELAY_S
+from console.model.health.membership import is_leftover, is_stranger
 from console.model.incident import Finding
 from console.model.vocabulary import FaultWord, Symptom
 
 RESTART_S = 6.0  # without command events, a graceful exit followed by a start this soon is a restart
 MAX_STOPPING_S = 65.0  # from SIGTERM to exit; a store first transfers its leaders, for up to 25s
-PD_FIRST_ANSWER_S = 5.0  # session time by which a responsive PD has listed its stores
+PD_FIRST_RESPONSE_S = 5.0  # session time by which a responsive PD has listed its stores
 _DOWN_STATES = ("exited", "dead", "removed", "created")
 _EXITED_TEXT = "exited"
 _REMOVED_TEXT = "was removed"
@@ -50,7 +51,7 @@ class InstanceDetector(Detector):
         for name, instance in cluster.instances.items():
             if instance.role is Role.PD and is_stranger(cluster, name):
                 for symptom in self.raises:
-                    ledger.clear(symptom, name, WITHDRAWN)
+                    ledger.withdraw(symptom, name)
             elif instance.role in _WATCHED_ROLES and self._healthy_instances.get(name) is not instance:
                 self._evaluate_instance(instance, cluster, ledger)
                 if instance.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
@@ -95,42 +96,39 @@ class InstanceDetector(Detector):
             ledger.clear(Symptom.STOPPING, instance.service, t)
 
     def _evaluate_exit(
-        self, instance: Instance, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
+        self, instance: Instance, events: list[EngineEvent], has_failed: bool, cluster: Cluster, ledger: Ledger
     ) -> None:
-        """Report an exit, revise its fault type as events and logs arrive, and clear it after the next start."""
+        """Report an exit, revise its fault type as events and logs arrive, and clear it after the next start.
+
+        Args:
+            has_failed: Whether the instance is down now, other than by a harmless exit.
+        """
         name = instance.service
-        known_finding = ledger.find(Symptom.EXITED, name)
-        has_died_again = instance.died > self._exit_counts.get(name, instance.died)
-        self._exit_counts[name] = instance.died
-        restarted_at = instance.started_at if has_died_again else None
-        if known_finding is not None and restarted_at is not None and restarted_at > known_finding.onset:
-            # The instance ran between the two exits, so the earlier one is over.
-            ledger.clear(Symptom.EXITED, name, restarted_at)
-            known_finding = None
-        if known_finding is None and not is_down:
+        exit_count = instance.died
+        has_exited_again = exit_count > self._exit_counts.get(name, exit_count)
+        self._exit_counts[name] = exit_count
+        if has_exited_again:
+            _clear_previous_exit(instance, ledger)
+        open_exit = ledger.find(Symptom.EXITED, name)
+        if open_exit is None and not has_failed:
             return
 
-        if known_finding:
-            died_at = known_finding.onset
-        elif has_died_again and instance.died_at is not None:
+        if open_exit:
+            died_at = open_exit.onset
+        elif has_exited_again and instance.died_at is not None:
             died_at = instance.died_at
         else:
             died_at = instance.since
-        code, reason = _read_exit_status(instance, known_finding)
-        up_at = None if is_down else max(instance.since, died_at)
+        code, reason = _read_exit_status(instance, open_exit)
+        up_at = None if has_failed else max(instance.since, died_at)
 
         fault = _classify_exit(instance, events, code, died_at, up_at=up_at, ledger=ledger)
-        # The process exited before the session, so there is no event for it.
-        if fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN:
-            fault = FaultWord.STOP
         is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(instance, events, code, died_at, cluster.t)
-        if is_log_awaited:
-            fault = FaultWord.STOP
-        if fault is not FaultWord.MEMORY and _has_crash_log(name, cluster, since=died_at):
-            fault = FaultWord.CRASH
+        has_crash_log = _has_crash_log(name, cluster, since=died_at)
+        fault = _revise_by_log(fault, reason, is_log_awaited=is_log_awaited, has_crash_log=has_crash_log)
 
         detail = _describe_exit(instance, code, reason)
-        ledger.report(Symptom.EXITED, name, died_at, value=code, other=detail, fault=fault)
+        ledger.report(Symptom.EXITED, name, died_at, value=code, detail=detail, fault=fault)
         # Events that identify a restart or a replacement arrive only after the start, so wait for them.
         if up_at is not None and cluster.t - up_at >= MAX_EVENT_DELAY_S and not is_log_awaited:
             ledger.clear(Symptom.EXITED, name, up_at)
@@ -142,8 +140,26 @@ class InstanceDetector(Detector):
         is_old_store = instance.role is Role.STORE and instance.service not in self._seen_running and not instance.died
         if not is_old_store:
             return False
-        is_awaiting_pd = cluster.t < PD_FIRST_ANSWER_S and all(store.pd is None for store in cluster.stores.values())
+        is_awaiting_pd = cluster.t < PD_FIRST_RESPONSE_S and all(store.pd is None for store in cluster.stores.values())
         return is_awaiting_pd or is_leftover(cluster, instance.service)
+
+
+def _clear_previous_exit(instance: Instance, ledger: Ledger) -> None:
+    """End the finding of an earlier exit if the instance has run since."""
+    previous_exit = ledger.find(Symptom.EXITED, instance.service)
+    if previous_exit is not None and instance.started_at is not None and instance.started_at > previous_exit.onset:
+        ledger.clear(Symptom.EXITED, instance.service, instance.started_at)
+
+
+def _revise_by_log(fault: FaultWord, reason: str, *, is_log_awaited: bool, has_crash_log: bool) -> FaultWord:
+    """Revise the result of `_classify_exit` with what the server's log shows."""
+    if has_crash_log and fault is not FaultWord.MEMORY:
+        return FaultWord.CRASH
+    if is_log_awaited:
+        return FaultWord.STOP  # assume a shutdown until the log arrives
+    if fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN:
+        return FaultWord.STOP  # the process exited before the session, so there is no event for it
+    return fault
 
 
 def _has_crash_log(name: str, cluster: Cluster, since: float) -> bool:
@@ -167,13 +183,17 @@ def _describe_exit(instance: Instance, code: float | None, reason: str) -> str:
     return _REMOVED_TEXT if instance.state == "removed" else _EXITED_TEXT
 
 
-def _read_exit_status(instance: Instance, known_finding: Finding | None) -> tuple[float | None, str]:
-    """Return the exit code, or None and a reason if there is no code. The first known status is kept."""
-    if known_finding and known_finding.value is not None:
-        return known_finding.value, ""
+def _read_exit_status(instance: Instance, open_exit: Finding | None) -> tuple[float | None, str]:
+    """Return the exit code, or None and a reason if there is no code.
+
+    A restart resets the instance's status, so the first known status is read back from the open finding. Its `value`
+    is the exit code. Without a code, its detail (`other`) is the reason or one of `_PLAIN_ENDS`.
+    """
+    if open_exit and open_exit.value is not None:
+        return open_exit.value, ""
     reason = instance.reason
-    if known_finding and known_finding.other not in _PLAIN_ENDS:
-        reason = known_finding.other
+    if open_exit and open_exit.other not in _PLAIN_ENDS:
+        reason = open_exit.other
     if reason:
         return None, reason
     if instance.exit_code == _EXIT_CODE_OF_FAILED_START:
@@ -266,15 +286,16 @@ class CrashDetector(Detector):
         if _is_outside_cluster(crash.component, cluster):
             return
         self._open_crashes[crash.component] = crash
-        ledger.report(Symptom.CRASHED, crash.component, crash.t, other=crash.log.summary, fault=FaultWord.CRASH)
+        ledger.report(Symptom.CRASHED, crash.component, crash.t, detail=crash.log.summary, fault=FaultWord.CRASH)
 
     def _clear_restarted(self, cluster: Cluster, ledger: Ledger) -> None:
         for name, crash in list(self._open_crashes.items()):
             up_at = _find_restart(crash, cluster)
-            if up_at is None and _is_outside_cluster(name, cluster):
-                up_at = WITHDRAWN
             if up_at is not None:
                 ledger.clear(Symptom.CRASHED, name, up_at)
+                del self._open_crashes[name]
+            elif _is_outside_cluster(name, cluster):
+                ledger.withdraw(Symptom.CRASHED, name)
                 del self._open_crashes[name]
 
 
@@ -349,7 +370,7 @@ class LimitDetector(Detector):
             if is_lowered and not is_new_normal and not was_raised:
                 unit = "core" if limit == 1 else "cores"
                 detail = f"{format_figure(limit)} {unit}"
-                ledger.report(symptom, instance.service, t, value=limit, other=detail, fault=fault)
+                ledger.report(symptom, instance.service, t, value=limit, detail=detail, fault=fault)
             else:
                 self._baseline[key] = limit
                 ledger.clear(symptom, instance.service, t)

@@ -10,7 +10,7 @@ from statistics import median
 from msgspec import Struct
 
 from console.detect.baseline import Baseline, Tuning
-from console.detect.ledger import WITHDRAWN, Detector, Ledger
+from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import Cluster, InstanceStats
 from console.model.component import Role
@@ -29,6 +29,7 @@ MIN_INCREASE = 20.0
 SHARE_ROUNDS = 4  # PD moves leaders, so only recent rounds show a store's normal share
 MAX_COLD_SHARE = 0.3  # maximum fraction of their expected extra load that the other stores may get
 MAX_SHARE = 0.85  # a store above this share gets nearly all of any load
+_NO_HOT_STORE = ""  # the extra load is spread evenly
 
 
 class _Round(Struct, frozen=True):
@@ -36,7 +37,7 @@ class _Round(Struct, frozen=True):
 
     t: float  # estimated time of a change first seen in this round
     ended: float
-    own: float  # load from the monitored client
+    client: float  # load from the monitored client
     served: Mapping[str, float]  # load received by each store
 
     @property
@@ -51,35 +52,50 @@ class _Meter:
         self.signal = signal
         self.evaluated_at = -1.0
         self._ratios = Baseline(tuning)
-        self._baseline: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
-        self._votes: Counter[str] = Counter()  # excess rounds by hot store; "" if there was none
+        self._normal_rounds: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
+        # Counts the rounds with excess load by their hot store, or under `_NO_HOT_STORE`.
+        self._excess_rounds: Counter[str] = Counter()
 
-    def evaluate_round(self, now: _Round, ledger: Ledger) -> None:
-        self.evaluated_at = now.ended
+    def evaluate_round(self, latest: _Round, ledger: Ledger) -> None:
+        """Report or clear foreign load, and record the round as a normal one or as one with excess load."""
+        self.evaluated_at = latest.ended
         ratios = self._ratios
-        if ledger.noise.is_void(self.signal) and not ratios.is_unusual:
+        if ledger.noise.is_unusable(self.signal) and not ratios.is_unusual:
             return
 
-        baseline_total = 0.0
-        if self._baseline:
-            baseline_total = median(earlier.total for earlier in self._baseline)
-        min_growth = 1 if ratios.is_unusual else MIN_TOTAL_GROWTH
-        has_grown = now.total >= max(baseline_total * min_growth, baseline_total + MIN_INCREASE)
-        ratio = now.total / max(now.own, 1.0)
-        if not has_grown and ratios.deviates(ratio):
-            ratio = ratios.expected or ratio  # a slower client is not foreign load
-
-        if not ratios.add_value(now.t, ratio):
+        ratio = self._measure_ratio(latest)
+        is_unusual = ratios.add_value(latest.t, ratio)
+        if not is_unusual:
             ledger.clear(Symptom.FOREIGN_LOAD, None, ratios.since, self.signal)
         elif ratios.expected:
             growth = ratios.level / ratios.expected
             ledger.report(Symptom.FOREIGN_LOAD, None, ratios.since, value=growth, signal=self.signal)
 
         if ratios.deviates(ratio):
-            self._votes[self._find_hot_store(now)] += 1
-        elif not ratios.is_unusual and now.total:
-            self._baseline.append(now)
-            self._votes.clear()
+            self._excess_rounds[self._find_hot_store(latest)] += 1
+        elif not is_unusual and latest.total:
+            self._normal_rounds.append(latest)
+            self._excess_rounds.clear()
+
+    def _measure_ratio(self, latest: _Round) -> float:
+        """Return the ratio of store load to client load, or the normal ratio if only the client has slowed down."""
+        ratio = latest.total / max(latest.client, 1.0)
+        if not self._has_total_grown(latest) and self._ratios.deviates(ratio):
+            return self._ratios.expected or ratio
+        return ratio
+
+    def _has_total_grown(self, latest: _Round) -> bool:
+        normal_total = 0.0
+        if self._normal_rounds:
+            normal_total = median(normal.total for normal in self._normal_rounds)
+        min_growth = 1 if self._ratios.is_unusual else MIN_TOTAL_GROWTH
+        return latest.total >= max(normal_total * min_growth, normal_total + MIN_INCREASE)
+
+    def _is_mostly_hot(self) -> bool:
+        """Return whether most rounds with excess load had a hot store."""
+        even_count = self._excess_rounds[_NO_HOT_STORE]
+        hot_count = self._excess_rounds.total() - even_count
+        return hot_count > even_count
 
     def report_spread(self, ledger: Ledger) -> None:
         """Report whether the extra load goes to one store or to all of them.
@@ -90,35 +106,40 @@ class _Meter:
         if excess is None or max(self._find_shares().values(), default=1.0) > MAX_SHARE:
             for symptom in (Symptom.ONE_BUSY, Symptom.ALL_BUSY):
                 ledger.clear(symptom, None, self._ratios.since)
-        elif 2 * self._votes[""] < self._votes.total():
-            ledger.clear(Symptom.ALL_BUSY, None, WITHDRAWN)
-            ledger.report(Symptom.ONE_BUSY, None, excess.onset, other=self._votes.most_common(1)[0][0])
+        elif self._is_mostly_hot():
+            ledger.withdraw(Symptom.ALL_BUSY, None)
+            [(hot_store, _count)] = self._excess_rounds.most_common(1)
+            ledger.report(Symptom.ONE_BUSY, None, excess.onset, detail=hot_store)
         else:
-            ledger.clear(Symptom.ONE_BUSY, None, WITHDRAWN)
+            ledger.withdraw(Symptom.ONE_BUSY, None)
             ledger.report(Symptom.ALL_BUSY, None, excess.onset)
 
     def _find_shares(self) -> dict[str, float]:
-        if not self._baseline:
+        if not self._normal_rounds:
             return {}
         shares = {}
-        for name in self._baseline[-1].served:
-            shares[name] = median(r.served.get(name, 0.0) / r.total for r in self._baseline)
+        for name in self._normal_rounds[-1].served:
+            shares[name] = median(normal.served.get(name, 0.0) / normal.total for normal in self._normal_rounds)
         return shares
 
-    def _find_hot_store(self, now: _Round) -> str:
-        """Return the store that receives a disproportionate share of the extra load, or an empty string."""
+    def _find_hot_store(self, latest: _Round) -> str:
+        """Return the store that receives a disproportionate share of the extra load, or `_NO_HOT_STORE`."""
         shares = self._find_shares()
-        own_ops = 0.0
+        expected_total = 0.0
         if shares:
-            own_ops = now.own * median(r.total / max(r.own, 1.0) for r in self._baseline)
-        added_ops = {name: max(0.0, rate - shares.get(name, 0.0) * own_ops) for name, rate in now.served.items()}
+            expected_total = latest.client * median(
+                normal.total / max(normal.client, 1.0) for normal in self._normal_rounds
+            )
+        added_ops = {
+            name: max(0.0, rate - shares.get(name, 0.0) * expected_total) for name, rate in latest.served.items()
+        }
         busiest = max(added_ops, key=added_ops.__getitem__)
         total = sum(added_ops.values())
         added_to_others = total - added_ops[busiest]
         normal_share_of_others = 1 - shares.get(busiest, 0.0)
         if added_to_others < MAX_COLD_SHARE * normal_share_of_others * total:
             return busiest
-        return ""
+        return _NO_HOT_STORE
 
 
 class ForeignLoadDetector(Detector):
@@ -127,39 +148,44 @@ class ForeignLoadDetector(Detector):
     raises = (Symptom.FOREIGN_LOAD, Symptom.ALL_BUSY, Symptom.ONE_BUSY)
 
     def __init__(self) -> None:
-        self._run: object = None
-        self._meters: tuple[_Meter, ...] = ()
+        self._load_identity: object = None
+        self._reset_meters()
+
+    def _reset_meters(self) -> None:
+        self._request_meter = _Meter(Signal.REQUESTS, REQUESTS_PER_OP)
+        self._byte_meter = _Meter(Signal.TRAFFIC, BYTES_PER_BYTE)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate each meter once all stores have a new sample."""
-        run = _identify_run(cluster)
-        if run != self._run:
-            self._run = run
-            self._meters = _Meter(Signal.REQUESTS, REQUESTS_PER_OP), _Meter(Signal.TRAFFIC, BYTES_PER_BYTE)
+        load_identity = _identify_load(cluster)
+        if load_identity != self._load_identity:
+            self._load_identity = load_identity
+            self._reset_meters()
             ledger.clear_all(self.raises)
-        for meter, read_round in zip(self._meters, (_read_requests, _read_bytes), strict=True):
-            now = read_round(cluster, meter.evaluated_at)
-            if now is not None:
-                meter.evaluate_round(now, ledger)
+        for meter, read_round in ((self._request_meter, _read_request_round), (self._byte_meter, _read_byte_round)):
+            latest = read_round(cluster, meter.evaluated_at)
+            if latest is not None:
+                meter.evaluate_round(latest, ledger)
             elif cluster.t - meter.evaluated_at > 2 * FRESH_SCRAPE_S:
                 ledger.clear(Symptom.FOREIGN_LOAD, None, meter.evaluated_at, meter.signal)
         # Byte counters cannot locate a hot spot, because writes are replicated to other stores.
-        self._meters[0].report_spread(ledger)
+        self._request_meter.report_spread(ledger)
 
 
-def _identify_run(cluster: Cluster) -> object:
+def _identify_load(cluster: Cluster) -> object:
     """Return a value that changes whenever the monitored load does, which invalidates the baselines."""
     restarts = cluster.workload.counters.restarts
     check = cluster.consistency
     if check is None:
         return (restarts,)
-    # The consistency check adds load, which is steady only in its recording phase.
+    # The consistency check adds load, which is steady only in its recording phase. In the phases around it, the time
+    # is part of the value, so that the baselines are reset on every tick.
     if check.phase in (CheckPhase.STARTING, CheckPhase.FINISHING):
         return restarts, check.run, check.phase, cluster.t
     return restarts, check.run, check.phase
 
 
-def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
+def _read_request_round(cluster: Cluster, after_time: float) -> _Round | None:
     """Return the stores' request rates, if all scrapes are after `after_time` and client reports cover them."""
     scrapes = {}
     for name, store in cluster.stores.items():
@@ -176,13 +202,13 @@ def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
     if seconds <= 0 or intervals[-1].t < ended_at - 1.0:
         return None
     # Bias toward the peak rate, because the scrapes may cover only the client's busiest seconds.
-    own_ops = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
-    served_ops = {name: max(0.0, m.rates["grpc_n"] - _rate_own_requests(cluster, name)) for name, m in scrapes.items()}
+    client_load = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
+    served_ops = {name: max(0.0, m.rates["grpc_n"] - _measure_check_rate(cluster, name)) for name, m in scrapes.items()}
     busiest = max(served_ops, key=served_ops.__getitem__)
-    return _Round(find_middle(scrapes[busiest]), ended_at, own_ops, served_ops)
+    return _Round(find_middle(scrapes[busiest]), ended_at, client_load, served_ops)
 
 
-def _rate_own_requests(cluster: Cluster, store: str) -> float:
+def _measure_check_rate(cluster: Cluster, store: str) -> float:
     """Return the consistency check's request rate to a store between its last two scrapes."""
     metrics = cluster.stores[store].metrics
     ticks = cluster.consistency.ticks if cluster.consistency else ()
@@ -192,7 +218,7 @@ def _rate_own_requests(cluster: Cluster, store: str) -> float:
     return sum(tick.sent.get(store, 0) for tick in recent if tick.ended <= metrics.at) / metrics.seconds
 
 
-def _read_bytes(cluster: Cluster, after_time: float) -> _Round | None:
+def _read_byte_round(cluster: Cluster, after_time: float) -> _Round | None:
     """Return the stores' inbound byte rates, if the client has a sample after `after_time`."""
     client = _find_client_stats(cluster)
     if client is None or client.at <= after_time or not client.tx_rate:
@@ -242,7 +268,7 @@ class HotStoreDetector(Detector):
             return
         hot_store = self._find_hot_store(cluster)
         if hot_store is not None:
-            ledger.report(Symptom.CARRIES_ALL, None, impact.onset, other=hot_store)
+            ledger.report(Symptom.CARRIES_ALL, None, impact.onset, detail=hot_store)
 
     def _find_client_impact(self, ledger: Ledger) -> Finding | None:
         for symptom in self.reads:

@@ -28,7 +28,7 @@ class OwnReadsDetector(Detector):
         """Evaluate the latest round if it is new. If the probes have stopped, clear the findings."""
         latest = cluster.reads.find_present_round(cluster.t)
         if latest is None:
-            if not ledger.noise.is_void(Signal.READS):
+            if not ledger.noise.is_unusable(Signal.READS):
                 self._stalled_store = None
                 ledger.clear_all(self.raises)
         elif self._samples.take("round", latest.t):
@@ -53,7 +53,7 @@ class OwnReadsDetector(Detector):
         most_stalled: float = len(latest_round.stalled)
         if earlier_finding is not None and earlier_finding.value is not None:
             most_stalled = max(most_stalled, earlier_finding.value)
-        ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, other=str(latest_round.regions))
+        ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, detail=str(latest_round.regions))
 
     def _evaluate_waits(self, latest_round: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
         """Evaluate each store's fastest read, because slower ones may have waited for an election.
@@ -65,9 +65,9 @@ class OwnReadsDetector(Detector):
             if (name := names.get(read.store)) is not None:
                 fastest_ms[name] = min(read.ms, fastest_ms.get(name, read.ms))
         for name, ms in fastest_ms.items():
-            if not ledger.noise.is_void(Signal.PACE):
+            if not ledger.noise.is_unusable(Signal.PERFORMANCE):
                 self._waits[name].add_value(latest_round.t, ms)
-                ledger.report_series(Symptom.READS_SLOW, name, self._waits[name], alone=False)
+                ledger.report_series(Symptom.READS_SLOW, name, self._waits[name], is_strong=False)
         for name, series in self._waits.items():
             if series.is_unusual and latest_round.t - series.latest_at > LATENCY_TUNING.run * latest_round.seconds:
                 ledger.clear(Symptom.READS_SLOW, name, series.latest_at)  # the store no longer leads a sampled region

@@ -141,4 +141,4 @@ def _evaluate_rates(name: str, samples: list[tuple[float, float]], ceiling: Base
         ledger.clear(Symptom.CAPPED, name, WITHDRAWN if cap.seen >= samples[0][0] else t)  # coincidence, or cap lifted
     elif low >= max(MIN_RATE, (1 - (EXTREME_SPREAD if ceiling.is_extreme else FLAT_SPREAD)) * high):
         evenness = CONSTANT if low >= (1 - FLAT_SPREAD) * high else NEARLY_CONSTANT
-        ledger.report(Symptom.CAPPED, name, evaluated_samples[0][0], value=high / 1000, other=evenness)
+        ledger.report(Symptom.CAPPED, name, evaluated_samples[0][0], value=high / 1000, detail=evenness)

@@ -43,7 +43,7 @@ class PdConfigDetector(Detector):
         if is_halted or all(read_finite(schedule.get(name)) == 0 for name in SCHEDULE_LIMITS):
             detail = "halt-scheduling was set" if is_halted else "three schedule limits were set to zero"
             ledger.report(
-                Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t, other=detail, fault=FaultWord.SCHEDULING_STOPPED
+                Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t, detail=detail, fault=FaultWord.SCHEDULING_STOPPED
             )
         else:
             ledger.clear(Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t)
@@ -157,7 +157,7 @@ class SlowHoldDetector(Detector):
         for name in names:
             if cluster.t - self._other_symptom_at.get(name, -SETTLED_S) >= SETTLED_S:
                 detail = "evicted" if is_named else "has probably evicted"
-                ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, other=detail, fault=FaultWord.EVICTION)
+                ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, detail=detail, fault=FaultWord.EVICTION)
 
     def _infer_held(self, cluster: Cluster) -> Collection[Any]:
         """Infer the IDs of stores that PD evicted as slow. A store stays in the result until it has leaders again."""

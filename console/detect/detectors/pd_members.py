@@ -76,7 +76,7 @@ def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
         return
     silent_until = cluster.t if cluster.sparse else probe.at
     is_long = silent_until - max(since, min(others_ok_since)) >= MOMENT_S
-    if is_long and not ledger.noise.is_void(Signal.TIMEOUT):
+    if is_long and not ledger.noise.is_unusable(Signal.TIMEOUT):
         ledger.report(Symptom.SILENT, m.name, since, signal=Signal.MEMBERS)
 
 
@@ -86,9 +86,9 @@ def _evaluate_health(name: str, cluster: Cluster, ledger: Ledger) -> None:
         ledger.clear(Symptom.UNHEALTHY, name, cluster.t)
         return
     since = min(m.health_since.get(name, 0.0) for m in doubting_members)
-    is_standalone = len(doubting_members) > 1 or cluster.t - since >= UNHEALTHY_S
+    is_strong = len(doubting_members) > 1 or cluster.t - since >= UNHEALTHY_S
     ledger.report(
-        Symptom.UNHEALTHY, name, since, other=join_words(sorted(m.name for m in doubting_members)), alone=is_standalone
+        Symptom.UNHEALTHY, name, since, detail=join_words(sorted(m.name for m in doubting_members)), is_strong=is_strong
     )
 
 
@@ -145,10 +145,10 @@ class PdLeaderDetector(Detector):
         recent = [transfer for transfer in self._transfers if t - transfer[0] <= CHANGES_WINDOW_S]
         if len(recent) >= MIN_CHANGES or is_unstable:
             leaders = join_words([leader_name for _, _, leader_name in recent[-MIN_CHANGES:]])
-            ledger.report(Symptom.LEADER_UNSTABLE, WHOLE_PD, t, value=len(recent), other=leaders)
+            ledger.report(Symptom.LEADER_UNSTABLE, WHOLE_PD, t, value=len(recent), detail=leaders)
         else:
             is_election = old_leader in failed and len(failed) > 1  # after quorum loss, any member may win
-            ledger.report(Symptom.LEADER_MOVED, old_leader, t, other=new_leader, alone=not is_election)
+            ledger.report(Symptom.LEADER_MOVED, old_leader, t, detail=new_leader, is_strong=not is_election)
             ledger.clear(Symptom.LEADER_MOVED, old_leader, t)
 
 
@@ -164,12 +164,12 @@ def _evaluate_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
         for name in lost_components:
             for symptom in symptoms:
                 ledger.clear(symptom, name, max(ok_since_times))
-    elif member_probes and not ledger.noise.is_void(Signal.TIMEOUT):
+    elif member_probes and not ledger.noise.is_unusable(Signal.TIMEOUT):
         leader = lost_components[0] if lost_components else cluster.leader
         first_failure = min(_find_down_since(p) for p in member_probes)
         last_successes = [p.last_ok for p in member_probes if p.last_ok is not None]
         onset = max([first_failure, *last_successes])
         unresponsive_s = cluster.t - max(p.since for p in member_probes)
-        ledger.report(Symptom.LEADER_LOST, leader, onset, alone=unresponsive_s >= LEADER_LOST_S)
+        ledger.report(Symptom.LEADER_LOST, leader, onset, is_strong=unresponsive_s >= LEADER_LOST_S)
         if any(p.reach is Reach.ERROR for p in member_probes):
             ledger.report(Symptom.LEADER_GONE, leader, onset)

@@ -34,7 +34,7 @@ class PdStoreDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate heartbeat ages, states, space and leader counts."""
-        if ledger.noise.is_void(Signal.PD):
+        if ledger.noise.is_unusable(Signal.PD):
             return
         listed_stores = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
         pd_stores = {n: pd for n, pd in listed_stores.items() if not is_tombstone(pd) and not pd.is_destroyed}
@@ -68,14 +68,14 @@ class PdStoreDetector(Detector):
             if not count:
                 successors = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
                 detail = join_words(successors) if 0 < len(successors) <= MAX_NAMED_SUCCESSORS else "other stores"
-                ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], other=detail)
+                ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], detail=detail)
         self._leaders = leaders
 
 
 def _find_failure_onset(name: str, ledger: Ledger) -> float:
     """Return when a store went down or lost its peers, or minus infinity. Earlier leader moves are unrelated."""
     findings = (f for f in ledger.active.values() if f.component == name and f.alone)
-    onsets = (f.onset for f in findings if SYMPTOMS[f.symptom].shows in (Kind.OUTAGE, Kind.PEER_LINK))
+    onsets = (f.onset for f in findings if SYMPTOMS[f.symptom].indicates in (Kind.OUTAGE, Kind.PEER_LINK))
     return min(onsets, default=-math.inf)
 
 
@@ -92,7 +92,7 @@ def _evaluate_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bo
     if pd.state not in ("Disconnected", "Down"):
         ledger.clear(Symptom.DISCONNECTED, name, pd.at)
     elif not is_clock_jump and not is_joining(pd):
-        ledger.report(Symptom.DISCONNECTED, name, onset, other=pd.state or "", is_extreme=True)
+        ledger.report(Symptom.DISCONNECTED, name, onset, detail=pd.state or "", is_extreme=True)
 
 
 SAME_CAUSE_WINDOW_S = 12.0  # time for an election and the new leader's first pending-peer report
@@ -111,10 +111,11 @@ class PdPeersDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Correlate leader losses with pending peers."""
-        if ledger.noise.is_void(Signal.PD):
+        if ledger.noise.is_unusable(Signal.PD):
             return
         # PD's own transfers are in its list of operators; elections are not.
-        is_explained = any("leader" in text for text in cluster.operators) or ledger.noise.is_void(Signal.HEARTBEATS)
+        has_leader_operator = any("leader" in text for text in cluster.operators)
+        is_explained = has_leader_operator or ledger.noise.is_unusable(Signal.HEARTBEATS)
         for name, store in cluster.stores.items():
             if store.pd is not None and store.pd.leaders is not None:
                 if store.pd.leaders < self._leaders.get(name, 0) and not is_explained:

@@ -11,7 +11,7 @@ from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.noise import list_published_probes
 from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
-from console.model.health.component_health import answers_directly
+from console.model.health.component_health import responds_directly
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
@@ -90,7 +90,7 @@ def _is_engine_down(direct: Probe, probe: Probe, cluster: Cluster) -> bool:
     """
     if direct.last_ok is None or probe.down_since is None:
         return False
-    if answers_directly(probe, direct):
+    if responds_directly(probe, direct):
         return True
     events = cluster.sources.get(EVENT_SOURCE)
     if events is None or events.ok:
@@ -133,7 +133,7 @@ class IntermittentDetector(Detector):
 
     def _evaluate_outcome(self, name: str, outcomes: deque[_Outcome], probe: Probe, ledger: Ledger) -> None:
         if not probe.reach.answered:
-            if probe.reach is Reach.REFUSED or ledger.noise.is_void(Signal.TIMEOUT, name):
+            if probe.reach is Reach.REFUSED or ledger.noise.is_unusable(Signal.TIMEOUT, name):
                 return
             self._missed_at[name] = probe.at
 

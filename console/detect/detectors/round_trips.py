@@ -77,7 +77,7 @@ class RoundTripDetector(Detector):
         answered_probes = []
         for name, probe in list_published_probes(cluster):
             if self._samples.take(name, probe.at) and (ms := _read_delay(name, probe, ledger)) is not None:
-                is_calm = not ledger.noise.is_void(Signal.DELAY, name) and not ledger.find(Symptom.SLOW, name)
+                is_calm = not ledger.noise.is_unusable(Signal.DELAY, name) and not ledger.find(Symptom.SLOW, name)
                 self._targets[name].add_answer(probe.at, ms, learn=is_calm)
                 answered_probes.append(name)
         if not answered_probes:
@@ -105,7 +105,7 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
     if probe.reach is Reach.OK:
         return probe.rtt_ms
     is_single = probe.reach is Reach.SILENT and probe.misses <= MISSES_UNTIL_LOST and probe.baseline_rtt_ms is not None
-    return TIMEOUT_MS if is_single and not ledger.noise.is_void(Signal.TIMEOUT, name) else None
+    return TIMEOUT_MS if is_single and not ledger.noise.is_unusable(Signal.TIMEOUT, name) else None
 
 
 def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
@@ -115,8 +115,8 @@ def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cl
         ledger.clear(Symptom.DELAYED, name, target.answered_at)
     elif series.level - min(series.values) < MAX_EVEN_SPREAD * series.level and common_share < 1 - MIN_LATE_SHARE:
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
-        is_standalone = cluster.get_probe(name, "direct").path_ms is None
-        ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, alone=is_standalone)
+        is_strong = cluster.get_probe(name, "direct").path_ms is None
+        ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, is_strong=is_strong)
     if ledger.find(Symptom.DELAYED, name):  # the constant delay explains these slow responses
         target.late.clear()
 
@@ -133,9 +133,9 @@ def _evaluate_lateness(
     delays = sorted(ms for _, ms in target.late)
     if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
         onset = target.late[1][0]  # the first slow response may be noise
-        is_standalone = _is_slower_than_others(target, fresh_targets)
+        is_strong = _is_slower_than_others(target, fresh_targets)
         ledger.report(
-            Symptom.SLOW, name, onset, value=median(delays), baseline=target.series.expected, alone=is_standalone
+            Symptom.SLOW, name, onset, value=median(delays), baseline=target.series.expected, is_strong=is_strong
         )
         if delays[-2] > MAX_CPU_WAIT_MS:  # retransmission backoff produces longer delays
             ledger.report(Symptom.LONG_TAIL, name, onset, value=delays[-1])

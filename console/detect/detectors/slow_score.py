@@ -50,7 +50,7 @@ class SlowScoreDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate recently risen scores. If all disk scores rise, the host is slow rather than any one disk."""
-        if ledger.noise.is_void(Signal.PD):
+        if ledger.noise.is_unusable(Signal.PD):
             return
         pd_stores = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
         updated_stores = [(name, pd) for name, pd in pd_stores.items() if self._samples.take(name, pd.at)]
@@ -91,8 +91,8 @@ class SlowScoreDetector(Detector):
         links = set[Link]().union(*self._slow_links.values())
         common_store = find_common_store(links, cluster.stores)
         if common_store is not None:
-            is_standalone = not _is_scraped(cluster.stores[common_store], cluster.t, "net_n/")
-            ledger.report(Symptom.NETWORK_SCORE, common_store, cluster.t - HEARTBEAT_PERIOD_S, alone=is_standalone)
+            is_strong = not _is_scraped(cluster.stores[common_store], cluster.t, "net_n/")
+            ledger.report(Symptom.NETWORK_SCORE, common_store, cluster.t - HEARTBEAT_PERIOD_S, is_strong=is_strong)
         linked_stores = frozenset[str]().union(*links)
         ledger.clear_all((Symptom.NETWORK_SCORE,), but=linked_stores)
 
@@ -124,11 +124,11 @@ class SlowScoreDetector(Detector):
             return
 
         # A score that is already high rises on any brief delay, so it is weak evidence.
-        is_standalone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
+        is_strong = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
         # A store that is not probed runs on another host, so local CPU load cannot explain its score.
         is_remote = not cluster.get_port_probe(name).at
         onset = pd.at - HEARTBEAT_PERIOD_S
-        ledger.report(Symptom.SLOW_SCORE, name, onset, value=score, alone=is_standalone, is_extreme=is_remote)
+        ledger.report(Symptom.SLOW_SCORE, name, onset, value=score, is_strong=is_strong, is_extreme=is_remote)
 
 
 def _has_slow_writes(store: Store, cluster: Cluster, ledger: Ledger) -> bool:
