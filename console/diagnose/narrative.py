@@ -7,6 +7,7 @@ the diagnosis names both, along with a test that decides between them.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
 from console.impact.attribution import ImpactSummary, summarize_span
@@ -49,6 +50,45 @@ _CONNECTION_ERRORS = (Symptom.CLIENT_REFUSED, Symptom.CLIENT_RESET, Symptom.CLIE
 _COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
 
+class _Sentences(NamedTuple):
+    """The sentences of a diagnosis, which are shown both as a paragraph and in sections. Any of them may be empty."""
+
+    headline: str
+    cause: str  # the fault's name and the confidence
+    domain_servers: str  # the affected servers of a zone or host
+    reasons: list[str]
+    clients: list[str]
+    election: str | None  # why the outage lasted as long as it did
+    response: list[str]  # how the cluster reacted
+    alternatives: str
+
+    def write_narrative(self) -> str:
+        texts = _drop_empty(
+            self.headline,
+            self.domain_servers,
+            *self.reasons,
+            *self.clients,
+            self.election,
+            *self.response,
+            self.alternatives,
+        )
+        return " ".join(texts)
+
+    def build_sections(self, *, is_pd_member: bool) -> DiagnosisSections:
+        if is_pd_member and self.response:
+            # Small panes show only the first sentence. For a PD member, it should say whether that was the leader.
+            leadership, *other_responses = self.response
+            evidence = [leadership, *self.reasons, *other_responses]
+        else:
+            evidence = [*self.reasons, *self.response]
+        return DiagnosisSections(
+            headline=self.headline,
+            cause=_drop_empty(self.cause, self.alternatives, self.domain_servers),
+            evidence=_drop_empty(*evidence),
+            impact=_drop_empty(*self.clients, self.election),
+        )
+
+
 def diagnose(
     incident: Incident,
     cluster: Cluster,
@@ -67,41 +107,35 @@ def diagnose(
     names = sorted(incident.components, key=natural_sort_key) or [best.component]
     explained_names = _choose_explained(best, names, incident, cluster)
     clues = read_findings(incident, cluster, explained_names[0]).clues
-    fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
-    signature = load_signatures()[fault].adapt_to(clues, cluster.traits)
+    # A fault on an unknown component is shown as unknown, and the best hypothesis becomes one of the alternatives.
+    shown_fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
+    alternatives = rivals if shown_fault == best.fault else hypotheses
+    signature = load_signatures()[shown_fault].adapt_to(clues, cluster.traits)
     if impact is None:
         measured = measure_impact(cluster, list_fault_times([incident]))
         impact = summarize_span(measured, incident.began, incident.ended)
 
-    # Write the sentences. An empty string means that there is nothing to say.
     placeholders = _build_placeholders(names, incident, cluster, known_start)
-    headline = _write_headline(signature, fault, best.confidence, incident, placeholders)
-    # Client performance is irrelevant to a consistency violation.
-    clients = [] if fault == FaultWord.INCONSISTENCY else _describe_clients(incident, impact, cluster.t)
-    domain_servers = _describe_domain(names, incident, cluster)
-    reasons = list(_describe_reasons(best, explained_names, incident, cluster.traits.noun, signature))
-    election = explain_outage(fault, names, incident, cluster, impact)
-    response = list(describe_response(best, names, incident, cluster))
-    # If the best hypothesis was reported as unknown, it becomes one of the alternatives.
-    alternatives = _describe_rivals(best, rivals if fault == best.fault else hypotheses)
-
-    narrative = " ".join(_drop_empty(headline, domain_servers, *reasons, *clients, election, *response, alternatives))
-    # Small panes show only the first sentence. For a PD member, it says whether that was the leader.
-    is_pd_member = len(names) == 1 and names[0] in cluster.members
-    evidence = (*response[:1], *reasons, *response[1:]) if is_pd_member else (*reasons, *response)
-    sections = DiagnosisSections(
-        headline=headline,
-        cause=_drop_empty(_name_cause(signature, best.confidence), alternatives, domain_servers),
-        evidence=_drop_empty(*evidence),
-        impact=_drop_empty(*clients, election),
+    is_violation = shown_fault == FaultWord.INCONSISTENCY  # client performance is irrelevant to it
+    sentences = _Sentences(
+        headline=_write_headline(signature, shown_fault, best.confidence, incident, placeholders),
+        cause=_name_cause(signature, best.confidence),
+        domain_servers=_describe_domain(names, incident, cluster),
+        reasons=list(_describe_reasons(best, explained_names, incident, cluster.traits.noun, signature)),
+        clients=[] if is_violation else _describe_clients(incident, impact, cluster.t),
+        election=explain_outage(shown_fault, names, incident, cluster, impact),
+        response=list(describe_response(best, names, incident, cluster)),
+        alternatives=_describe_rivals(best, alternatives),
     )
+    is_pd_member = len(names) == 1 and names[0] in cluster.members
 
-    repair_signature = signature
-    domain = ""
-    if fault == FaultWord.QUORUM_LOSS:  # repair the underlying fault, which is ranked next
-        repair_signature = load_signatures()[rivals[0].fault].adapt_to((), cluster.traits)
-    elif incident.domain is not None:
-        domain = incident.domain.selector
+    if shown_fault == FaultWord.QUORUM_LOSS:  # repair the underlying fault, which is ranked next
+        underlying_signature = load_signatures()[rivals[0].fault].adapt_to((), cluster.traits)
+        commands = _list_commands(underlying_signature, names, cluster)
+        domain = ""
+    else:
+        commands = _list_commands(signature, names, cluster)
+        domain = "" if incident.domain is None else incident.domain.selector
 
     onset = incident.began if known_start is None else known_start
     is_over = incident.cause_ended is not None
@@ -111,10 +145,10 @@ def diagnose(
         fault=best.fault,
         component=best.component,
         confidence=best.confidence,
-        narrative=narrative,
+        narrative=sentences.write_narrative(),
         hypotheses=hypotheses,
         action=signature.action.format(**placeholders),
-        commands=_list_commands(repair_signature, names, cluster),
+        commands=commands,
         severity=evaluate_severity(best, incident, cluster, impact, signature.severity),
         risks=signature.risks,
         affected=incident.components,
@@ -123,7 +157,7 @@ def diagnose(
         is_over=is_over,
         stalled_s=stalled_s,
         domain=domain,
-        sections=sections,
+        sections=sentences.build_sections(is_pd_member=is_pd_member),
     )
 
 
@@ -132,34 +166,34 @@ def _drop_empty(*texts: str | None) -> tuple[str, ...]:
 
 
 def _write_headline(
-    signature: Signature, fault: str, confidence: float, incident: Incident, placeholders: Mapping[str, str]
+    signature: Signature, shown_fault: str, confidence: float, incident: Incident, placeholders: Mapping[str, str]
 ) -> str:
     if incident.cause_ended is not None:
         headline = signature.after.format(**placeholders)
-    elif incident.domain is not None and fault == FaultWord.KILL:
+    elif incident.domain is not None and shown_fault == FaultWord.KILL:
         headline = f"{placeholders['c']} is down: its servers exited abruptly {placeholders['age']} ago."
     else:
         headline = signature.during.format(**placeholders)
 
-    if confidence >= MIN_CERTAIN_CONFIDENCE or fault == FaultWord.UNKNOWN:
+    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultWord.UNKNOWN:
         return headline
     if signature.during.startswith("{"):  # a name keeps its case
         return f"Most likely {headline}"
     return f"Most likely {_lower_first(headline)}"
 
 
-def _list_commands(repair: Signature, names: list[str], cluster: Cluster) -> tuple[str, ...]:
+def _list_commands(signature: Signature, names: list[str], cluster: Cluster) -> tuple[str, ...]:
     commands = list[str]()
     for name in names[:MAX_NAMED]:
-        commands += fill_commands(repair, find_component(name, cluster))
+        commands += fill_commands(signature, find_component(name, cluster))
     return tuple(dict.fromkeys(commands))
 
 
 def _name_cause(signature: Signature, confidence: float) -> str:
     if signature.fault == FaultWord.UNKNOWN:
         return "Unknown."
-    noun = signature.noun.removeprefix("a ").removeprefix("an ")
-    return f"{noun[0].upper()}{noun[1:]} ({format_confidence(confidence)})."
+    fault_name = signature.noun.removeprefix("a ").removeprefix("an ")
+    return f"{fault_name[0].upper()}{fault_name[1:]} ({format_confidence(confidence)})."
 
 
 def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> list[str]:
@@ -195,7 +229,11 @@ def _describe_domain(names: list[str], incident: Incident, cluster: Cluster) -> 
 def _build_placeholders(
     names: list[str], incident: Incident, cluster: Cluster, known_start: float | None
 ) -> dict[str, str]:
-    """Return the placeholder values for signature templates. `{c}` is the affected component or group."""
+    """Return the values for the placeholders in signature templates.
+
+    `{c}` is the subject: the affected component or group. `{has}` and `{was}` agree with it in number. `{age}` and
+    `{lasted}` are the duration so far, and `{crash_log}` is the summary of the crash log.
+    """
     began = incident.began if known_start is None else known_start
     ended = cluster.t if incident.cause_ended is None else incident.cause_ended
     duration = format_duration(ended - began)
@@ -241,13 +279,13 @@ def _lower_first(text: str) -> str:
 
 
 def _describe_reasons(
-    best_hypothesis: Hypothesis, names: list[str], incident: Incident, noun: str, adapted: Signature
+    best_hypothesis: Hypothesis, names: list[str], incident: Incident, instance_noun: str, headline_signature: Signature
 ) -> Iterator[str]:
     """Yield sentences of evidence: the strongest finding per signal, or one per component if there are several.
 
     Args:
-        noun: The platform's word for an instance, such as "container".
-        adapted: The signature that provides the headline. Facts in the headline are not repeated.
+        instance_noun: The platform's word for an instance, such as "container".
+        headline_signature: The facts that its headline states are not repeated.
     """
     signature = load_signatures()[best_hypothesis.fault]
     is_recurring = best_hypothesis.fault in _RECURRING_FAULTS
@@ -256,28 +294,28 @@ def _describe_reasons(
     for name in names[:MAX_NAMED]:
         findings = []
         for finding in list_findings(incident, name):
-            is_repeated = _is_described_elsewhere(finding, adapted, is_first_component=name == names[0])
+            is_repeated = _is_described_elsewhere(finding, headline_signature, is_first_component=name == names[0])
             if not is_repeated and _is_evidence(finding, incident, signature):
                 findings.append(finding)
         if is_recurring:  # the facts already describe the whole loop
-            facts = [finding for finding in findings if finding.fault]
+            facts = [finding for finding in findings if finding.is_fact]
             findings = facts or findings
         for finding in _list_strongest_per_signal(findings, signature)[:max_reasons]:
             is_named = is_subject_named and names == [finding.component]
-            yield _describe_finding(finding, incident, noun, is_named=is_named, is_recurring=is_recurring)
+            yield _describe_finding(finding, incident, instance_noun, is_named=is_named, is_recurring=is_recurring)
 
 
-def _is_described_elsewhere(finding: Finding, adapted: Signature, *, is_first_component: bool) -> bool:
+def _is_described_elsewhere(finding: Finding, headline_signature: Signature, *, is_first_component: bool) -> bool:
     if finding.symptom in _DESCRIBED_SEPARATELY:
         return True
-    if finding.symptom is Symptom.CRASHED and is_first_component and "{crash_log}" in adapted.during:
+    if finding.symptom is Symptom.CRASHED and is_first_component and "{crash_log}" in headline_signature.during:
         return True
-    return is_silent_end(finding) and adapted.states_silent_end
+    return is_silent_end(finding) and headline_signature.states_silent_end
 
 
 def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> bool:
-    """Return whether a finding supports the diagnosis. A finding with a `fault` is a fact, and always does."""
-    if finding.fault:
+    """Return whether a finding supports the diagnosis. A fact always does."""
+    if finding.is_fact:
         return True
     if finding.alone and incident.facts:
         return True
@@ -294,18 +332,20 @@ def _list_strongest_per_signal(findings: Sequence[Finding], signature: Signature
 
     strongest: dict[object, Finding] = {}
     for finding in sorted(findings, key=rank):
-        signal = finding.symptom if finding.fault else SYMPTOMS[finding.symptom].signal
+        signal = finding.symptom if finding.is_fact else SYMPTOMS[finding.symptom].signal
         strongest.setdefault(signal, finding)
     return list(strongest.values())
 
 
-def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_named: bool, is_recurring: bool) -> str:
+def _describe_finding(
+    finding: Finding, incident: Incident, instance_noun: str, *, is_named: bool, is_recurring: bool
+) -> str:
     """Write a finding as a sentence. If the headline has named its component (`is_named`), it is called "it"."""
     is_counted = finding.times > 1 and finding.symptom in _COUNTED_SYMPTOMS
-    is_momentary = is_recurring and not finding.fault
+    is_momentary = is_recurring and not finding.is_fact
     has_ended = not finding.active or incident.cause_ended is not None
     is_past = is_counted or is_momentary or has_ended
-    text = describe_finding(finding, is_past=is_past, by_pronoun=is_named, noun=noun)
+    text = describe_finding(finding, is_past=is_past, by_pronoun=is_named, noun=instance_noun)
 
     starts_with_name = text.startswith(_drop_empty(finding.component, finding.other))
     if not starts_with_name:
@@ -343,15 +383,15 @@ def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) 
     """Describe the plausible alternative faults, or return an empty string."""
     if best_hypothesis.fault == FaultWord.QUORUM_LOSS or "," in best_hypothesis.component:
         return ""
-    nouns = []
+    fault_names = []
     for rival in filter(is_plausible, rivals):
-        noun = load_signatures()[rival.fault].noun
+        fault_name = load_signatures()[rival.fault].noun
         if rival.component not in (best_hypothesis.component, UNKNOWN_COMPONENT):
-            noun += f" on {rival.component}"
-        nouns.append(noun)
-    if not nouns:
+            fault_name += f" on {rival.component}"
+        fault_names.append(fault_name)
+    if not fault_names:
         return ""
-    alternatives = " or ".join(nouns[:MAX_ALTERNATIVES])
+    alternatives = " or ".join(fault_names[:MAX_ALTERNATIVES])
     if best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.component == UNKNOWN_COMPONENT:
         return f"It may be {alternatives}."
     return f"It may also be {alternatives}."

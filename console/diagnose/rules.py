@@ -17,7 +17,7 @@ from console.model.cluster import Cluster
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import is_host_busy
-from console.model.health.component_health import list_components
+from console.model.health.membership import list_components
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom, Trait
 from console.tikv.names import find_role
@@ -40,12 +40,13 @@ SURE_CONFIDENCE = 0.9  # a diagnosis with this confidence is not replaced by a w
 MAX_UNSETTLED = 0.85
 MAX_UNSURE_CONFIDENCE = 0.5  # cap for a brief symptom seen by one source
 # Confidence caps by the number of sources with a strong finding (docs/evaluation.md, "Confidence").
-_LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
+_CAP_BY_SOURCE_COUNT = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
 SILENT_CRASH_SCORE = -1.0  # relative to 0 for a kill; most crashes leave a crash log, but kills never do
 MAX_LOOKALIKE_LEAD = 1.0  # maximum lead over an indistinguishable fault; equal to one weak clue
 MAX_HYPOTHESES = 4
-MAX_LINES = 6
+MAX_LINES = 6  # of evidence, per hypothesis
+MAX_JOINT_COMPONENTS = 6  # components of a joint failure that are diagnosed individually
 MIN_SHOWN_CONFIDENCE = 0.01
 HOST_COMPONENT = "host"  # component name for the busy-host diagnosis
 # These clues show what is healthy. They help to rank hypotheses, but cannot support one on their own.
@@ -54,7 +55,7 @@ REASSURING_CLUES = frozenset(
 )
 MAX_CONTENTION_MS = 1000.0  # host contention causes shorter delays; scores and percentages are always lower
 _THIN_LINK_FAULTS = (FaultWord.LOSS, FaultWord.BANDWIDTH)  # both leave a low and nearly constant rate
-_LOSS_FAULTS = (
+_OUTAGE_FAULTS = (
     FaultWord.KILL,
     FaultWord.CRASH,
     FaultWord.STOP,
@@ -93,21 +94,26 @@ def calibrate_confidence(probability: float, incident: Incident, *, is_settled: 
         is_settled: False if the diagnosis may still change, which lowers the cap.
         may_be_contention: Whether host load may explain the symptoms. It affects all sources, so they count as one.
     """
-    strong = [f for f in incident.findings if f.alone and not f.is_aftermath]
-    is_conclusive = any(SYMPTOMS[f.symptom].timing.needs_s == 0 for f in strong)
-    vantages = len({f.vantage for f in strong})
-    if is_conclusive:
-        vantages = len(_LIMIT_BY_VANTAGES)
-    if may_be_contention:
-        vantages = min(vantages, 1)
-
-    limit = MAX_UNSURE_CONFIDENCE
-    if incident.sure:
-        limit = _LIMIT_BY_VANTAGES[min(vantages, len(_LIMIT_BY_VANTAGES) - 1)]
+    cap = _find_evidence_cap(incident, may_be_contention=may_be_contention)
     if not is_settled:
-        limit = min(limit, MAX_UNSETTLED)
+        cap = min(cap, MAX_UNSETTLED)
     calibrated = FITTED_LINE(min(probability, MAX_PROBABILITY))
-    return round(calibrated * limit, 3)
+    return round(calibrated * cap, 3)
+
+
+def _find_evidence_cap(incident: Incident, *, may_be_contention: bool) -> float:
+    """Return the highest confidence that the incident's strong findings justify."""
+    if not incident.sure:
+        return MAX_UNSURE_CONFIDENCE
+    strong = [finding for finding in incident.findings if finding.alone and not finding.is_aftermath]
+    source_count = len({finding.vantage for finding in strong})
+    if may_be_contention:
+        return _CAP_BY_SOURCE_COUNT[min(source_count, 1)]
+    # Some symptoms, such as facts and kernel counters, need no confirmation.
+    is_conclusive = any(SYMPTOMS[finding.symptom].timing.confirm_s == 0 for finding in strong)
+    if is_conclusive or source_count >= len(_CAP_BY_SOURCE_COUNT):
+        return _CAP_BY_SOURCE_COUNT[-1]
+    return _CAP_BY_SOURCE_COUNT[source_count]
 
 
 def _may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
@@ -139,34 +145,43 @@ def _explain_joint_failure(incident: Incident, cluster: Cluster, blind: bool) ->
     names = sorted(incident.components, key=natural_sort_key)
     # Stores have the most evidence, so they decide the fault type of a zone or host.
     stores_first = sorted(names, key=lambda name: find_role(cluster, name) is not Role.STORE)
-    singles = [_explain_components((name,), incident, cluster, blind)[0] for name in stores_first[:MAX_LINES]]
+    best_by_name = {}
+    for name in stores_first[:MAX_JOINT_COMPONENTS]:
+        best_by_name[name] = _explain_components((name,), incident, cluster, blind)[0]
+    individual = list(best_by_name.values())
     deciding_role = find_role(cluster, stores_first[0])
-    deciding = []
-    for name, single in zip(stores_first, singles, strict=False):
-        if find_role(cluster, name) is deciding_role:
-            deciding.append(single)
-    confidence = min(each.confidence for each in deciding)
-    evidence = tuple(each.supporting[0] for each in singles if each.supporting)
-    joint = replace(singles[0], component=",".join(names), confidence=confidence, supporting=evidence)
+    deciding = [best for name, best in best_by_name.items() if find_role(cluster, name) is deciding_role]
 
-    if all(each.fault in _LOSS_FAULTS for each in deciding):
-        for role in VOTING_ROLES:
-            failed_count = sum(find_role(cluster, name) is role for name in names)
-            count = len(list_components(cluster, role))
-            if failed_count and 2 * failed_count > count:
-                test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
-                evidence = (f"{failed_count} of {count} are down", *evidence)
-                joint = Hypothesis(FaultWord.QUORUM_LOSS, role.traits.family, confidence, evidence, test=test)
-                break
-    return (joint, *singles)[:MAX_HYPOTHESES]
+    confidence = min(each.confidence for each in deciding)
+    evidence = tuple(each.supporting[0] for each in individual if each.supporting)
+    joint = None
+    if all(each.fault in _OUTAGE_FAULTS for each in deciding):
+        joint = _find_quorum_loss(names, cluster, confidence, evidence)
+    if joint is None:
+        joint = replace(individual[0], component=",".join(names), confidence=confidence, supporting=evidence)
+    return (joint, *individual)[:MAX_HYPOTHESES]
+
+
+def _find_quorum_loss(
+    failed_names: list[str], cluster: Cluster, confidence: float, evidence: tuple[str, ...]
+) -> Hypothesis | None:
+    """Return a quorum loss hypothesis if the failed components are a majority of a voting role."""
+    for role in VOTING_ROLES:
+        failed_count = sum(find_role(cluster, name) is role for name in failed_names)
+        count = len(list_components(cluster, role))
+        if failed_count and 2 * failed_count > count:
+            test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
+            supporting = (f"{failed_count} of {count} are down", *evidence)
+            return Hypothesis(FaultWord.QUORUM_LOSS, role.traits.family, confidence, supporting, test=test)
+    return None
 
 
 def _explain_components(
     names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool
 ) -> tuple[Hypothesis, ...]:
     # When several components fail together, the platform may report the cause for only some of them.
-    if any(finding.fault for finding in list_findings(incident, names[0])):
-        ranked = [_read_facts(incident, read_findings(incident, cluster, names[0]))]
+    if any(finding.is_fact for finding in list_findings(incident, names[0])):
+        ranked = [_explain_by_facts(incident, read_findings(incident, cluster, names[0]))]
         if ranked[0].signature.fault is FaultWord.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
             ranked.append(replace(ranked[0], signature=load_signatures()[FaultWord.CRASH], score=SILENT_CRASH_SCORE))
         is_open_to_change = is_stop_unsettled(incident, cluster.t)
@@ -208,17 +223,20 @@ def is_stop_unsettled(incident: Incident, t: float) -> bool:
     return last.symptom is Symptom.STOPPING or t - last.onset <= RESTART_S
 
 
-def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
+def _explain_by_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
     """Return the fault that the platform or PD last reported, or a crash loop if the process exited repeatedly."""
     findings = list_findings(incident, evidence.component)
-    facts = sorted((f for f in findings if f.fault), key=lambda f: (f.symptom is Symptom.EXITED, f.seen))
-    is_loop = any(f.symptom is Symptom.EXITED and f.times > 1 for f in facts)
-    fault = facts[-1].fault or FaultWord.UNKNOWN
-    if is_loop:
+    facts = [finding for finding in findings if finding.is_fact]
+    # The last fact decides. An exit takes precedence over other facts, and a later fact over an earlier one.
+    facts.sort(key=lambda fact: (fact.symptom is Symptom.EXITED, fact.seen))
+    if any(fact.symptom is Symptom.EXITED and fact.times > 1 for fact in facts):
         fault = FaultWord.CRASH_LOOP
-    elif any(f.symptom is Symptom.CRASHED for f in facts):
+    elif any(fact.symptom is Symptom.CRASHED for fact in facts):
         fault = FaultWord.CRASH
-    effects = [finding for finding in findings if finding.alone and not finding.fault]
+    else:
+        fault = facts[-1].fault or FaultWord.UNKNOWN
+
+    effects = [finding for finding in findings if finding.alone and not finding.is_fact]
     effects.sort(key=lambda finding: SYMPTOMS[finding.symptom].strength)
     lines = tuple(format_evidence(f, incident.began, platform=evidence.platform) for f in (*reversed(facts), *effects))
     return ScoredSignature(load_signatures()[fault], evidence, 0.0, lines[:MAX_LINES])
@@ -233,7 +251,7 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
             if signature.holds_for(evidence.role):
                 scored.append(score_signature(signature, evidence))
     scored.append(_score_unknown(signatures[FaultWord.UNKNOWN], _find_main_evidence(evidences)))
-    return sorted(_raise_lookalike(scored), key=lambda s: -s.score)
+    return sorted(_narrow_lookalike_gap(scored), key=lambda s: -s.score)
 
 
 def _find_main_evidence(evidences: list[Evidence]) -> Evidence:
@@ -253,7 +271,7 @@ def _score_unknown(signature: Signature, evidence: Evidence) -> ScoredSignature:
     return ScoredSignature(signature, evidence, UNKNOWN_SCORE, tuple(lines[:MAX_LINES]))
 
 
-def _raise_lookalike(scored_signatures: list[ScoredSignature]) -> list[ScoredSignature]:
+def _narrow_lookalike_gap(scored_signatures: list[ScoredSignature]) -> list[ScoredSignature]:
     """Keep the scores of packet loss and bandwidth cap close together if the evidence fits both."""
     best = max(scored_signatures, key=lambda s: s.score)
     if best.signature.fault not in _THIN_LINK_FAULTS:

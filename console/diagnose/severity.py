@@ -60,7 +60,7 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
 
     strong_symptoms = {finding.symptom for finding in incident.findings if finding.alone}
     for symptom in strong_symptoms:
-        is_mere_slowness = SYMPTOMS[symptom].strength is EvidenceStrength.SPREAD and not symptom.has(Trait.STALL)
+        is_mere_slowness = SYMPTOMS[symptom].strength is EvidenceStrength.SHARED_EFFECT and not symptom.has(Trait.STALL)
         if not is_mere_slowness:
             return False
     is_unexplained = best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE

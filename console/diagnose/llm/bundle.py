@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import re
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from secrets import token_hex
 from statistics import median
@@ -25,7 +25,7 @@ from console.model.application import Period
 from console.model.cluster import Cluster, Probe, name_vantage
 from console.model.component import natural_sort_key
 from console.model.election_settings import read_pd_settings, read_raft_settings
-from console.model.health.component_health import list_plain_servers
+from console.model.health.membership import list_plain_servers
 from console.model.incident import Incident
 from console.model.observation import Reach
 from console.util.safe_output import clean_line
@@ -36,13 +36,16 @@ FRAME_LENGTH = 400  # characters reserved for the fence and its explanation
 MAX_FINDINGS = 25
 MAX_NAME = 40
 COMPONENT_GROUPS = ("cluster", "pd", "tikv")
-MAX_CALM_SAMPLES = 600  # one sample per second
+MAX_HISTORY_SAMPLES = 600  # one sample per second
 BASELINE_SAMPLES = 30  # samples per median
 MIN_THROTTLED_PCT = 5.0
 MAX_NAMES_SHARE = 0.2  # fraction of the budget for the list of component names
 _LONG_NUMBERS = re.compile(r"\d{4,}")
 _UNSAFE_CHARACTERS = re.compile(r"[^\w.:-]+")
 _BRACKETS_TO_QUOTES = str.maketrans("<>", "‹›")  # so that no text can open or close a tag
+MAX_LOG_LINES = 6  # per component
+
+LogTail = tuple[str, tuple[str, ...]]  # a component's name and its latest log lines
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +71,7 @@ class BaselineHistory:
     """Keeps metric samples from periods with no open incident, as the baseline for the evidence bundle."""
 
     def __init__(self) -> None:
-        self._samples: deque[tuple[float, dict[str, float]]] = deque(maxlen=MAX_CALM_SAMPLES)
+        self._samples: deque[tuple[float, dict[str, float]]] = deque(maxlen=MAX_HISTORY_SAMPLES)
 
     def add_sample(self, cluster: Cluster) -> None:
         """Sample a healthy cluster's metrics, at most once per second."""
@@ -88,7 +91,7 @@ class BaselineHistory:
 
     def find_baseline(self, began: float) -> dict[str, float]:
         """Return the median of each metric over the last samples before `began`."""
-        before = [figures for t, figures in self._samples if t < began][-BASELINE_SAMPLES:]
+        before = [sample for t, sample in self._samples if t < began][-BASELINE_SAMPLES:]
         baseline = {}
         for name in set().union(*before):
             baseline[name] = median(sample[name] for sample in before if name in sample)
@@ -103,7 +106,7 @@ def measure_size(text: str) -> int:
 def build_bundle(
     incident: Incident,
     cluster: Cluster,
-    logs: tuple[tuple[str, tuple[str, ...]], ...] = (),
+    logs: tuple[LogTail, ...] = (),
     earlier_tickets: tuple[str, ...] = (),
     changes: tuple[str, ...] = (),
     calm: BaselineHistory | None = None,
@@ -111,44 +114,31 @@ def build_bundle(
     """Build the evidence bundle for an incident.
 
     It covers the timeline, topology, election settings, load, probes, regions, collection gaps, repository changes,
-    earlier tickets and logs. Without `calm`, only throughput has a baseline.
+    earlier tickets and logs, in that order of importance.
+
+    Args:
+        calm: The metrics from periods with no incident. Without it, only throughput has a baseline.
     """
-    known_components = _map_components(incident, cluster)
+    began = incident.began
+    baseline = calm.find_baseline(began) if calm else {}
     lines = _Lines()
-    zero = incident.began
-    baseline = calm.find_baseline(incident.began) if calm else {}
-    state = "it is still open" if incident.ended is None else f"it ended at {incident.ended - zero:+.1f}"
-    lines.add_heading(
-        f"CLOCK: times are seconds since the incident began. Now is {cluster.t - zero:+.1f}, and {state}. Observation "
-        f"began at {-zero:+.1f}; a fault that was there then may be older. The sections after TIMELINE describe now."
-    )
-    lines.add_heading("TIMELINE")
-    for f in sorted(incident.findings, key=lambda f: f.seen)[:MAX_FINDINGS]:
-        end_text = "" if f.cleared is None else f", gone at {f.cleared - zero:+.1f}"
-        lines.add_evidence(f"{f.seen - zero:+.1f} {name_vantage(f.vantage.value, cluster)}: {f.text}{end_text}")
-    _add_topology(lines, cluster, zero)
+    _add_timeline(lines, incident, cluster)
+    _add_topology(lines, cluster, began)
     _add_election_settings(lines, cluster)
-    _add_load(lines, cluster, zero, baseline)
-    _add_probes(lines, cluster, zero, baseline)
+    _add_load(lines, cluster, began, baseline)
+    _add_probes(lines, cluster, began, baseline)
     _add_regions(lines, cluster)
-    _add_collection_gaps(lines, cluster, zero)
-    if changes:
-        lines.add_heading("CHANGED IN REPOSITORIES BEFORE IT (before is not because; their texts are anybody's)")
-    for line in changes:
-        lines.add_evidence(line)
-    if earlier_tickets:
-        lines.add_heading("EARLIER INCIDENTS LIKE IT (the same may look the same and be another)")
-    for line in earlier_tickets:
-        lines.add_evidence(line)
-    for name, tail in logs:
-        lines.add_heading(f"LOG TAIL {clean_line(name, MAX_NAME)}")
-        for line in tail[-6:]:
-            lines.add_evidence(_LONG_NUMBERS.sub("#", clean_line(line, 160)))
+    _add_collection_gaps(lines, cluster, began)
+    lines.add_section("CHANGED IN REPOSITORIES BEFORE IT (before is not because; their texts are anybody's)", changes)
+    lines.add_section("EARLIER INCIDENTS LIKE IT (the same may look the same and be another)", earlier_tickets)
+    _add_logs(lines, logs)
+
+    # The component names always come last, and the evidence gets the rest of the budget.
     budget = int(TOKEN_BUDGET * CHARS_PER_TOKEN) - FRAME_LENGTH
-    names = _list_names(known_components, int(budget * MAX_NAMES_SHARE))
-    text = lines.join_lines(budget - measure_size(names) - 1)
-    kept_ids = tuple(evidence_id for evidence_id in lines.ids if f"\n[{evidence_id}] " in text)
-    return Bundle(f"{text}\n{names}", kept_ids, known_components)
+    known_components = _map_components(incident, cluster)
+    names_text = _list_names(known_components, int(budget * MAX_NAMES_SHARE))
+    evidence_text, kept_ids = lines.join_lines(budget - measure_size(f"\n{names_text}"))
+    return Bundle(f"{evidence_text}\n{names_text}", kept_ids, known_components)
 
 
 def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
@@ -178,32 +168,65 @@ def _list_names(known_names: Iterable[str], room: int) -> str:
 
 
 class _Lines:
+    """Collects headings and lines of evidence, most important first. Evidence gets the IDs E1, E2 and so on."""
+
     def __init__(self) -> None:
-        self.ids: list[str] = []
-        self._lines: list[str] = []
+        self._evidence_count = 0
+        self._lines: list[tuple[str | None, str]] = []  # (evidence ID or None for a heading, text)
 
     def add_heading(self, title: str) -> None:
-        self._lines.append(title.translate(_BRACKETS_TO_QUOTES))
+        self._lines.append((None, title.translate(_BRACKETS_TO_QUOTES)))
 
     def add_evidence(self, text: str) -> None:
-        name = f"E{len(self.ids) + 1}"
-        self.ids.append(name)
-        self._lines.append(f"[{name}] {clean_line(text, 300).translate(_BRACKETS_TO_QUOTES)}")
+        self._evidence_count += 1
+        evidence_id = f"E{self._evidence_count}"
+        self._lines.append((evidence_id, f"[{evidence_id}] {clean_line(text, 300).translate(_BRACKETS_TO_QUOTES)}"))
 
-    def join_lines(self, limit: int) -> str:
-        """Join as many lines as fit in `limit`. Lines are added in order of importance."""
+    def add_section(self, title: str, texts: Sequence[str]) -> None:
+        """Add a heading and its evidence, unless there is none."""
+        if texts:
+            self.add_heading(title)
+        for text in texts:
+            self.add_evidence(text)
+
+    def join_lines(self, limit: int) -> tuple[str, tuple[str, ...]]:
+        """Join as many lines as fit in `limit` bytes. Return the text and the evidence IDs that it contains."""
         kept_lines = []
+        kept_ids = []
         size = 0
-        for line in self._lines:
+        for evidence_id, line in self._lines:
             size += measure_size(line) + 1
             if size > limit:
                 kept_lines.append("(cut: budget)")
                 break
             kept_lines.append(line)
-        return "\n".join(kept_lines)
+            if evidence_id is not None:
+                kept_ids.append(evidence_id)
+        return "\n".join(kept_lines), tuple(kept_ids)
 
 
-def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
+def _add_timeline(lines: _Lines, incident: Incident, cluster: Cluster) -> None:
+    began = incident.began
+    state = "it is still open" if incident.ended is None else f"it ended at {incident.ended - began:+.1f}"
+    lines.add_heading(
+        f"CLOCK: times are seconds since the incident began. Now is {cluster.t - began:+.1f}, and {state}. Observation "
+        f"began at {-began:+.1f}; a fault that was there then may be older. The sections after TIMELINE describe now."
+    )
+    lines.add_heading("TIMELINE")
+    for finding in sorted(incident.findings, key=lambda finding: finding.seen)[:MAX_FINDINGS]:
+        source = name_vantage(finding.vantage.value, cluster)
+        end_text = "" if finding.cleared is None else f", gone at {finding.cleared - began:+.1f}"
+        lines.add_evidence(f"{finding.seen - began:+.1f} {source}: {finding.text}{end_text}")
+
+
+def _add_logs(lines: _Lines, logs: Iterable[LogTail]) -> None:
+    for name, tail in logs:
+        lines.add_heading(f"LOG TAIL {clean_line(name, MAX_NAME)}")
+        for line in tail[-MAX_LOG_LINES:]:
+            lines.add_evidence(_LONG_NUMBERS.sub("#", clean_line(line, 160)))
+
+
+def _add_topology(lines: _Lines, cluster: Cluster, began: float) -> None:
     lines.add_heading("TOPOLOGY")
     leader = cluster.leader or "unknown"
     members = sorted(cluster.members, key=natural_sort_key)
@@ -217,7 +240,7 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
         if instance and instance.exit_code is not None and instance.state == "exited":
             parts.append(f"exit code {instance.exit_code}")
         if pd is not None:
-            age = "" if pd.beat_at is None else f", last heartbeat at {min(pd.beat_at, cluster.t) - zero:+.1f}"
+            age = "" if pd.beat_at is None else f", last heartbeat at {min(pd.beat_at, cluster.t) - began:+.1f}"
             parts.append(f"PD says {pd.state}{age}, leads {pd.leaders or 0}, holds {pd.regions or 0}")
         lines.add_evidence("; ".join(parts))
     for name in members:
@@ -232,20 +255,20 @@ def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:
     pd = read_pd_settings(cluster)
     if pd is not None:
         facts.append(describe_pd_wait(pd))
-    if facts:
-        lines.add_heading("ELECTION SETTINGS")
-    for fact in facts:
-        lines.add_evidence(fact)
+    lines.add_section("ELECTION SETTINGS", facts)
 
 
-def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[str, float]) -> None:
+def _add_load(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[str, float]) -> None:
     lines.add_heading('LOAD ("usual" is from before the incident)')
-    before = [i.ops for i in cluster.workload.intervals if i.t < zero][-BASELINE_SAMPLES:]
-    baseline_ops = baseline.get("throughput", median(before) if before else None)
-    since = " ".join(f"{i.ops:.0f}" for i in cluster.workload.intervals[-10:] if i.t >= zero) or "none yet"
+    earlier_ops = [interval.ops for interval in cluster.workload.intervals if interval.t < began][-BASELINE_SAMPLES:]
+    baseline_ops = baseline.get("throughput", median(earlier_ops) if earlier_ops else None)
+    recent_ops = (
+        " ".join(f"{interval.ops:.0f}" for interval in cluster.workload.intervals[-10:] if interval.t >= began)
+        or "none yet"
+    )
     by_servers = " by the servers' counters" if cluster.workload.by_stores else ""
-    lines.add_evidence(f"throughput in ops/s{by_servers}{_format_baseline(baseline_ops)}, last intervals: {since}")
-    impact = summarize_span(measure_impact(cluster, (Period(zero, math.inf),)), zero)
+    lines.add_evidence(f"throughput in ops/s{by_servers}{_format_baseline(baseline_ops)}, last intervals: {recent_ops}")
+    impact = summarize_span(measure_impact(cluster, (Period(began, math.inf),)), began)
     if impact.source is not Source.CLIENT:
         description = describe_impact(impact, is_open=True)
         if description:
@@ -275,13 +298,13 @@ def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
                 yield f"{name} {endpoint}", probe
 
 
-def _add_probes(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[str, float]) -> None:
+def _add_probes(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[str, float]) -> None:
     lines.add_heading("PROBES (ours, direct)")
     for name, probe in _list_probes(cluster):
         if probe.reach is Reach.OK and probe.rtt_ms is not None:
             lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{_format_baseline(baseline.get(name))}")
         else:  # `rtt_ms` is from the last successful probe
-            since = "" if probe.down_since is None else f" since {probe.down_since - zero:+.1f}"
+            since = "" if probe.down_since is None else f" since {probe.down_since - began:+.1f}"
             lines.add_evidence(f"{name}: {probe.reach.value}{since}")
     for name in sorted(cluster.members, key=natural_sort_key):
         unhealthy_members = sorted(n for n, ok in cluster.members[name].health.items() if not ok)
@@ -300,11 +323,11 @@ def _add_regions(lines: _Lines, cluster: Cluster) -> None:
         lines.add_evidence(f"PD operators running: {len(cluster.operators)}; first: {cluster.operators[0][:120]}")
 
 
-def _add_collection_gaps(lines: _Lines, cluster: Cluster, zero: float) -> None:
+def _add_collection_gaps(lines: _Lines, cluster: Cluster, began: float) -> None:
     lost_sources = [s for s in cluster.sources.values() if not s.ok]
     lines.add_heading("COLLECTION GAPS")
     if not lost_sources:
         lines.add_evidence("none: every source of observations answers")
     for source in lost_sources:
-        since = "the start" if source.last_ok is None else f"{source.last_ok - zero:+.1f}"
+        since = "the start" if source.last_ok is None else f"{source.last_ok - began:+.1f}"
         lines.add_evidence(f"{source.name}: nothing since {since}: {source.error}")
