@@ -34,9 +34,9 @@ from .thresholds import (
 )
 from .tool_downtime import add_downtimes
 
-Faults = tuple[Period, ...]  # when faults or incidents were active, oldest first and not overlapping
+FaultTimes = tuple[Period, ...]  # when faults or incidents were active, oldest first and not overlapping
 MAX_EXPIRED_PERIODS = 1000
-_AVAILABLE = Baseline(ops=sources.AVAILABLE_OPS, errors_per_s=0.0)
+_FULL_AVAILABILITY_BASELINE = Baseline(ops=sources.AVAILABLE_OPS, errors_per_s=0.0)
 _LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED)
 _UNMEASURED_TYPES = (ImpactType.UNKNOWN, ImpactType.NO_TRAFFIC)
 P = ParamSpec("P")
@@ -92,7 +92,7 @@ class ClientImpact(Struct, frozen=True):
         return (*expired[-MAX_EXPIRED_PERIODS:], *current)
 
 
-def list_fault_times(incidents: Iterable[Incident], injected: Iterable[Period] = ()) -> Faults:
+def list_fault_times(incidents: Iterable[Incident], injected: Iterable[Period] = ()) -> FaultTimes:
     """Return the periods in which any incident or injected fault was active. Ongoing periods end at infinity."""
     spans = []
     for incident in incidents:
@@ -102,7 +102,7 @@ def list_fault_times(incidents: Iterable[Incident], injected: Iterable[Period] =
     return tuple(merge_periods([*spans, *injected]))
 
 
-def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
+def measure_impact(cluster: Cluster, faults: FaultTimes) -> ClientImpact:
     """Return the client impact. Repeated calls with the same samples are cheap.
 
     Example::
@@ -123,31 +123,45 @@ def measure_impact(cluster: Cluster, faults: Faults) -> ClientImpact:
         return ClientImpact(cluster.t, probe_periods, probes=probes, shown=shown_probes, has_tidb=has_tidb)
 
     expects_reports = not cluster.workload.finished and not cluster.is_tool_down
-    is_reporting = expects_reports and not _is_report_overdue(traffic, cluster)
-    periods = list(_end_unless_live(traffic.periods, is_live=is_reporting))
-    periods = add_downtimes(periods, _list_downtimes(cluster), traffic.samples, cluster.t)
-    if expects_reports and not is_reporting:
-        periods.append(_build_silence_period(traffic, cluster.t))
+    is_overdue = expects_reports and _is_report_overdue(traffic, cluster)
+    is_reporting = expects_reports and not is_overdue
+    traffic_periods = _list_traffic_periods(traffic, cluster, is_reporting=is_reporting, is_overdue=is_overdue)
 
+    # Servers keep reporting while they have no clients, but their traffic then says nothing about impact.
     has_no_clients = traffic.source.is_server_side and traffic.baseline_ops is None
     is_live = is_reporting and not has_no_clients
     covered = Period(traffic.span.began, math.inf) if is_live else traffic.span
-    periods = _add_probe_periods(periods, probe_periods, traffic.source, covered)
-
-    is_unresolved = any(period.is_ongoing and period.source is traffic.source for period in periods)
-    is_traffic_current = is_live or is_unresolved
-    prefers_traffic = is_traffic_current and traffic.source is not Source.STORES
-    shown = traffic if prefers_traffic or not is_probing else probes
+    periods = _add_probe_periods(traffic_periods, probe_periods, traffic.source, covered)
     periods.sort(key=lambda period: period.began)
+
+    shows_probes = is_probing and not _is_traffic_preferred(traffic, periods, is_live=is_live)
     return ClientImpact(
         cluster.t,
         tuple(periods),
         traffic=traffic,
         probes=probes,
-        shown=shown,
+        shown=probes if shows_probes else traffic,
         is_traffic_live=is_live,
         has_tidb=has_tidb,
     )
+
+
+def _list_traffic_periods(
+    traffic: Measurement, cluster: Cluster, *, is_reporting: bool, is_overdue: bool
+) -> list[ImpactPeriod]:
+    """Return the measured periods, plus those in which the load tool was down or its reports are missing."""
+    measured = list(_end_unless_live(traffic.periods, is_live=is_reporting))
+    periods = add_downtimes(measured, _list_downtimes(cluster), traffic.samples, cluster.t)
+    if is_overdue:
+        periods.append(_build_silence_period(traffic, cluster.t))
+    return periods
+
+
+def _is_traffic_preferred(traffic: Measurement, periods: Sequence[ImpactPeriod], *, is_live: bool) -> bool:
+    """Return whether the traffic shows the current state better than running read probes do."""
+    if traffic.source is Source.STORES:
+        return False
+    return is_live or any(period.is_ongoing and period.source is traffic.source for period in periods)
 
 
 def _is_report_overdue(traffic: Measurement, cluster: Cluster) -> bool:
@@ -178,17 +192,19 @@ class _Memoized(Generic[P, T]):
 
 
 @_Memoized
-def classify_application(application: ApplicationState, faults: Faults) -> tuple[ImpactPeriod, ...]:
+def classify_application(application: ApplicationState, faults: FaultTimes) -> tuple[ImpactPeriod, ...]:
     """Return the periods in which the app's probes stalled or failed."""
-    runs = rate_samples(sources.convert_application(application), Source.APPLICATION, faults, _AVAILABLE)
+    runs = rate_samples(
+        sources.convert_application(application), Source.APPLICATION, faults, _FULL_AVAILABILITY_BASELINE
+    )
     return tuple(classify_samples(runs, Source.APPLICATION))
 
 
 @_Memoized
 def classify_probes(rounds: Sequence[ReadRound]) -> tuple[ImpactPeriod, ...]:
     """Return the periods in which reads stalled, transactions were blocked, or reads were not measured."""
-    reads = rate_samples(sources.convert_read_probes(rounds), Source.PROBES, (), _AVAILABLE)
-    timestamps = rate_samples(sources.convert_tso_probe(rounds), Source.PROBES, (), _AVAILABLE)
+    reads = rate_samples(sources.convert_read_probes(rounds), Source.PROBES, (), _FULL_AVAILABILITY_BASELINE)
+    timestamps = rate_samples(sources.convert_tso_probe(rounds), Source.PROBES, (), _FULL_AVAILABILITY_BASELINE)
     periods = classify_samples(reads, Source.PROBES)
     for period in classify_samples(timestamps, Source.PROBES):
         if period.type is ImpactType.STALLED:
@@ -198,7 +214,7 @@ def classify_probes(rounds: Sequence[ReadRound]) -> tuple[ImpactPeriod, ...]:
 
 
 @_Memoized
-def _measure_probes(rounds: Sequence[ReadRound], faults: Faults) -> Measurement | None:
+def _measure_probes(rounds: Sequence[ReadRound], faults: FaultTimes) -> Measurement | None:
     if not rounds:
         return None
     periods = list(classify_probes(rounds))
@@ -211,7 +227,7 @@ def _measure_probes(rounds: Sequence[ReadRound], faults: Faults) -> Measurement 
                 is_ongoing = period.is_ongoing and available[-1] is samples[-1]
                 periods.append(replace(period, is_ongoing=is_ongoing))
 
-    latest = _rate_last_sample(samples, Source.PROBES, _AVAILABLE)
+    latest = _rate_last_sample(samples, Source.PROBES, _FULL_AVAILABILITY_BASELINE)
     span = Period(rounds[0].t - rounds[0].seconds, rounds[-1].t)
     return Measurement(Source.PROBES, samples, tuple(periods), span, latest)
 
@@ -221,7 +237,7 @@ def _rate_last_sample(samples: Sequence[Interval], source: Source, baseline: Bas
     return run[0]
 
 
-def _measure_traffic(cluster: Cluster, faults: Faults, probe_periods: Sequence[ImpactPeriod]) -> Measurement | None:
+def _measure_traffic(cluster: Cluster, faults: FaultTimes, probe_periods: Sequence[ImpactPeriod]) -> Measurement | None:
     source = sources.find_traffic_source(cluster)
     if source is None:
         return None
@@ -240,21 +256,24 @@ def _list_downtimes(cluster: Cluster) -> tuple[ToolDowntime, ...]:
     return cluster.load_tool.downtimes
 
 
-def _measure_application(application: ApplicationState, intervals: Sequence[Interval], faults: Faults) -> Measurement:
+def _measure_application(
+    application: ApplicationState, intervals: Sequence[Interval], faults: FaultTimes
+) -> Measurement:
     # The console sets the probe rate. Only a burst of late responses after a stall can exceed it.
     peak_ops = max(interval.ops for interval in intervals)
     baseline = Baseline(ops=min(peak_ops, PROBES_PER_S) or None)
     latest = _rate_last_sample(intervals, Source.APPLICATION, baseline)
     span = Period(intervals[0].t - intervals[0].seconds, application.t)
     periods = classify_application(application, faults)
-    return Measurement(Source.APPLICATION, intervals, periods, span, replace(latest, share=1.0))
+    latest = replace(latest, share=1.0)  # for the same reason, a lower rate is not a loss of throughput
+    return Measurement(Source.APPLICATION, intervals, periods, span, latest)
 
 
 @_Memoized
 def _measure_intervals(
     intervals: Sequence[Interval],
     source: Source,
-    faults: Faults,
+    faults: FaultTimes,
     probe_stalls: Sequence[Period],
     restarts: Sequence[float],
 ) -> Measurement | None:
@@ -299,27 +318,28 @@ def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[Interval]) ->
 
 
 def _interpret_server_period(
-    period: ImpactPeriod, faults: Faults, probe_stalls: Sequence[Period]
+    period: ImpactPeriod, faults: FaultTimes, probe_stalls: Sequence[Period]
 ) -> list[ImpactPeriod]:
     """Convert a drop in server-side counters into client impact.
 
-    The drop may also mean that clients reduced their load or finished.
+    The drop may also mean that clients reduced their load or finished. It is therefore discarded unless a fault
+    explains it, and split if a stall lasts well beyond that fault.
     """
     if period.type not in _LOSS_TYPES:
         return [period]
     causes = [fault for fault in faults if measure_overlap(fault, period.span)]
-    if not causes:
-        return []
-    cause = causes[0]
-    if period.began < cause.began - MAX_DETECTION_LAG_S:
+    if not causes or period.began < causes[0].began - MAX_DETECTION_LAG_S:
         return []
 
-    overdue_s = period.ended - cause.ended
+    overdue_s = period.ended - causes[0].ended
     max_overdue_s = HOLD_S if period.is_ongoing else MAX_RETURN_S
     if period.type is ImpactType.DEGRADED or overdue_s <= max_overdue_s:
         return [period]
+    return _split_overdue_stall(period, causes[0], probe_stalls)
 
-    # Traffic did not return with the cluster. Only the part that the probes confirm is known to be a stall.
+
+def _split_overdue_stall(period: ImpactPeriod, cause: Period, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
+    """Split a stall that outlasted its fault into the part that the read probes confirm, and one with no traffic."""
     confirmed = (stall.ended for stall in probe_stalls if stall.began < cause.ended and period.began < stall.ended)
     stalled_until = min(max(confirmed, default=period.began), period.ended)
     no_traffic = replace(period, type=ImpactType.NO_TRAFFIC, began=stalled_until, gaps=())
@@ -349,26 +369,33 @@ def _add_probe_periods(
     periods: Sequence[ImpactPeriod], probe_periods: Sequence[ImpactPeriod], source: Source, covered: Period
 ) -> list[ImpactPeriod]:
     """Merge the traffic periods, which were measured during `covered`, with the probe periods."""
-    combined = list(periods)
+    merged = list(periods)
     for probed in probe_periods:
         if probed.type is ImpactType.UNKNOWN:
             continue
         overlapping = [period for period in periods if measure_overlap(period.span, probed.span)]
-        losses = [period for period in overlapping if period.type in _LOSS_TYPES]
-        is_unmeasured = any(period.type in _UNMEASURED_TYPES and period.began <= probed.began for period in overlapping)
-        is_covered = measure_overlap(covered, probed.span) > 0 and not is_unmeasured
-        if not is_covered:
-            combined.append(probed)
-        elif probed.type is ImpactType.BLOCKED:
-            # SQL needs timestamps, so if SQL traffic continued, PD was unreachable only for the console.
-            if source is not Source.TIDB or losses or probed.is_ongoing:
-                combined.append(probed)
-        elif probed.type is ImpactType.HIGH_LATENCY:
-            if source is Source.STORES and not losses:
-                combined.append(probed)
-        elif not source.is_conclusive:
-            combined = _replace_losses(combined, probed)
-    return combined
+        if _adds_information(probed, overlapping, source, covered):
+            merged.append(probed)
+        elif probed.type not in (ImpactType.BLOCKED, ImpactType.HIGH_LATENCY) and not source.is_conclusive:
+            merged = _replace_losses(merged, probed)  # the probes time a stall better than this source does
+    return merged
+
+
+def _adds_information(
+    probed: ImpactPeriod, overlapping: Sequence[ImpactPeriod], source: Source, covered: Period
+) -> bool:
+    """Return whether a probe period shows something that the overlapping traffic periods do not."""
+    is_unmeasured = any(period.type in _UNMEASURED_TYPES and period.began <= probed.began for period in overlapping)
+    is_covered = measure_overlap(covered, probed.span) > 0 and not is_unmeasured
+    if not is_covered:
+        return True
+    has_losses = any(period.type in _LOSS_TYPES for period in overlapping)
+    if probed.type is ImpactType.BLOCKED:
+        # SQL needs timestamps, so if SQL traffic continued, PD was unreachable only for the console.
+        return source is not Source.TIDB or has_losses or probed.is_ongoing
+    if probed.type is ImpactType.HIGH_LATENCY:
+        return source is Source.STORES and not has_losses  # the other sources measure latency themselves
+    return False
 
 
 def _replace_losses(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> list[ImpactPeriod]:
@@ -377,10 +404,10 @@ def _replace_losses(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> li
     losses = [period for period in periods if period.type in _LOSS_TYPES and measure_overlap(period.span, nearby)]
     stalls = [period for period in losses if period.type is ImpactType.STALLED]
     others = [period for period in periods if period not in losses]
-    return [*others, _join_stalls(probed, stalls)]
+    return [*others, _merge_stalls(probed, stalls)]
 
 
-def _join_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> ImpactPeriod:
+def _merge_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> ImpactPeriod:
     """Merge a read probe stall with the matching stalls from the store counters or the consistency check.
 
     Neither shows the whole stall. Writes stall a full leader lease before reads do, so the probes miss its start. A
