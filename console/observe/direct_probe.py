@@ -39,7 +39,7 @@ class TcpInfo(Struct, frozen=True):
     """The kernel's statistics for one TCP connection."""
 
     resent: int = 0  # total retransmitted segments
-    path_ms: float | None = None  # minimum round-trip time
+    path_ms: float | None = None  # minimum round-trip time of the network path
 
 
 def read_tcp_info(sock: Any) -> TcpInfo | None:
@@ -57,8 +57,8 @@ def read_tcp_info(sock: Any) -> TcpInfo | None:
         if len(raw) < _STRUCT_BYTES:
             return None
         (resent,) = struct.unpack_from("=I", raw, _RESENT_OFFSET)
-        (least,) = struct.unpack_from("=I", raw, _MIN_RTT_OFFSET)
-        return TcpInfo(resent, round(least / 1000, 3) if least < 0xFFFFFFFF else None)
+        (min_rtt_us,) = struct.unpack_from("=I", raw, _MIN_RTT_OFFSET)
+        return TcpInfo(resent, round(min_rtt_us / 1000, 3) if min_rtt_us < 0xFFFFFFFF else None)
     return None
 
 
@@ -67,7 +67,7 @@ REOPEN_DELAY_S = 0.5
 DIRECT_OFFSET_S = 0.5  # offset from the once-per-second probe of the published port
 MIN_TIMEOUTS = 3  # consecutive timeouts before a closed connection counts as a failure
 MAX_CONNECTION_AGE_S = 3.0  # reconnect this often to keep the minimum round-trip time current
-Url = Callable[[], str | None]
+UrlLookup = Callable[[], str | None]
 
 
 class DirectProbe:
@@ -75,16 +75,16 @@ class DirectProbe:
 
     Args:
         path: The URL path to request.
-        url: Returns the current published URL.
-        own: Returns the current URL at the container address.
+        get_published_url: Returns the current URL of the published port.
+        get_direct_url: Returns the current URL at the container address, which is also called the direct address.
     """
 
     def __init__(
         self,
         name: str,
         path: str,
-        url: Url,
-        own: Url,
+        get_published_url: UrlLookup,
+        get_direct_url: UrlLookup,
         clock: Clock,
         emit: Emit,
         tls: TlsAccess = NO_TLS,
@@ -92,15 +92,15 @@ class DirectProbe:
     ) -> None:
         self._name = name
         self._path = path
-        self._url = url
-        self._own = own
+        self._get_published_url = get_published_url
+        self._get_direct_url = get_direct_url
         self._clock = clock
         self._emit = emit
         self._tls = tls
-        self._reached = False
-        self._path_to = HeldConnection(path, tls)
+        self._has_ever_responded = False
+        self._direct_connection = HeldConnection(path, tls)
         self._pace = pace
-        self.answers = False  # whether the last direct request got a response
+        self.is_responding = False  # whether the last direct request got a response
 
     async def request_directly(self) -> None:
         """Send one request to the container address.
@@ -108,13 +108,13 @@ class DirectProbe:
         Results are emitted only after the first response, because the address is reachable only from the Linux host
         that runs the engine.
         """
-        url = self._own()
+        url = self._get_direct_url()
         if url is None:
             return
-        response = await self._path_to.send_request(url, self._clock.to_real_seconds(DEADLINE_S))
-        self.answers = "status" in response
-        self._reached = self._reached or self.answers
-        if self._reached:
+        response = await self._direct_connection.send_request(url, self._clock.to_real_seconds(DEADLINE_S))
+        self.is_responding = probe.is_answered(response)
+        self._has_ever_responded = self._has_ever_responded or self.is_responding
+        if self._has_ever_responded:
             self._pace.note_response(self._name, response)
             self._emit(Observation(self._clock.now(), self._name, "direct", response))
 
@@ -122,11 +122,11 @@ class DirectProbe:
         """Return the seconds until the next request to the published port.
 
         Args:
-            share: See `Pace.get_share`.
+            share: The stretch factor from `Pace.get_share`.
         """
-        return self._pace.get_period(Poll.PUBLISHED_PORT if self.answers else Poll.ONLY_PORT, share=share)
+        return self._pace.get_period(Poll.PUBLISHED_PORT if self.is_responding else Poll.ONLY_PORT, share=share)
 
-    def get_own_address_period(self) -> float:
+    def get_direct_period(self) -> float:
         """Return the seconds between direct requests."""
         return self._pace.get_period(Poll.OWN_ADDRESS, share=self._pace.get_share(self._name))
 
@@ -136,9 +136,9 @@ class DirectProbe:
         Servers also close idle connections in normal operation, so a close is reported only if a new request fails. The
         failure lasts until a request succeeds.
         """
-        is_lost = False
+        is_failure_reported = False
         while True:
-            url = self._url()
+            url = self._get_published_url()
             if url is None:
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue
@@ -147,23 +147,27 @@ class DirectProbe:
             except (OSError, TimeoutError):  # includes TLS handshake failures
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue
-            if is_lost:
-                # The engine's proxy accepts connections for a dead process too, so only a response counts.
-                response = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
-                is_lost = "status" not in response
-                if not is_lost:
-                    self._emit(Observation(self._clock.now(), self._name, "tcp", response))
+            if is_failure_reported and await self._report_if_recovered(url):
+                is_failure_reported = False
+
             await probe.wait_until_closed(connection)
             response = await self._repeat_request(url)
-            if "status" not in response and not is_lost:
-                is_lost = True
-                closed_response = {
+            if not probe.is_answered(response) and not is_failure_reported:
+                is_failure_reported = True
+                failure = {
                     "error": "RemoteProtocolError",
                     "msg": "idle connection closed",
                     "rtt_ms": response["rtt_ms"],
                 }
-                self._emit(Observation(self._clock.now(), self._name, "tcp", closed_response))
+                self._emit(Observation(self._clock.now(), self._name, "tcp", failure))
             await self._clock.sleep(REOPEN_DELAY_S)
+
+    async def _report_if_recovered(self, url: str) -> bool:
+        """Report and return whether the process responds. The engine's proxy accepts connections even if it is dead."""
+        response = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
+        if probe.is_answered(response):
+            self._emit(Observation(self._clock.now(), self._name, "tcp", response))
+        return probe.is_answered(response)
 
     async def _repeat_request(self, url: str) -> dict[str, Any]:
         """Send a new request, retrying timeouts because a slow response on a busy host is not a failure."""
@@ -187,40 +191,40 @@ class HeldConnection:
         self._tls = tls
         self._url = ""
         self._connection: probe.Connection | None = None
-        self._opened = 0.0
-        self._counted = 0  # retransmissions already reported
+        self._opened_at = 0.0
+        self._reported_resent = 0  # retransmissions already reported
 
     async def send_request(self, url: str, deadline_s: float) -> dict[str, Any]:
         """Send a request like `probe.get`, adding `resent` and `path_ms` if TCP statistics are available."""
         began = time.perf_counter()
-        if url != self._url or time.monotonic() - self._opened > MAX_CONNECTION_AGE_S:
+        if url != self._url or time.monotonic() - self._opened_at > MAX_CONNECTION_AGE_S:
             self._close_connection()
         self._url = url
         resent = 0
         if self._connection is not None:
             response = await self._connection.send_request(url, self._path, deadline_s)
-            resent, path_ms = self._read_tcp_figures()
-            if "status" in response:
-                return {**response, **_format_figures(resent, path_ms)}
+            resent, min_rtt_ms = self._read_tcp_statistics()
+            if probe.is_answered(response):
+                return {**response, **_format_tcp_statistics(resent, min_rtt_ms)}
             self._close_connection()
-        self._connection = probe.Connection(self._tls, held=True)
-        self._opened = time.monotonic()
-        self._counted = 0
+        self._connection = probe.Connection(self._tls, keep_alive=True)
+        self._opened_at = time.monotonic()
+        self._reported_resent = 0
         response = await self._connection.send_request(url, self._path, deadline_s)
-        more, path_ms = self._read_tcp_figures()
-        if "status" not in response:
+        resent_on_retry, min_rtt_ms = self._read_tcp_statistics()
+        if not probe.is_answered(response):
             self._close_connection()
         response["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
-        return {**response, **_format_figures(resent + more, path_ms)}
+        return {**response, **_format_tcp_statistics(resent + resent_on_retry, min_rtt_ms)}
 
-    def _read_tcp_figures(self) -> tuple[int, float | None]:
+    def _read_tcp_statistics(self) -> tuple[int, float | None]:
         """Return the retransmissions since the last call, and the minimum round-trip time."""
         info = read_tcp_info(self._connection.socket) if self._connection is not None else None
         if info is None:
             return 0, None
-        new = max(0, info.resent - self._counted)
-        self._counted = info.resent
-        return new, info.path_ms
+        new_resent = max(0, info.resent - self._reported_resent)
+        self._reported_resent = info.resent
+        return new_resent, info.path_ms
 
     def _close_connection(self) -> None:
         if self._connection is not None:
@@ -228,5 +232,5 @@ class HeldConnection:
             self._connection = None
 
 
-def _format_figures(resent: int, path_ms: float | None) -> dict[str, Any]:
-    return {} if path_ms is None else {"resent": resent, "path_ms": path_ms}
+def _format_tcp_statistics(resent: int, min_rtt_ms: float | None) -> dict[str, Any]:
+    return {} if min_rtt_ms is None else {"resent": resent, "path_ms": min_rtt_ms}

@@ -8,95 +8,18 @@ unless there are many of them, which suggests that the console itself is overloa
 from __future__ import annotations
 
 import asyncio
-import heapq
 import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from enum import Enum, auto
-from itertools import count
 from typing import Any, NamedTuple
 
 from console.util.own_process import BEAT_S
 
 from .clock import Clock
-
-# Requests that are due at the same time are queued and sent one at a time. Simultaneous responses delay each other, and
-# a separate timer for each request would cost more than the request.
-
-MAX_WAIT_S = 0.01  # send the next request after this long, even without a response
-MAX_DELAY_S = 0.125  # maximum queueing delay of a request
-TIMER_STEP_S = 0.002  # uvloop timers have 1ms resolution, so shorter ones would busy-loop
-Turn = int
-
-
-class _Caller(NamedTuple):
-    """A queued caller. Callers sort by due time, then by arrival."""
-
-    due: float
-    turn: Turn
-    called: asyncio.Future[bool]  # True when its turn starts, False after `wake_all`
-
-
-class RequestQueue:
-    """Serializes requests. They overlap only if a response takes longer than `MAX_WAIT_S`."""
-
-    def __init__(self) -> None:
-        self._waiting: list[_Caller] = []  # a heap
-        self._numbers = count(1)
-        self._asking: Turn = 0  # the turn in progress, or 0
-        self._timer: asyncio.TimerHandle | None = None
-
-    async def wait_for_turn(self, due: float) -> Turn | None:
-        """Wait until event loop time `due`, and until no other request is in progress.
-
-        Returns a turn that the caller must pass to `end_turn`, or None if `wake_all` was called.
-        """
-        number = next(self._numbers)
-        turn: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        heapq.heappush(self._waiting, _Caller(due, number, turn))
-        if not self._asking and self._waiting[0].turn == number:
-            self._wake_next()
-        try:
-            return number if await turn else None
-        except asyncio.CancelledError:
-            self.end_turn(number)  # the turn may have begun at the same moment
-            raise
-
-    def end_turn(self, turn: Turn) -> None:
-        """End a turn, with or without a response, so that the next caller can begin."""
-        if self._asking == turn:
-            self._wake_next()
-
-    def wake_all(self) -> None:
-        """Wake every waiting caller."""
-        waiters = self._waiting
-        self._waiting = []
-        for caller in waiters:
-            if not caller.called.done():
-                caller.called.set_result(False)
-
-    def _wake_next(self) -> None:
-        """Wake the most overdue caller, or set a timer for the next one."""
-        loop = asyncio.get_running_loop()
-        self._asking = 0
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-        while self._waiting and self._waiting[0].called.done():
-            heapq.heappop(self._waiting)
-        if not self._waiting:
-            return
-        due, turn, called = self._waiting[0]
-        if due > loop.time() + TIMER_STEP_S:
-            self._timer = loop.call_at(due, self._wake_next)
-            return
-        heapq.heappop(self._waiting)
-        self._asking = turn
-        self._timer = loop.call_at(min(loop.time() + MAX_WAIT_S, due + MAX_DELAY_S), self._wake_next)
-        called.set_result(True)
-
+from .request_queue import RequestQueue
 
 FULL_PACE_PROCESSES = 24  # up to this many processes are polled at the `PERIODS` intervals
 SLOW_ANSWER_MS = 50.0  # a response from the same host or network takes a few milliseconds
@@ -165,21 +88,20 @@ class Pace:
     returns to the full rate on the first failed or slow response.
 
     Args:
-        number: Returns the current number of processes.
+        count_processes: Returns the current number of processes.
         is_crowded: Returns whether the cluster is so large that listing stores delays other responses. Slow responses
             are then ignored.
     """
 
-    def __init__(self, number: Callable[[], int], is_crowded: Callable[[], bool] = lambda: False) -> None:
-        self._number = number
+    def __init__(self, count_processes: Callable[[], int], is_crowded: Callable[[], bool] = lambda: False) -> None:
+        self._count_processes = count_processes
         self._is_crowded = is_crowded
         self._unhealthy: set[str] = set()
-        self._answers = 0
-        self._expected = 0  # consecutive responses with no change in health
-        self._baseline_ms: dict[
-            str, tuple[float, int]
-        ] = {}  # by process: (moving average of the response time, sample count)
-        self._turns = RequestQueue()
+        self._response_count = 0
+        self._unchanged_count = 0  # consecutive responses with no change in health
+        # By process: the moving average of the response time, and its sample count.
+        self._baseline_ms: dict[str, tuple[float, int]] = {}
+        self._queue = RequestQueue()
         self._operator_idle = False
         self.last_statement_at = -math.inf  # session time at which any TiDB server last showed a client's statement
         self._delayed_until: dict[str, float] = {}  # monotonic, by process
@@ -189,26 +111,31 @@ class Pace:
     ) -> None:
         """Call `once` periodically, like `supervised_source.repeat_every`, but queued behind other callers.
 
-        Queueing keeps simultaneous responses from delaying each other.
+        Queueing keeps simultaneous responses from delaying each other. The first call is immediate, and each later one
+        holds a turn.
+
+        Args:
+            offset_s: Shifts the calls within the period. It is doubled while idle, like the periods.
         """
-        turn = None
+        turn_id = None
         while True:
             began = clock.now()
             try:
                 await once()
             finally:
-                if turn is not None:
-                    self._turns.end_turn(turn)
-                    turn = None
-            while turn is None:
-                due = clock.get_next_due(began, period_s(), offset_s * (2 if self.poll_rate is PollRate.IDLE else 1))
-                turn = await self._turns.wait_for_turn(
-                    asyncio.get_running_loop().time() + clock.to_real_seconds(due - clock.now())
-                )
+                if turn_id is not None:
+                    self._queue.end_turn(turn_id)
+
+            turn_id = None
+            while turn_id is None:  # after `wake_all`, the poll rate has changed, so compute the due time again
+                current_offset_s = 2 * offset_s if self.poll_rate is PollRate.IDLE else offset_s
+                due = clock.get_next_due(began, period_s(), current_offset_s)
+                due_on_loop = asyncio.get_running_loop().time() + clock.to_real_seconds(due - clock.now())
+                turn_id = await self._queue.wait_for_turn(due_on_loop)
 
     def note_response(self, name: str, response: Mapping[str, Any]) -> None:
         """Record a process's latest response, given in recording format."""
-        self._answers += 1
+        self._response_count += 1
         is_healthy = response.get("status") == 200
         was_healthy = name not in self._unhealthy
         if is_healthy:
@@ -220,7 +147,7 @@ class Pace:
         if is_healthy != was_healthy or is_slow:
             self.resume_full_pace()
         else:
-            self._expected += 1
+            self._unchanged_count += 1
 
     @contextmanager
     def expect_delay(self, name: str) -> Iterator[None]:
@@ -246,13 +173,13 @@ class Pace:
     def resume_full_pace(self) -> None:
         """Return to the full polling rate and wake all queued callers."""
         if self.poll_rate is not PollRate.FULL:
-            self._turns.wake_all()
-        self._expected = 0
+            self._queue.wake_all()
+        self._unchanged_count = 0
 
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the user is idle. When the user returns, wake the callers that were on idle intervals."""
         if self.poll_rate is PollRate.IDLE and not idle:
-            self._turns.wake_all()
+            self._queue.wake_all()
         self._operator_idle = idle
 
     @property
@@ -263,8 +190,8 @@ class Pace:
     @property
     def poll_rate(self) -> PollRate:
         """The current poll rate."""
-        is_learning = self._answers < LEARNING_ANSWERS * min(self._number(), FULL_PACE_PROCESSES)
-        if is_learning or self._expected < CALM_AFTER_ANSWERS:
+        is_learning = self._response_count < LEARNING_ANSWERS * min(self._count_processes(), FULL_PACE_PROCESSES)
+        if is_learning or self._unchanged_count < CALM_AFTER_ANSWERS:
             return PollRate.FULL
         if self._unhealthy:
             return PollRate.STEADY
@@ -274,7 +201,7 @@ class Pace:
         """Return the current interval for a poll, in seconds.
 
         Args:
-            share: The factor from `get_share`. The result is at least the full-rate interval times this factor.
+            share: The stretch factor from `get_share`. The result is at least the full-rate interval times it.
             unit_s: The poll interval, for polls whose periods are multiples of it.
         """
         periods = PERIODS[poll]
@@ -283,8 +210,12 @@ class Pace:
         return max(full_s, unit_s * chosen_period.get(self.poll_rate, 0.0))
 
     def get_share(self, name: str = "") -> float:
-        """Return the factor by which a process's interval is stretched to stay within the shared rate limit."""
-        sharing_count = len(self._unhealthy) if name in self._unhealthy else self._number()
+        """Return the stretch factor for a process's interval, which is 1 or more.
+
+        The processes share one request rate, so each gets a smaller share of it in a large cluster. Unhealthy processes
+        share a separate one.
+        """
+        sharing_count = len(self._unhealthy) if name in self._unhealthy else self._count_processes()
         return max(1.0, sharing_count / FULL_PACE_PROCESSES)
 
     def choose_first_delay(self, poll: Poll) -> float:
@@ -300,7 +231,7 @@ class _FixedPace(Pace):
         self, clock: Clock, period_s: Callable[[], float], once: Callable[[], Awaitable[None]], offset_s: float = 0.0
     ) -> None:
         """Call `once` periodically, without queueing behind other callers."""
-        await Pace(self._number).repeat(clock, period_s, once, offset_s)
+        await Pace(self._count_processes).repeat(clock, period_s, once, offset_s)
 
     def note_response(self, name: str, response: Mapping[str, Any]) -> None:
         """Ignore the response."""

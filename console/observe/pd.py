@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any
 
 from msgspec import Struct
@@ -61,7 +62,7 @@ class PdPoll(Struct, frozen=True):
     path: str  # relative to the member's URL
     reduce: Reduce  # reduces the response to the fields that are recorded
     headers: Mapping[str, str] | None = None
-    post: Any = None
+    post: Any = None  # the body of a POST request; None for GET
     counted: bool = False  # only the number of listed items is needed
     absent: Any = None  # the body to assume on a 404
     deadline_s: float = DEADLINE_S
@@ -133,36 +134,48 @@ class PdMemberProbe:
     """Runs all polls for one PD member.
 
     Endpoints served by the leader are polled every `poll_s`, and the member's local endpoints more often.
+
+    Args:
+        get_published_url: Returns the current URL of the published port.
+        get_direct_url: Returns the current URL at the container address.
+        get_leader: Returns the name of the PD leader, or None if it is unknown.
     """
 
     def __init__(
         self,
         name: str,
         client: PdClient,
-        url: Callable[[], str | None],
-        own: Callable[[], str | None],
+        get_published_url: Callable[[], str | None],
+        get_direct_url: Callable[[], str | None],
         clock: Clock,
         emit: Emit,
         poll_s: float,
-        lead: Callable[[], str | None],
+        get_leader: Callable[[], str | None],
         pace: Pace,
         store_list: StoreListTurn | None = None,
     ) -> None:
         self.name = name
         self._store_list = store_list or StoreListTurn(lambda: 0)
-        self._has_answered = True
-        self._url = url
-        self._own = own
+        self._has_answered = True  # whether the last request for stores succeeded
+        self._get_published_url = get_published_url
+        self._get_direct_url = get_direct_url
         self._clock = clock
         self._emit = emit
         self._poll_s = poll_s
-        self._lead = lead
+        self._get_leader = get_leader
         self._refused = False  # whether the published port refused the last connection
         self._skips_left: dict[str, int] = {}  # remaining polls to skip, by kind
         self._health = HealthReporter(name, emit, clock, poll_s)
         self._denied = DeniedPaths(HealthReporter(f"{name} access", emit, clock, poll_s))
-        self._reach = DirectProbe(
-            name=name, path=PD_PING, url=url, own=own, clock=clock, emit=emit, tls=client.tls, pace=pace
+        self._direct_probe = DirectProbe(
+            name=name,
+            path=PD_PING,
+            get_published_url=get_published_url,
+            get_direct_url=get_direct_url,
+            clock=clock,
+            emit=emit,
+            tls=client.tls,
+            pace=pace,
         )
         self._client = client
         self._tls = TlsCheck()
@@ -171,26 +184,32 @@ class PdMemberProbe:
 
     async def run(self) -> None:
         """Run each poll at its own interval until canceled."""
+        direct = self._direct_probe
         async with asyncio.TaskGroup() as group:
-            for period, once, offset in (
-                (self._reach.get_port_period, self._ping_member, 0.0),
-                (self._reach.get_own_address_period, self._reach.request_directly, DIRECT_OFFSET_S),
-                (lambda: self._pace.get_period(Poll.PD_MEMBER), self._request_local, DIRECT_OFFSET_S),
-                (self._get_poll_period, self._request_stores, 0.5),
-                (self._get_poll_period, self._request_views, 1.0),
-                (lambda: self._pace.get_period(Poll.PD_DETAILS, unit_s=self._poll_s), self._request_slow, 1.5),
-            ):
-                group.create_task(supervise(self.name, self._health, self._repeat(period, once, offset)))
-            group.create_task(supervise(self.name, self._health, self._reach.watch_idle_connection))
 
-    def _repeat(self, period_s: Callable[[], float], once: Callable[[], Any], offset_s: float) -> Callable[[], Any]:
-        return lambda: self._pace.repeat(self._clock, period_s, once, offset_s)
+            def start(request: Callable[[], Awaitable[None]], get_period: Callable[[], float], offset_s: float) -> None:
+                repeat = partial(self._pace.repeat, self._clock, get_period, request, offset_s)
+                group.create_task(supervise(self.name, self._health, repeat))
+
+            start(self._ping_member, direct.get_port_period, offset_s=0.0)
+            start(direct.request_directly, direct.get_direct_period, offset_s=DIRECT_OFFSET_S)
+            start(self._request_local, self._get_local_period, offset_s=DIRECT_OFFSET_S)
+            start(self._request_stores, self._get_poll_period, offset_s=0.5)
+            start(self._request_membership, self._get_poll_period, offset_s=1.0)
+            start(self._request_leader_only, self._get_leader_only_period, offset_s=1.5)
+            group.create_task(supervise(self.name, self._health, direct.watch_idle_connection))
+
+    def _get_local_period(self) -> float:
+        return self._pace.get_period(Poll.PD_MEMBER)
+
+    def _get_leader_only_period(self) -> float:
+        return self._pace.get_period(Poll.PD_DETAILS, unit_s=self._poll_s)
 
     def _get_poll_period(self) -> float:
         return self._pace.get_period(Poll.PD_STORES, unit_s=self._poll_s)
 
     async def _ping_member(self) -> None:
-        url = self._url()
+        url = self._get_published_url()
         if url is None:
             return
         response = await probe.get(url, PD_PING, self._clock.to_real_seconds(PING_DEADLINE_S), self._client.tls)
@@ -199,13 +218,13 @@ class PdMemberProbe:
         if "error" in response:
             self._skips_left.pop(ELECTION_POLL.kind, None)
         response = self._denied.record_response(PD_PING, response)
-        self._send("ping", await self._tls.explain(url, response))
+        self._emit_response("ping", await self._tls.explain(url, response))
 
     def _choose_url(self) -> str | None:
         """Return the published URL, or the direct URL if the engine that serves the published port is down."""
-        if self._refused and self._reach.answers:
-            return self._own()
-        return self._url()
+        if self._refused and self._direct_probe.is_responding:
+            return self._get_direct_url()
+        return self._get_published_url()
 
     async def _request_local(self) -> None:
         await self._request_all(LOCAL_POLLS)
@@ -219,13 +238,13 @@ class PdMemberProbe:
         if self._has_answered:
             self._health.report_ok()
 
-    async def _request_views(self) -> None:
+    async def _request_membership(self) -> None:
         await self._request_all(VIEW_POLLS)
 
-    async def _request_slow(self) -> None:
+    async def _request_leader_only(self) -> None:
         """Send the leader-only polls. While no leader is known, they go to every member."""
         for poll in (ELECTION_POLL, *SLOW_POLLS):
-            if self._lead() not in (None, self.name):
+            if self._get_leader() not in (None, self.name):
                 return
             if self._skips_left.get(poll.kind):
                 self._skips_left[poll.kind] -= 1
@@ -237,6 +256,7 @@ class PdMemberProbe:
         return all(results)
 
     async def _request(self, poll: PdPoll) -> bool:
+        """Send one poll and emit its response. Return whether it succeeded."""
         url = self._choose_url()
         if url is None:
             return False
@@ -253,16 +273,25 @@ class PdMemberProbe:
             deadline_s=deadline,
             count_only=poll.counted,
         )
-        if poll is MEMBERS_POLL:
+        if poll is MEMBERS_POLL:  # only etcd knows which members are learners
             etcd_began = self._clock.now()
             response = await self._learners.mark(
                 response,
                 lambda: self._client.request_member(self.name, url, "POST", ETCD_MEMBERS_PATH, {}, deadline_s=deadline),
             )
             began += self._clock.now() - etcd_began  # The round-trip time covers only PD's response.
+
         recorded_response = self._denied.record_response(poll.path, reduce_response(poll, response))
         if not response.status:
             recorded_response = await self._tls.explain(url, recorded_response)
+        self._report_failure(poll, response, recorded_response)
+        recorded_response["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
+        self._back_off(poll, response, recorded_response)
+        self._emit_response(poll.kind, recorded_response)
+        return "body" in recorded_response and recorded_response.get("status") == 200
+
+    def _report_failure(self, poll: PdPoll, response: PdResponse, recorded_response: Mapping[str, Any]) -> None:
+        """Mark this source as failing if a poll got no response, or if the store list is unusable."""
         lacks_store_list = poll.kind == "stores" and "body" not in recorded_response
         if not response.status or lacks_store_list:
             self._health.report_failure(
@@ -270,15 +299,15 @@ class PdMemberProbe:
             )
         elif poll.kind == "stores" and not response.ok:
             self._health.report_failure(response.failure)
-        recorded_response["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
+
+    def _back_off(self, poll: PdPoll, response: PdResponse, recorded_response: Mapping[str, Any]) -> None:
+        """Skip the next rounds of a poll that is expensive for PD."""
         if poll.counted and _is_long_list(recorded_response.get("body")):
             self._skips_left[poll.kind] = LONG_LIST_FACTOR - 1
         if poll is ELECTION_POLL and response.status:
             self._skips_left[poll.kind] = ELECTION_POLL_FACTOR - 1
-        self._send(poll.kind, recorded_response)
-        return "body" in recorded_response and recorded_response.get("status") == 200
 
-    def _send(self, kind: str, response: dict[str, Any]) -> None:
+    def _emit_response(self, kind: str, response: dict[str, Any]) -> None:
         self._emit(Observation(self._clock.now(), self.name, kind, response))
 
 

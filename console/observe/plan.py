@@ -1,4 +1,8 @@
-"""Starts, supervises and stops a session's observation sources, and adds probes for new servers."""
+"""Defines `Plan`, which says what a session observes, and `Sources`, which runs the sources of a plan.
+
+Each server normally has its own probe task. A very large cluster behind one API server is probed round-robin instead: a
+few stores per polling interval, which is called a *beat*.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ from .instance_source import InstanceReader, SourceSink
 from .pace import PERIODS, Pace, Poll, PollRate
 from .pd import SQL_POLL, PdMemberProbe, StoreListTurn, reduce_response
 from .regions import SHORT_LIST_REGIONS, RegionSource, choose_period_s
-from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
+from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, RoundRobinProbe
 from .supervised_source import Emit, HealthReporter, Tasks
 from .tikv import ServerProbe
 from .ycsb import YcsbSource
@@ -71,12 +75,12 @@ class Sources:
     ) -> None:
         self.directory = ComponentAddresses(plan.pd, plan.tls)
         self.pd = PdClient(self.directory.list_members, tls=plan.tls)
-        self._pace = Pace(self._count_stores_per_beat, lambda: self.asks_in_round)
+        self._pace = Pace(self._count_stores_per_beat, lambda: self.uses_round_robin)
         self._buffer = ObservationBuffer(emit, self._is_idle)
         self._plan = plan
         self._clock = clock
         self._emit = self._buffer.add
-        self._leader = leader
+        self._get_leader = leader
         self._status_addresses = status_addresses
         self._suspects = suspects
         self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
@@ -88,23 +92,24 @@ class Sources:
         self._region_watchers = 0
         self._is_eventful = False
         self._listed_placement: int | None = None  # placement hash at the last region fetch
-        self._probe_task_names: set[str] = set()
+        self._known_servers: set[str] = set()  # `role/name` of the servers at the last directory change
         self._crash_log: CrashLogSource | None = None
 
     @property
-    def asks_in_round(self) -> bool:
+    def uses_round_robin(self) -> bool:
         """Whether there are so many stores that they are probed round-robin, possibly minutes apart."""
         return self._is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
 
     def _count_stores_per_beat(self) -> int:
-        return STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls)
+        """Return how many stores are probed in one polling interval."""
+        return STORES_PER_BEAT if self.uses_round_robin else len(self.directory.status_urls)
 
     def _is_idle(self) -> bool:
         return self._pace.poll_rate is PollRate.IDLE
 
     def is_probed(self, component: str) -> bool:
         """Return whether a store's status port is probed at least every few seconds."""
-        return component in self.directory.status_urls and not self.asks_in_round
+        return component in self.directory.status_urls and not self.uses_round_robin
 
     def start_load_log(self) -> None:
         """Start following the load generator's log."""
@@ -213,7 +218,7 @@ class Sources:
                     if f"{role}/{name}" not in self._tasks:
                         self._tasks.start(f"{role}/{name}", self._build_probe(role, health, name).run())
 
-            if self.asks_in_round:
+            if self.uses_round_robin:
                 await self._start_round_robin(health)
                 continue
             for name in list(self.directory.status_urls):
@@ -223,19 +228,24 @@ class Sources:
 
     async def _stop_forgotten_probes(self) -> None:
         """Stop the probes of the servers that have left `directory`."""
-        old_names = self._probe_task_names
-        self._probe_task_names = set()
+        servers = self._list_servers()
+        forgotten_servers = self._known_servers - servers
+        self._known_servers = servers
+        for task_name in forgotten_servers:
+            await self._tasks.stop(task_name)
+
+    def _list_servers(self) -> set[str]:
+        """Return `role/name` for each server in `directory`, which is also the name of its probe task."""
+        servers = set[str]()
         for role in SERVER_ROLES:
-            for name in self.directory.list_urls(role):
-                self._probe_task_names.add(f"{role}/{name}")
-        for task in old_names - self._probe_task_names:
-            await self._tasks.stop(task)
+            servers.update(f"{role}/{name}" for name in self.directory.list_urls(role))
+        return servers
 
     async def _start_round_robin(self, health: HealthReporter) -> None:
         if "round" not in self._tasks:
             urls = self.directory.status_urls
             build = partial(self._build_probe, Role.STORE, health)
-            self._tasks.start("round", StoreRound(urls, build, self._suspects, self._clock, self._pace).run())
+            self._tasks.start("round", RoundRobinProbe(urls, build, self._suspects, self._clock, self._pace).run())
             for name in list(urls):  # the cluster has outgrown per-store probes
                 await self._tasks.stop(f"store/{name}")
 
@@ -243,8 +253,8 @@ class Sources:
         emit = partial(self._emit_unless_forgotten, role, name)
         return ServerProbe(
             name,
-            url=self._build_lookup(role, name),
-            own=self._build_own_lookup(name),
+            get_published_url=self._build_published_url_lookup(role, name),
+            get_direct_url=self._build_direct_url_lookup(name),
             clock=self._clock,
             emit=emit,
             health=health,
@@ -291,18 +301,18 @@ class Sources:
         return PdMemberProbe(
             name,
             client=self.pd,
-            url=self._build_lookup(Role.PD, name),
-            own=self._build_own_lookup(name),
+            get_published_url=self._build_published_url_lookup(Role.PD, name),
+            get_direct_url=self._build_direct_url_lookup(name),
             clock=self._clock,
             emit=emit,
             poll_s=self._plan.poll_s,
-            lead=self._leader,
+            get_leader=self._get_leader,
             pace=self._pace,
             store_list=self._store_list,
         )
 
-    def _build_lookup(self, role: Role, name: str) -> Callable[[], str | None]:
+    def _build_published_url_lookup(self, role: Role, name: str) -> Callable[[], str | None]:
         return lambda: self.directory.list_urls(role).get(name)
 
-    def _build_own_lookup(self, name: str) -> Callable[[], str | None]:
+    def _build_direct_url_lookup(self, name: str) -> Callable[[], str | None]:
         return lambda: self.directory.own_urls.get(name)

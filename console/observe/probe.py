@@ -7,6 +7,7 @@ import errno
 import socket
 import ssl
 import time
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 from urllib.parse import urlsplit
@@ -49,9 +50,9 @@ async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -
 class Connection:
     """A lazily opened HTTP probe connection to one process."""
 
-    def __init__(self, tls: TlsAccess = NO_TLS, *, held: bool = False) -> None:
+    def __init__(self, tls: TlsAccess = NO_TLS, *, keep_alive: bool = False) -> None:
         self._tls = tls
-        self._held = held  # keep the connection open between requests
+        self._keep_alive = keep_alive  # keep the connection open between requests
         self._http: HttpConnection | None = None
 
     @property
@@ -69,7 +70,7 @@ class Connection:
         """Send `GET path`, connecting first if necessary. Never raises for network errors."""
         began = time.perf_counter()
         try:
-            request = _build_request(url, path, self._held)
+            request = _build_request(url, path, self._keep_alive)
             if self._http is None:
                 self._http = await self._connect(url, deadline_s)
             self._http.send_request(request)
@@ -83,26 +84,39 @@ class Connection:
 
     async def _connect(self, url: str, deadline_s: float) -> HttpConnection:
         parts = parse_url(url)
-        if parts.scheme == "https" or not parts.is_address:
+        if parts.scheme == "https" or not parts.is_address:  # `EagerTransport` supports neither TLS nor DNS
             return await _open_connection(url, deadline_s, self._tls)
-        connection = HttpConnection()
-        EagerTransport(parts.host, parts.port, connection)
-        return connection
+        return _start_connecting(parts.host, parts.port)
 
-    async def _read_response(self, connection: HttpConnection, until: float) -> dict[str, Any]:
-        head = await connection.read_head(until - time.perf_counter())
+    async def _read_response(self, connection: HttpConnection, deadline: float) -> dict[str, Any]:
+        head = await connection.read_head(deadline - time.perf_counter())
         body = b""
-        if head.status_code == 400:
-            body = await connection.read_piece(until - time.perf_counter())
+        if head.status_code == 400:  # the body shows whether a TLS server rejected a plain HTTP request
+            body = await connection.read_piece(deadline - time.perf_counter())
         if PLAIN_TO_TLS in body:
             return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
         size = len(body)
         # Drain the body, so that the connection can be reused.
-        while self._held and head.keeps_alive:
+        while self._keep_alive and head.keeps_alive:
             if head.is_complete or size > MAX_BODY_BYTES:
                 break
-            size += len(await connection.read_piece(until - time.perf_counter()))
+            size += len(await connection.read_piece(deadline - time.perf_counter()))
         return {"status": head.status_code, "body": ""}
+
+
+def _start_connecting(ip_address: str, port: int) -> HttpConnection:
+    """Return a connection whose TCP handshake may still be in progress.
+
+    Not waiting keeps event loop lag out of the measured time. The deadline for the response also covers the handshake.
+    """
+    connection = HttpConnection()
+    EagerTransport(ip_address, port, connection)  # attaches itself as `connection.transport`
+    return connection
+
+
+def is_answered(response: Mapping[str, Any]) -> bool:
+    """Return whether a probe result has an HTTP status. A failed request has an `error` instead."""
+    return "status" in response
 
 
 def _describe_failure(error: Exception, connection: HttpConnection | None, url: str) -> dict[str, Any]:
@@ -139,9 +153,9 @@ def _describe_os_error(error: OSError, is_connected: bool, url: str) -> dict[str
 
 
 @lru_cache(maxsize=4096)
-def _build_request(url: str, path: str, held: bool) -> bytes:
+def _build_request(url: str, path: str, keep_alive: bool) -> bytes:
     parts = parse_url(url.rstrip("/") + path)  # a proxy may serve the API under a path prefix
-    headers = [] if held else [("Connection", "close")]
+    headers = [] if keep_alive else [("Connection", "close")]
     if parts.authorization:
         headers.append(("Authorization", parts.authorization))
     return encode_request("GET", parts.target, parts.authority, headers)
@@ -174,7 +188,7 @@ async def open_idle(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_
     connection = await _open_connection(url, deadline_s, tls)
     if not connection.transport.is_closing():
         connection.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
-    connection.send_request(_build_request(url, path, held=True))
+    connection.send_request(_build_request(url, path, keep_alive=True))
     return connection
 
 

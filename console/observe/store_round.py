@@ -18,7 +18,7 @@ STORES_PER_BEAT = 3
 SUSPECTS_PER_BEAT = 6
 
 
-class StoreRound:
+class RoundRobinProbe:
     """Probes the stores of a very large cluster round-robin.
 
     Args:

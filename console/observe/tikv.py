@@ -29,8 +29,8 @@ class ServerProbe:
     def __init__(
         self,
         name: str,
-        url: Callable[[], str | None],
-        own: Callable[[], str | None],
+        get_published_url: Callable[[], str | None],
+        get_direct_url: Callable[[], str | None],
         clock: Clock,
         emit: Emit,
         health: HealthReporter,
@@ -41,21 +41,32 @@ class ServerProbe:
         self.name = name
         self._role = role
         self._pace = pace
-        self._url = url
+        self._get_published_url = get_published_url
         self._clock = clock
         self._emit = emit
         self._health = health
         self._tls = tls
-        self._reach = DirectProbe(
-            name=name, path=role.traits.path, url=url, own=own, clock=clock, emit=emit, tls=tls, pace=pace
+        self._direct_probe = DirectProbe(
+            name=name,
+            path=role.traits.path,
+            get_published_url=get_published_url,
+            get_direct_url=get_direct_url,
+            clock=clock,
+            emit=emit,
+            tls=tls,
+            pace=pace,
         )
         self._check = TlsCheck()
-        self._metrics = StoreMetricsSource(name=name, url=url, clock=clock, emit=emit, tls=tls, pace=pace, role=role)
+        self._metrics = StoreMetricsSource(
+            name=name, url=get_published_url, clock=clock, emit=emit, tls=tls, pace=pace, role=role
+        )
 
     async def run(self) -> None:
         """Probe the server until canceled."""
         status = self._repeat(self._get_status_period, self.request_status)
-        direct = self._repeat(self._reach.get_own_address_period, self._reach.request_directly, DIRECT_OFFSET_S)
+        direct = self._repeat(
+            self._direct_probe.get_direct_period, self._direct_probe.request_directly, DIRECT_OFFSET_S
+        )
         async with asyncio.TaskGroup() as group:
             for work in (status, direct, self._watch_idle_connection):
                 group.create_task(supervise(self.name, self._health, work))
@@ -78,15 +89,15 @@ class ServerProbe:
         return repeat
 
     def _get_status_period(self) -> float:
-        return self._reach.get_port_period(self._pace.get_share(self.name))
+        return self._direct_probe.get_port_period(self._pace.get_share(self.name))
 
     async def _watch_idle_connection(self) -> None:
         await self._clock.sleep(self._pace.choose_first_delay(Poll.PUBLISHED_PORT))
-        await self._reach.watch_idle_connection()
+        await self._direct_probe.watch_idle_connection()
 
     async def request_status(self) -> None:
         """Probe the status port once."""
-        url = self._url()
+        url = self._get_published_url()
         if url is None:
             return
         response = await probe.get(url, self._role.traits.path, self._clock.to_real_seconds(DEADLINE_S), self._tls)

@@ -11,6 +11,7 @@ import contextlib
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import NamedTuple
 
 from console.boundary import caps, http_body
@@ -18,7 +19,7 @@ from console.boundary.http_client import HttpError
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.component import Role
 from console.model.election_settings import RAFT_FIGURES
-from console.model.observation import NOT_ASKED, Observation
+from console.model.observation import NOT_FORWARDED_STATUSES, Observation
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
 from console.util.finite_number import is_in_counter_range, parse_int
@@ -220,32 +221,40 @@ def _find_lines(text: str) -> Iterator[str]:
     A real store returns 13,000 lines, of which a few hundred matter. Each metric's lines are contiguous and metrics are
     sorted by name, so each search starts where the previous one ended.
     """
-    text = f"\n{text}\n"
-    position = 0
+    text = f"\n{text}\n"  # every line is now enclosed in newlines
+    previous_end = 0
     for metric in _METRICS:
         prefix = f"\n{metric}"
-        start = text.find(prefix, position)
+        start = text.find(prefix, previous_end)
         if start < 0:
             start = text.find(prefix)  # the metrics may be out of order
         if start < 0:
             continue
 
-        # `start` and `position` point to the newlines before and after the text that is yielded.
-        if metric == _REQUEST_METRIC:
-            last_line_start = text.rfind(prefix) + 1
-            position = text.find("\n", last_line_start)
-            yield from _drop_zeros(text, start + 1, position + 1)
-            continue
-        while True:
-            position = text.find("\n", start + 1)
-            yield text[start + 1 : position].rstrip("\r")
-            if not text.startswith(prefix, position):
-                break
-            start = position
+        # `start` and `end` are the offsets of the newlines that enclose the metric's lines.
+        if metric == _REQUEST_METRIC:  # it has thousands of lines, so search for the last one from the end
+            end = text.find("\n", text.rfind(prefix) + 1)
+            yield from _drop_zeros(text, start + 1, end + 1)
+        else:
+            end = _find_block_end(text, prefix, start)
+            for line in text[start + 1 : end].split("\n"):
+                yield line.rstrip("\r")
+        previous_end = end
+
+
+def _find_block_end(text: str, prefix: str, start: int) -> int:
+    """Return the offset of the newline after the consecutive lines that begin with `prefix`."""
+    end = start
+    while text.startswith(prefix, end):
+        end = text.find("\n", end + 1)
+    return end
 
 
 def _drop_zeros(text: str, start: int, end: int) -> Iterator[str]:
-    """Yield the nonzero lines, plus the first lines, which define the histogram buckets."""
+    """Yield the nonzero lines of a histogram in `text[start:end]`.
+
+    Its first lines are yielded even if they are zero, because they define the buckets, one per line.
+    """
     for _ in range(MAX_BUCKETS):
         line_end = text.find("\n", start, end)
         if line_end < 0:
@@ -303,6 +312,10 @@ def _read_label(labels: str, name: str) -> str:
     return labels[start : labels.find('"', start)]
 
 
+class _NoMetricsEndpointError(Exception):
+    """The server does not serve `/metrics`."""
+
+
 class StoreMetricsSource:
     """Periodically scrapes the metrics of one store or TiDB server."""
 
@@ -356,15 +369,15 @@ class StoreMetricsSource:
         try:
             async with asyncio.timeout(PAGE_DEADLINE_FACTOR * self._clock.to_real_seconds(DEADLINE_S)):
                 with self._pace.expect_delay(self.name):
-                    text = await self._tls.connect_by_name(url, lambda name: self._read_page(connections, url, name))
+                    text = await self._tls.connect_by_name(url, partial(self._read_page, connections, url))
         except (HttpError, TimeoutError):
             return  # the status probe already reports the store's health
         except caps.ExcessError as error:
             raise SourceError(f"{self.name}: metrics response rejected: {error}") from error
-
-        if text is None:
+        except _NoMetricsEndpointError:
             await self._clock.sleep(UNSERVED_PERIOD_S)
             return
+
         values = self._reduce(text) if text else {}
         if self._kind == SQL_METRICS_KIND and values:
             self._note_statements(values["sql_n"])
@@ -373,15 +386,20 @@ class StoreMetricsSource:
         self.health.period_s = self._get_period()
         self.health.report_ok()
 
-    async def _read_page(self, connections: HttpConnections, url: str, name: str) -> str | None:
-        """Return the metrics text, or None if the server has no such endpoint.
+    async def _read_page(self, connections: HttpConnections, url: str, tls_name: str) -> str:
+        """Return the metrics text, which is empty if a proxy did not forward the request.
 
-        The text is empty if a proxy did not forward the request. Raises ExcessError if it is too large.
+        Raises _NoMetricsEndpointError, or ExcessError if the text is too large.
+
+        Args:
+            tls_name: The name that the server's certificate must have.
         """
         deadline = self._clock.to_real_seconds(DEADLINE_S)
-        async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=name) as response:
+        async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=tls_name) as response:
+            if response.status_code in NOT_FORWARDED_STATUSES:
+                return ""
             if response.status_code != 200:
-                return "" if response.status_code in NOT_ASKED else None
+                raise _NoMetricsEndpointError
             page = await http_body.read_body(response, caps.METRICS_PAGE)
         caps.METRICS_PAGE.check_count(page.count(b"\n"), "lines")
         return page.decode(errors="replace")

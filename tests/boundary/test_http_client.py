@@ -64,7 +64,7 @@ async def serve_in_turn(*responses, bytewise=False):
 async def test_a_connection_serves_one_request_after_the_other(pool, response, bytewise):
     async with serve_in_turn(*[response] * 4, bytewise=bytewise) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
-        with contextlib.closing(probe.Connection(held=True)) as held:
+        with contextlib.closing(probe.Connection(keep_alive=True)) as held:
             assert [(await held.send_request(url, "/", DEADLINE_S))["status"] for _ in range(2)] == [200, 200]
     assert connection_numbers == [0, 0, 1, 1]
 

@@ -104,7 +104,7 @@ async def test_hostile_status_response_is_a_bad_answer(first: bytes) -> None:
 
 async def test_truncated_response_on_a_kept_connection_is_an_error() -> None:
     async with serve_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc") as where:
-        connection = probe.Connection(held=True)
+        connection = probe.Connection(keep_alive=True)
         assert (await connection.send_request(f"http://{where}", "/status", 5))["error"] == "BadAnswer"
         connection.close()
 

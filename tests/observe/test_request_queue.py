@@ -9,7 +9,8 @@ import pytest
 
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.observe.clock import Clock
-from console.observe.pace import LEARNING_ANSWERS, Pace, PollRate, RequestQueue
+from console.observe.pace import LEARNING_ANSWERS, Pace, PollRate
+from console.observe.request_queue import RequestQueue
 
 HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
 

@@ -18,7 +18,7 @@ async def test_relaxed_probe_reports_its_period() -> None:
     async with run_server(answer_ok) as url:
         health = HealthReporter("probes", reported.append, clock, PERIODS[Poll.PUBLISHED_PORT].full)
         probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, reported.append, health, pace=pace)
-        probe._reach.answers = True
+        probe._direct_probe.is_responding = True
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_response("tikv0", {"status": 200, "rtt_ms": 1.0})
         await probe.request_status()

@@ -9,7 +9,7 @@ from typing import cast
 from console.observe.clock import Clock
 from console.observe.pace import Pace
 from console.observe.pd import StoreListTurn
-from console.observe.store_round import STORES_PER_BEAT, StoreRound
+from console.observe.store_round import STORES_PER_BEAT, RoundRobinProbe
 from console.observe.supervised_source import run_meanwhile
 from console.observe.tikv import ServerProbe
 
@@ -32,7 +32,7 @@ async def test_suspects_are_polled_each_beat_and_the_others_once_a_round() -> No
     beats, queue, pace = 10, asyncio.Queue[str](), Pace(lambda: 3)
     urls = {f"tikv{n}": "" for n in range(beats * STORES_PER_BEAT)}
     pace.note_response("tikv7", {"error": "ReadTimeout"})
-    stores = StoreRound(
+    stores = RoundRobinProbe(
         urls, lambda n: cast(ServerProbe, NotedProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(50), pace
     )
     requested: list[str] = []
