@@ -15,24 +15,41 @@ from .secret_names import hide_tokens, is_secret_name
 REDACTED_TEXT = "[redacted]"
 _MAX_INDENT = 40  # characters that are searched backward for the start of a line
 _MAX_COUNT_DIGITS = 8  # a longer integer may be a secret
-_QUOTE_PATTERN = r"(?:%22|%27|[\\\"'`])"
-# An unquoted value ends at whitespace, or at a closing character or separator that is followed by a new token.
-_CLOSING_PATTERN = r"[\"'`,;&|)}\]>]"
+_QUOTE_PATTERN = r"(?:%22|%27|[\\\"'`])"  # a quote, a URL-encoded quote, or a backslash that escapes one
+_CLOSING_PATTERN = r"[\"'`,;&|)}\]>]"  # a character that may close or separate values
+
+# The end of an unquoted value. `a` is the whole value in `a b` and `a&user=x`, but not in `a&b`.
 _VALUE_END = re.compile(
-    rf"(?=\s)|(?:%2[267]|(?<!{_CLOSING_PATTERN}){_CLOSING_PATTERN}++)(?=\\|\s|$|%2[267]|[\w.$-]++(?:=|:|%3[AaDd])|[\"'`{{\[(<])"
+    r"(?=\s)"  # whitespace,
+    rf"|(?:%2[267]|(?<!{_CLOSING_PATTERN}){_CLOSING_PATTERN}++)"  # or a URL-encoded ", & or ', or closing characters,
+    r"(?=\\|\s|$|%2[267]"  # followed by an escape, whitespace, the end, or another encoded one,
+    r"|[\w.$-]++(?:=|:|%3[AaDd])"  # or by the next `name=` or `name:`,
+    r"|[\"'`{\[(<])"  # or by an opening quote or bracket
 )
-_OPENING_QUOTE = re.compile(r"(\\*+)([\"'`])|%2[27]")
-_REST_OF_LINE = re.compile(r"(?>[^\r\n\"'`]|(?<=[=:(\[{,\s])([\"'`])[^\r\n\"'`]*+\1?)++")
+_OPENING_QUOTE = re.compile(r"(\\*+)([\"'`])|%2[27]")  # `"`, an escaped `\"`, or `%22`
+# The rest of a line, up to a quote that closes the text around it.
+_REST_OF_LINE = re.compile(
+    r"(?>[^\r\n\"'`]"  # any character except a quote,
+    r"|(?<=[=:(\[{,\s])([\"'`])[^\r\n\"'`]*+\1?"  # or a string that opens after a separator, as in `id="1"`
+    r")++"
+)
 _AUTH_SCHEME = re.compile(r"(?i)(?:bearer|basic|negotiate|apikey)(?>[ \t]|%20)++")  # HTTP authentication schemes
-_LINE_INDENT = re.compile(r"(?:^|\n)[ \t-]*+\Z")
+_LINE_INDENT = re.compile(r"(?:^|\n)[ \t-]*+\Z")  # only indentation and YAML list markers since the line began
+# A value that reveals nothing, even under a secret name. It may be empty.
 _HARMLESS_VALUE = re.compile(
-    r"(?i)(?:true|false|null|none|nil|undefined|yes|no|[*.x-]++|<[\w -]*+>?|\$\{?\w++\}?|[\[({]++\]?|\[redacted\]?|"
-    r"(?-i:env:[A-Z_][A-Z0-9_]*+)|"  # a secret reference contains only the variable name
-    r"(?:bearer|basic|digest) \[redacted\]?)?[\\\"'`,;&|)}\]>]*+"
+    r"(?i)(?:true|false|null|none|nil|undefined|yes|no"
+    r"|[*.x-]++"  # a mask, such as `****`
+    r"|<[\w -]*+>?"  # a placeholder, such as `<your key>`
+    r"|\$\{?\w++\}?"  # a variable, such as `${TOKEN}`
+    r"|[\[({]++\]?"  # the start of a nested structure, or `[]`
+    r"|\[redacted\]?"
+    r"|(?-i:env:[A-Z_][A-Z0-9_]*+)"  # a secret reference, which contains only the variable name
+    r"|(?:bearer|basic|digest) \[redacted\]?"
+    r")?[\\\"'`,;&|)}\]>]*+"  # any closing characters may follow
 )
 
 
-class _SecretLead(Struct, frozen=True):
+class _SecretPrefix(Struct, frozen=True):
     """A pattern for the text that precedes a secret."""
 
     pattern: re.Pattern[str]
@@ -57,71 +74,103 @@ _NAME_HINTS = (
     "bearer",
     "connection",
 )
-_SECRET_LEADS = (
+_SECRET_PREFIXES = (
     # A name and the separator before its value. `%3D` and `%3A` are the URL encodings of `=` and `:`.
-    _SecretLead(
-        re.compile(rf"(?<![\w.$-])([\w.$-]++){_QUOTE_PATTERN}*+[ \t]*+(?:=>|:=|=|:(?![:/])|%3[Dd]|%3[Aa])[ \t]*+"),
+    _SecretPrefix(
+        re.compile(
+            r"(?<![\w.$-])([\w.$-]++)"  # the name,
+            rf"{_QUOTE_PATTERN}*+[ \t]*+"  # its closing quote,
+            r"(?:=>|:=|=|:(?![:/])|%3[Dd]|%3[Aa])[ \t]*+"  # and a separator, but not `::` or `:/`
+        ),
         _NAME_HINTS,
         has_name=True,
     ),
     # A command-line option whose value is the next word: `--password VALUE`.
-    _SecretLead(re.compile(r"(?<![\w.-])(--?[\w-]++)(?:[\"']?,?\s++)(?![\s-])"), _NAME_HINTS, has_name=True),
+    _SecretPrefix(re.compile(r"(?<![\w.-])(--?[\w-]++)(?:[\"']?,?\s++)(?![\s-])"), _NAME_HINTS, has_name=True),
     # An XML element: `<password>VALUE`.
-    _SecretLead(re.compile(r"<([\w:.-]++)>(?=[^\s<])"), _NAME_HINTS, has_name=True),
+    _SecretPrefix(re.compile(r"<([\w:.-]++)>(?=[^\s<])"), _NAME_HINTS, has_name=True),
     # A keyword of Redis, SQL or .netrc, such as `IDENTIFIED BY VALUE`.
-    _SecretLead(
+    _SecretPrefix(
         re.compile(
-            r"(?i)(?<![\w-])(?:(?:requirepass|masterauth|identified\s{1,9}by|login\s{1,9}\S{1,64}\s{1,9}password)\s++"
-            r"|(?:password|passphrase)\s++(?=['\"]))"
+            r"(?i)(?<![\w-])(?:"
+            r"(?:requirepass|masterauth"  # Redis
+            r"|identified\s{1,9}by"  # SQL
+            r"|login\s{1,9}\S{1,64}\s{1,9}password)\s++"  # .netrc
+            r"|(?:password|passphrase)\s++(?=['\"]))"  # these also occur in prose, so a quote must follow
         ),
         ("pass", "masterauth", "identified"),
     ),
     # An HTTP authentication scheme, unless the next word looks like prose.
-    _SecretLead(
+    _SecretPrefix(
         re.compile(
             r"(?i)(?<![\w-])(?:bearer|basic|negotiate|apikey)(?>\s|%20|\+)++"
-            r"(?!(?:auth\w*+|tokens?|scheme|realm\S*+|error|of|the|is|and|or|for|not|with|was|has|can|in|to|[a-z]{1,5})(?![\w=.-]))"
+            r"(?!(?:auth\w*+|tokens?|scheme|realm\S*+|error"  # not `basic authentication`,
+            r"|of|the|is|and|or|for|not|with|was|has|can|in|to|[a-z]{1,5})"  # nor any short word
+            r"(?![\w=.-]))"
         ),
         ("bearer", "basic", "negotiate", "apikey"),
     ),
     # curl's `-u user:VALUE`.
-    _SecretLead(
-        re.compile(r"(?<!\S)[\"']?(?:-u|-U|--user|--proxy-user)[\"']?[,=]?\s*+[\"']?[^\s:\"'=]++:(?!\d++(?!\S))"),
+    _SecretPrefix(
+        re.compile(
+            r"(?<!\S)[\"']?(?:-u|-U|--user|--proxy-user)[\"']?[,=]?\s*+"  # the option, also in a quoted argument list,
+            r"[\"']?[^\s:\"'=]++:"  # and `user:`,
+            r"(?!\d++(?!\S))"  # unless only digits follow, as in Docker's `-u 1000:1000`
+        ),
         ("-u",),
     ),
     # The short password option of a known client, such as `mysql -pVALUE`.
-    _SecretLead(
+    _SecretPrefix(
         re.compile(
             r"(?i)(?<![\w-])(?:mysql\w*+|mariadb\w*+|mycli|sshpass|redis-cli|mongo\w*+|ldap\w++|docker login)"
-            r"(?![\w=:-])(?:[\"',]*+\s++[\"']?+(?!-[paw])[^\s\"']++){0,12}?[\"',]*+\s++[\"']?+-[paw](?>[\"',]*+\s++)?+(?![\s-])"
+            r"(?![\w=:-])"  # the program,
+            r"(?:[\"',]*+\s++[\"']?+(?!-[paw])[^\s\"']++){0,12}?"  # up to 12 other arguments,
+            r"[\"',]*+\s++[\"']?+-[paw]"  # `-p`, `-a` or `-w`,
+            r"(?>[\"',]*+\s++)?+"  # an optional space,
+            r"(?![\s-])"  # and something other than the next option
         ),
         ("-p", "-a", "-w"),
     ),
 )  # fmt: skip
 
-_URL_PATTERN = re.compile(r"((?:ssh|sftp)?)://((?>(?!://)[^\s\"'<>`\\])++)")
-_ACCOUNT_PATTERN = re.compile(r"(?<![^\s\"'`=,(\[{])([\w.+-]++):([^\s\"'<>`/@][^\s\"'<>`]*+)")
-_HOST_START = re.compile(r"(?:tcp|udp|unix)?\(|(?!sha\d+:)[\w\[]")
-_KEY_BLOCK_MARKER = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]{0,40}+(?:-----)?|[\"'<>{}]")
-_BASE64_LINE = re.compile(r"(?>[A-Za-z0-9+/=]|\\[nr])*+")
+# `://` and the rest of a URL. Of all schemes, only those of SSH are captured.
+_URL_PATTERN = re.compile(r"(?P<ssh_scheme>(?:ssh|sftp)?)://(?P<address>(?>(?!://)[^\s\"'<>`\\])++)")
+# A candidate for `user:password@host`.
+_ACCOUNT_PATTERN = re.compile(
+    r"(?<![^\s\"'`=,(\[{])"  # at the start of the text, or after whitespace, a quote, a separator or a bracket
+    r"(?P<user>[\w.+-]++):"
+    r"(?P<rest>[^\s\"'<>`/@][^\s\"'<>`]*+)"  # the rest of the word; a leading `/` would make it a URL
+)
+_HOST_START = re.compile(r"(?:tcp|udp|unix)?\(|(?!sha\d+:)[\w\[]")  # `tcp(`, a name or `[`, but not an image digest
+# A PEM marker, or a quote or bracket.
+_KEY_BLOCK_MARKER = re.compile(r"-----(?P<keyword>BEGIN|END) [A-Z0-9 ]{0,40}+(?:-----)?|[\"'<>{}]")
+_BASE64_LINE = re.compile(r"(?>[A-Za-z0-9+/=]|\\[nr])*+")  # it may contain escaped line breaks
 
 
 def redact_shapes(text: str) -> str:
-    """Replace everything that looks like a secret with `[redacted]`. The number of lines is preserved."""
+    """Replace everything that has the shape of a secret with `[redacted]`. The number of lines is preserved.
+
+    This relies on patterns alone. `secrets.py` also redacts the values that are known to be secret.
+
+    >>> redact_shapes("mysql://root:hunter2@db?password=hunter2&tls=true")
+    'mysql://[redacted]@db?password=[redacted]&tls=true'
+    >>> redact_shapes("token: ${TOKEN}")
+    'token: ${TOKEN}'
+    """
     text = hide_tokens(_redact_key_blocks(text), REDACTED_TEXT)
     if "@" in text:
         text = _URL_PATTERN.sub(_redact_url, text)
         text = _ACCOUNT_PATTERN.sub(_redact_account, text)
     lowercase = text.lower()
-    for lead in _SECRET_LEADS:
-        if any(hint in lowercase for hint in lead.hints):
-            text = _redact_after_lead(text, lead)
+    for prefix in _SECRET_PREFIXES:
+        if any(hint in lowercase for hint in prefix.hints):
+            text = _redact_after_prefix(text, prefix)
     return text
 
 
-def redact_named_value(name: str, value: str) -> str:
-    """Return the replacement for the value of a named field, variable or option, or an empty string if it is safe."""
-    return REDACTED_TEXT if is_secret_name(name) and not _HARMLESS_VALUE.fullmatch(value) else ""
+def redact_named_value(name: str, value: str) -> str | None:
+    """Return the replacement for the value of a named field, variable or option, or None if it is safe."""
+    return REDACTED_TEXT if is_secret_name(name) and not _HARMLESS_VALUE.fullmatch(value) else None
 
 
 def redact_lines(part: str) -> str:
@@ -129,15 +178,15 @@ def redact_lines(part: str) -> str:
     return "\n".join([REDACTED_TEXT] * (part.count("\n") + 1))
 
 
-def _redact_after_lead(text: str, lead: _SecretLead) -> str:
+def _redact_after_prefix(text: str, prefix: _SecretPrefix) -> str:
     """Redact the value that follows each match of a secret's prefix, such as `password=`."""
     pieces: list[str] = []
     copied_until = 0
     search_from = 0
-    while match := lead.pattern.search(text, search_from):
+    while match := prefix.pattern.search(text, search_from):
         search_from = match.end()
-        name = match[1] if lead.has_name else ""
-        if lead.has_name and not is_secret_name(name):
+        name = match[1] if prefix.has_name else ""
+        if prefix.has_name and not is_secret_name(name):
             continue
         start, end = _find_value(text, match.end(), whole_line=_is_whole_line_secret(name, text, match))
         value = text[start:end]
@@ -209,7 +258,7 @@ def _find_closing_quote(text: str, start: int, opener: str) -> int:
 
 def _redact_url(match: re.Match[str]) -> str:
     """Redact the credentials in `scheme://user:password@host`."""
-    ssh_scheme, address = match.groups()  # other schemes are not part of the match
+    ssh_scheme, address = match.group("ssh_scheme", "address")
     credentials, at_sign, host = address.rpartition("@")  # use the last @, because a password may contain @ and /
     if not at_sign or not _starts_with_credentials(address):
         return match[0]
@@ -235,8 +284,8 @@ def _redact_account(match: re.Match[str]) -> str:
 
     `random:2@7` is a target with a seed and is left unchanged.
     """
-    _, at_sign, host = match[2].rpartition("@")
-    if not at_sign or not _HOST_START.match(host) or match[1] in ("mailto", "random"):
+    _, at_sign, host = match["rest"].rpartition("@")
+    if not at_sign or not _HOST_START.match(host) or match["user"] in ("mailto", "random"):
         return match[0]
     return f"{REDACTED_TEXT}@{host}"
 
@@ -249,7 +298,7 @@ def _redact_key_blocks(text: str) -> str:
     copied_until = 0
     block_start: int | None = None  # None outside a block
     for marker in _KEY_BLOCK_MARKER.finditer(text):
-        keyword = marker[1]  # None for a quote or bracket, which ends a truncated block
+        keyword = marker["keyword"]  # None for a quote or bracket, which ends a truncated block
         if block_start is None:
             if "PRIVATE KEY" not in marker[0]:
                 continue

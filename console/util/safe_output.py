@@ -179,7 +179,7 @@ def _clean_field(text: str, name: str, max_length: int) -> str:
     text = strip_unprintable(text)[:max_length]
     if name and _is_secret(name):
         replacement = _redact_named_value(name, text)
-        if replacement:
+        if replacement is not None:
             return replacement
     return redact_secrets(text)
 
@@ -204,7 +204,7 @@ def _is_secret(name: str) -> bool:
     return is_secret_name(name)
 
 
-def _redact_named_value(name: str, text: str) -> str:
+def _redact_named_value(name: str, text: str) -> str | None:
     from .redaction import redact_named_value
 
     return redact_named_value(name, text)
