@@ -62,13 +62,15 @@ class DataVerifier:
         self._list_pd_endpoints = list_pd_endpoints
         self._get_sql_endpoint = get_sql_endpoint
         self._tasks = Tasks()
-        self._runners = 0
+        self._controlling_runners = 0
         self._timeout_s = resources.application.verify_timeout
-        self._passing_s = 0.0  # duration of the last passing run
-        self._covered_injections = frozenset[str]()
-        self.is_failing = False  # the last conclusive result was a failure
-        self._has_known_damage = False  # that failure showed damaged data rather than a timeout
+
+        # What earlier results have shown. An inconclusive result changes none of these.
         self.has_passed = False  # at least once
+        self._last_pass_duration_s = 0.0
+        self._covered_injections = frozenset[str]()  # those that began before the last result
+        self.is_failing = False  # the last result was a failure
+        self._has_known_damage = False  # a failure since the last pass showed damaged data rather than a timeout
 
     @property
     def is_due(self) -> bool:
@@ -80,55 +82,73 @@ class DataVerifier:
         clock = self._resources.clock
         injections = self._list_injections()
         async with self._pause_probes():
-            # Known damage gets no grace period, which would otherwise slow down every later fault.
-            deadline = clock.now() + (0.0 if self._has_known_damage else GRACE_S)
-            attempts: list[VerifyAttempt] = []
-            while True:
-                began = clock.now()
-                attempt = await self._command.run(self._list_pd_endpoints(), self._get_sql_endpoint())
-                attempts.append(attempt)
-                is_retryable = bool(attempt.error) and attempt.could_run
-                if not is_retryable or began >= deadline:
-                    break
-                await clock.sleep(min(RETRY_PERIOD_S, deadline - clock.now()))
-        verification = self._evaluate_attempts(attempts, began)
+            attempts, last_began = await self._run_with_retries()
+        verification = self._evaluate_attempts(attempts, last_began)
+        self._remember_result(verification, injections, last_began)
+
+        self._feed(Observation(clock.now(), APPLICATION, VERIFY_KIND, msgspec.to_builtins(verification)))
+        actor = self._resources.actor
+        if actor is not None:
+            await actor.record_action(
+                "verify", status=verification.status.value, why=verification.reason, attempts=len(attempts)
+            )
+        return verification
+
+    async def _run_with_retries(self) -> tuple[list[VerifyAttempt], float]:
+        """Run the command until it passes or the grace period ends. Return the attempts and when the last began."""
+        clock = self._resources.clock
+        # Known damage gets no grace period, which would otherwise slow down every later fault.
+        deadline = clock.now() + (0.0 if self._has_known_damage else GRACE_S)
+        attempts: list[VerifyAttempt] = []
+        while True:
+            began = clock.now()
+            attempt = await self._command.run(self._list_pd_endpoints(), self._get_sql_endpoint())
+            attempts.append(attempt)
+            is_retryable = bool(attempt.error) and attempt.could_run
+            if not is_retryable or began >= deadline:
+                return attempts, began
+            await clock.sleep(min(RETRY_PERIOD_S, deadline - clock.now()))
+
+    def _remember_result(self, verification: Verification, injections: frozenset[str], last_began: float) -> None:
         status = verification.status
         if status is not DataStatus.INCONCLUSIVE:
             self._covered_injections = injections
             self.is_failing = status is not DataStatus.PASSED
         if status is DataStatus.PASSED:
             self._has_known_damage = False
-            self._passing_s = clock.now() - began
+            self._last_pass_duration_s = self._resources.clock.now() - last_began
             self.has_passed = True
         elif verification.shows_damage:
             self._has_known_damage = True
-        self._feed(Observation(clock.now(), APPLICATION, VERIFY_KIND, msgspec.to_builtins(verification)))
-        actor = self._resources.actor
-        if actor is not None:
-            await actor.record_action("verify", status=status.value, why=verification.reason, attempts=len(attempts))
-        return verification
 
     def _evaluate_attempts(self, attempts: Sequence[VerifyAttempt], last_began: float) -> Verification:
         last = attempts[-1]
-        failed = [attempt for attempt in attempts if attempt.error]
-        quoted = failed[-1] if failed else last
-        result = Verification(DataStatus.PASSED, quoted.error, quoted.output, len(attempts))
         if not last.error:
-            return result
+            failed = [attempt for attempt in attempts if attempt.error]
+            quoted = failed[-1] if failed else last
+            return Verification(DataStatus.PASSED, quoted.error, quoted.output, len(attempts))
+
         application = self._resources.pipeline.cluster.application
         is_app_down = application is not None and bool(application.end or measure_silence(application))
-        result = replace(result, was_app_down=is_app_down, has_timed_out=last.has_timed_out)
+        failure = Verification(
+            status=DataStatus.FAILED,
+            reason=last.error,
+            output=last.output,
+            attempts=len(attempts),
+            was_app_down=is_app_down,
+            has_timed_out=last.has_timed_out,
+        )
         if self._has_known_damage:
-            return replace(result, status=DataStatus.STILL_FAILING)
-        excuse = self._find_excuse(result, last_began) if last.could_run else "it did not start"
-        if excuse:
-            return replace(result, status=DataStatus.INCONCLUSIVE, reason=f"{last.error}; {excuse}")
+            return replace(failure, status=DataStatus.STILL_FAILING)
+        explanation = self._find_other_explanation(failure, last_began) if last.could_run else "it did not start"
+        if explanation:
+            return replace(failure, status=DataStatus.INCONCLUSIVE, reason=f"{last.error}; {explanation}")
         if self.is_failing:
             caveat = "the previous verification also failed, so an earlier fault may be the cause"
-            result = replace(result, reason=f"{last.error}; {caveat}")
-        return replace(result, status=DataStatus.FAILED)
+            return replace(failure, reason=f"{last.error}; {caveat}")
+        return failure
 
-    def _find_excuse(self, result: Verification, began: float) -> str:
+    def _find_other_explanation(self, result: Verification, began: float) -> str:
         """Return a more likely explanation for a failure than damaged data, or an empty string."""
         cluster = self._resources.pipeline.cluster
         rounds = (each for each in cluster.reads.rounds if each.t >= began - each.seconds)
@@ -142,19 +162,20 @@ class DataVerifier:
                 return "the app was rejecting requests"
         if result.has_timed_out and self.is_failing:
             return "it also failed before this fault"
-        if result.has_timed_out and self._passing_s > self._timeout_s / 2:  # The data grows after each fault.
-            return f"the previous run already took {self._passing_s:.0f}s, so raise --verify-timeout"
+        # The data grows after each fault, so a slow run is followed by a slower one.
+        if result.has_timed_out and self._last_pass_duration_s > self._timeout_s / 2:
+            return f"the previous run already took {self._last_pass_duration_s:.0f}s, so raise --verify-timeout"
         return ""
 
     @contextlib.asynccontextmanager
     async def take_control(self) -> AsyncIterator[None]:
         """Suspend automatic verification during a block."""
-        self._runners += 1
+        self._controlling_runners += 1
         try:
             await self._tasks.stop(_AUTOMATIC_TASK)
             yield
         finally:
-            self._runners -= 1
+            self._controlling_runners -= 1
 
     async def verify_after_faults(self) -> None:
         """Run the verify command after each recovery, until canceled. A new fault cancels a running verification."""
@@ -164,13 +185,14 @@ class DataVerifier:
         while True:
             await clock.sleep(POLL_S)
             has_active_fault = actor is not None and bool(actor.live)
-            if self._runners or has_active_fault:
+            if self._controlling_runners or has_active_fault:
                 await self._tasks.stop(_AUTOMATIC_TASK)
-            elif _AUTOMATIC_TASK not in self._tasks and self.is_due:
-                if clock.now() - quiet_since < QUIET_S or not self._is_app_serving():
-                    continue
+                quiet_since = clock.now()
+            elif _AUTOMATIC_TASK in self._tasks or not self.is_due:
+                quiet_since = clock.now()  # the quiet time counts only while a verification is waiting to start
+            elif clock.now() - quiet_since >= QUIET_S and self._is_app_serving():
                 self._tasks.start(_AUTOMATIC_TASK, self.verify())
-            quiet_since = clock.now()
+                quiet_since = clock.now()
 
     async def close(self) -> None:
         """Stop any running verification."""

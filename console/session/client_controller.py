@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from console.consistency.config import (
+    RemovalResult,
     RunningClient,
     remove_abandoned_keys,
 )
@@ -46,7 +47,8 @@ class ClientController(Generic[State]):
         try:
             messages = await remove_abandoned_keys(actor.lab, actor.db, resources.settings)
         except (StorageError, OSError) as error:
-            messages = [(f"keys from an earlier consistency check or workload may remain: {error}", True)]
+            message = f"keys from an earlier consistency check or workload may remain: {error}"
+            messages = [RemovalResult(message, may_remain=True)]
         for message, failed in messages:
             self._emit(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
 

@@ -1,4 +1,7 @@
-"""Runs deciding tests, the read-only checks that choose between two competing hypotheses."""
+"""Runs deciding tests, the read-only checks that choose between two competing hypotheses.
+
+`Ambiguity.probe` names the type of test, and `Ambiguity.test` describes it to the user.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +34,7 @@ _SHOWN_MEANS = {
 MIN_AMBIGUITY_S = 3.0  # early evidence resolves most ambiguities
 MAX_RESULTS = 50
 MAX_RESULT_LENGTH = 600
+IN_PROGRESS_TEXT = "looking"  # shown in place of the result while a test runs
 ENGINE_PROBES = ("state", "log")  # these query the engine, which data-plane mode forbids
 
 
@@ -42,14 +46,14 @@ class DecidingResult(Struct, frozen=True):
 
 
 async def run_deciding_test(
-    ambiguity: Ambiguity, cluster: Cluster, directory: ComponentAddresses, details: DetailsReader
+    ambiguity: Ambiguity, cluster: Cluster, directory: ComponentAddresses, fetch_details: DetailsReader
 ) -> DecidingResult:
     """Run the read-only probe for an ambiguity and return its result."""
     name = ambiguity.component.split(",")[0]
     if ambiguity.probe == "state":
-        result = await _read_state(name, details)
+        result = await _read_state(name, fetch_details)
     elif ambiguity.probe == "log":
-        result = await _read_log(name, details)
+        result = await _read_log(name, fetch_details)
     elif ambiguity.probe == "port":
         result = await _probe_port(name, directory)
     elif ambiguity.probe == "metrics":
@@ -62,16 +66,16 @@ async def run_deciding_test(
     return DecidingResult(clean_line(result, MAX_RESULT_LENGTH), summary)
 
 
-async def _read_state(name: str, details: DetailsReader) -> str:
-    instance_details = await details(name)
+async def _read_state(name: str, fetch_details: DetailsReader) -> str:
+    instance_details = await fetch_details(name)
     if instance_details.error:
         return instance_details.error
     shown_fields = ("state", "started", "restarts", "networks", "limits")
     return "; ".join(f"{label} {value}" for label, value in instance_details.inspected if label in shown_fields)
 
 
-async def _read_log(name: str, details: DetailsReader) -> str:
-    instance_details = await details(name)
+async def _read_log(name: str, fetch_details: DetailsReader) -> str:
+    instance_details = await fetch_details(name)
     if instance_details.error:
         return instance_details.error
     last_lines = [line[:120] for line in instance_details.log[-3:]]
@@ -128,18 +132,22 @@ class _PendingAmbiguity(NamedTuple):
     since: float
 
 
-class DecidingTestRunner(Struct):
+class DecidingTestSchedule(Struct):
     """Tracks which deciding tests are due and stores their results."""
 
     results: dict[str, str] = field(default_factory=dict)  # one-line result by incident ID
     _pending: dict[str, _PendingAmbiguity] = field(default_factory=dict)  # by incident ID
 
-    def find_due(
+    def claim_next_due(
         self, diagnosed: Iterable[DiagnosedIncident], now: float, *, blind: bool
     ) -> tuple[str, Ambiguity] | None:
-        """Return the next (incident ID, ambiguity) to test, or None.
+        """Update the timers, and return the next (incident ID, ambiguity) to test, or None.
 
-        An ambiguity is due once it has lasted `MIN_AMBIGUITY_S` in an open incident that has not been tested.
+        An ambiguity is due once it has lasted `MIN_AMBIGUITY_S` in an open incident that has not been tested. It is
+        returned only once, because its incident then has the result `IN_PROGRESS_TEXT`.
+
+        Args:
+            blind: Data-plane mode, in which tests that query the engine are skipped.
         """
         for each in diagnosed:
             incident_id = each.incident.id
@@ -156,50 +164,56 @@ class DecidingTestRunner(Struct):
             if pending is None or pending.hypotheses != hypotheses:
                 self._pending[incident_id] = _PendingAmbiguity(hypotheses, since=now)
             elif now - pending.since >= MIN_AMBIGUITY_S:
-                self.record_result(incident_id, "looking")  # a placeholder, so that the test starts only once
+                self.record_result(incident_id, IN_PROGRESS_TEXT)
                 return incident_id, ambiguity
         return None
 
-    def record_result(self, incident: str, result: str) -> None:
+    def record_result(self, incident_id: str, result: str) -> None:
         """Store the result of a test."""
         recent = dict(list(self.results.items())[-MAX_RESULTS:])
-        self.results = {**recent, incident: result}  # Views hold the old dictionary, so it must not change.
+        self.results = {**recent, incident_id: result}  # Views hold the old dictionary, so it must not change.
 
 
 class DecidingTests:
-    """Runs deciding tests automatically or on request. Results appear in `View.looks`."""
+    """Runs deciding tests automatically or on request. Views expose the results as `View.looks`.
+
+    Args:
+        fetch_details: Fetches a component's state and log tail from the platform.
+        on_change: Called when a result is stored.
+        start_task: Runs a named coroutine in the background.
+    """
 
     def __init__(
         self,
         pipeline: DiagnosisPipeline,
         directory: ComponentAddresses,
-        details: DetailsReader,
-        changed: Callable[[], None],
+        fetch_details: DetailsReader,
+        on_change: Callable[[], None],
         start_task: Callable[[str, Coroutine[Any, Any, object]], None],
     ) -> None:
         self._pipeline = pipeline
         self._directory = directory
-        self._details = details
-        self._changed = changed
+        self._fetch_details = fetch_details
+        self._on_change = on_change
         self._start_task = start_task
-        self._runner = DecidingTestRunner()
+        self._schedule = DecidingTestSchedule()
 
     @property
     def results(self) -> dict[str, str]:
         """The one-line results, by incident ID."""
-        return self._runner.results
+        return self._schedule.results
 
     def start_due_test(self, now: float) -> None:
         """Start a test for the next ambiguity that has lasted long enough, if any."""
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
-        due = self._runner.find_due(recent, now, blind=self._pipeline.detection.blind)
+        due = self._schedule.claim_next_due(recent, now, blind=self._pipeline.detection.blind)
         if due is not None:
-            incident, ambiguity = due
-            self._start_task(f"deciding test {incident}", self.run_test(incident, ambiguity))
+            incident_id, ambiguity = due
+            self._start_task(f"deciding test {incident_id}", self.run_test(incident_id, ambiguity))
 
-    async def run_test(self, incident: str, ambiguity: Ambiguity) -> str:
+    async def run_test(self, incident_id: str, ambiguity: Ambiguity) -> str:
         """Run one test, store its result for the incident, and return the summary."""
-        result = await run_deciding_test(ambiguity, self._pipeline.cluster, self._directory, self._details)
-        self._runner.record_result(incident, result.finding or result.summary)
-        self._changed()
+        result = await run_deciding_test(ambiguity, self._pipeline.cluster, self._directory, self._fetch_details)
+        self._schedule.record_result(incident_id, result.finding or result.summary)
+        self._on_change()
         return result.summary

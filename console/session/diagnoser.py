@@ -239,7 +239,7 @@ class Diagnoser:
             self._set_run(replace(self._run, status=status, error=error, finished=self._clock()))
 
 
-def save_looks(folder: Path, incident: str, looks: Sequence[ToolCall]) -> Path:
+def save_tool_calls(folder: Path, incident: str, looks: Sequence[ToolCall]) -> Path:
     """Save the model's tool calls to a private file next to its prompt."""
     path = refuse_link(folder / f"prompt-{incident}-looks.json")
     rows = [{"tool": call.tool, "asked": call.asked, "said": call.message} for call in looks]
@@ -260,7 +260,7 @@ def save_prompt(folder: Path, incident: str, request: dict[str, object], bundle:
 def read_last_prompt(home: Path) -> object:
     """Return the newest saved model request. Raises OSError, or ValueError if it is missing or corrupt."""
     files = (home / PROMPTS_FOLDER).glob("*/prompt-*.json")
-    saved_prompts = [file for file in files if not file.stem.endswith("-looks")]  # `save_looks` writes the others
+    saved_prompts = [file for file in files if not file.stem.endswith("-looks")]  # `save_tool_calls` writes the others
     if not saved_prompts:
         raise ValueError(f"no saved model request in {home / PROMPTS_FOLDER}; rule-based diagnosis sends none")
     path = max(saved_prompts, key=lambda file: file.stat().st_mtime)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 
 from console.diagnose.ambiguity import compare_diagnoses
-from console.diagnose.llm.bundle import BaselineHistory, build_bundle
+from console.diagnose.llm.bundle import BaselineHistory, LogTail, build_bundle
 from console.diagnose.llm.message import Chunk, ToolCall
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
@@ -20,7 +20,7 @@ from console.settings import DiagnoseSettings
 from console.util.correlation import use_correlation_id
 from console.util.safe_output import clean_line
 
-from .diagnoser import RULES_AUTHOR, Diagnoser, save_looks, save_prompt
+from .diagnoser import RULES_AUTHOR, Diagnoser, save_prompt, save_tool_calls
 
 SETTLE_S = 0.6  # time to collect initial evidence before answering
 LOG_TAIL_LINES = 6
@@ -33,12 +33,12 @@ class DiagnosisPolicy:
     """Decides when an incident is diagnosed, and whether by the rules or by the model.
 
     Args:
-        details: Fetches a component's details, including its log tail.
+        fetch_details: Fetches a component's details, including its log tail.
         prompts: The directory in which model requests are saved.
-        look: Executes the model's tool calls, if the settings allow them.
-        earlier: Describes earlier tickets that resemble an incident.
+        run_tool: Executes the model's tool calls, if the settings allow them.
+        fetch_earlier_tickets: Describes earlier tickets that resemble an incident.
         audit: Called for every model request.
-        changes: Lists the repository changes before an incident.
+        fetch_changes: Lists the repository changes before an incident.
     """
 
     def __init__(
@@ -46,61 +46,71 @@ class DiagnosisPolicy:
         settings: DiagnoseSettings,
         pipeline: DiagnosisPipeline,
         diagnoser: Diagnoser,
-        details: Callable[[str], Awaitable[ComponentDetails]],
+        fetch_details: Callable[[str], Awaitable[ComponentDetails]],
         prompts: Path,
-        look: Looker | None = None,
-        earlier: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
+        run_tool: Looker | None = None,
+        fetch_earlier_tickets: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
         audit: Callable[..., Awaitable[None]] | None = None,
-        changes: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
+        fetch_changes: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
     ) -> None:
-        self._earlier = earlier
+        self._fetch_earlier_tickets = fetch_earlier_tickets
         self._audit = audit
-        self._changes = changes
+        self._fetch_changes = fetch_changes
         self._auto = settings.auto
         self._pipeline = pipeline
         self._diagnoser = diagnoser
-        self._details = details
+        self._fetch_details = fetch_details
         self._prompts = prompts
         self._model = ModelClient(build_model_settings(settings))
-        self._run_tool = look if self._model.settings.looks else None
+        max_tool_calls = self._model.settings.looks
+        self._run_tool = run_tool if max_tool_calls else None
         self._note = ""
-        if settings.looks and not self._model.settings.looks:
+        if settings.looks and not max_tool_calls:
             self._note = "diagnose.looks does not apply to a local model"
-        self._answered: set[str] = set()  # IDs of the incidents that are no longer new
-        self._baseline = BaselineHistory()
-        self.max_answer_s = self._model.settings.whole_s
+        self._seen_ids: set[str] = set()  # the incidents that have been considered, whether or not they were answered
+        self._baseline_history = BaselineHistory()
+        self.max_answer_s = self._model.settings.whole_s  # the timeout for a whole model answer
 
     def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
         """Diagnose the most severe incident, and keep its rule-based answer up to date. Return the new incidents.
 
-        The diagnosis moves to another incident when a more severe one appears or the current cause ends.
+        The diagnosis moves to another incident when a more severe one appears or the current cause ends. Three tests
+        apply in turn: `can_displace` keeps a mere suspicion from replacing a confirmed incident, `rank_incident` picks
+        the most severe candidate, and that one is answered if it is new or `_should_replace_shown`.
         """
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
-        for diagnosed in recent:
-            if diagnosed.incident.id in self._answered:
-                self._diagnoser.revise_answer(diagnosed)
+        self._revise_answers(recent)
         if self._model.settings.is_available and all(each.incident.ended is not None for each in recent):
-            self._baseline.add_sample(self._pipeline.cluster)
-
-        shown_incident = self._find_shown_incident()
-        settled = [each for each in recent if now - each.incident.opened >= SETTLE_S]
-        candidates = [each for each in settled if can_displace(each, shown_incident)]
-        new = [each for each in candidates if each.incident.id not in self._answered]
+            self._baseline_history.add_sample(self._pipeline.cluster)
         if self._auto == "off":
             return []
-        if self._is_model_answering() and not any(self._is_more_urgent(each) for each in new):
-            return []
-        self._answered |= {each.incident.id for each in new}
-        if not candidates:
-            return new
 
-        worst = max(reversed(candidates), key=rank_incident)  # The newest incident wins a tie.
-        is_new = worst in new
+        candidates = self._list_candidates(recent, now)
+        new = [each for each in candidates if each.incident.id not in self._seen_ids]
+        if self._is_model_answering() and not any(self._should_replace_shown(each) for each in new):
+            return []  # they stay new until the model has finished
+        self._seen_ids |= {each.incident.id for each in new}
+        if candidates:
+            worst = max(reversed(candidates), key=rank_incident)  # The newest incident wins a tie.
+            self._answer_automatically(worst, is_new=worst in new)
+        return new
+
+    def _revise_answers(self, recent: Sequence[DiagnosedIncident]) -> None:
+        for diagnosed in recent:
+            if diagnosed.incident.id in self._seen_ids:
+                self._diagnoser.revise_answer(diagnosed)
+
+    def _list_candidates(self, recent: Sequence[DiagnosedIncident], now: float) -> list[DiagnosedIncident]:
+        """Return the incidents that have their initial evidence, and that may replace the displayed one."""
+        shown_incident = self._find_shown_incident()
+        settled = [each for each in recent if now - each.incident.opened >= SETTLE_S]
+        return [each for each in settled if can_displace(each, shown_incident)]
+
+    def _answer_automatically(self, worst: DiagnosedIncident, *, is_new: bool) -> None:
         if is_new and self._auto == "model" and self._model.settings.is_available:
             self._ask_model(worst)
-        elif is_new or self._is_more_urgent(worst):
+        elif is_new or self._should_replace_shown(worst):
             self._diagnoser.answer_by_rules(worst)
-        return new
 
     def _find_incident(self, incident_id: str) -> DiagnosedIncident | None:
         for diagnosed in self._pipeline.diagnosed:
@@ -113,14 +123,14 @@ class DiagnosisPolicy:
         run = self._diagnoser.run
         return None if run is None else self._find_incident(run.incident)
 
-    def _is_more_urgent(self, worst: DiagnosedIncident) -> bool:
+    def _should_replace_shown(self, candidate: DiagnosedIncident) -> bool:
         """Return whether an incident should replace the displayed one, because only its cause is still active.
 
         An answer that the user requested stays on screen until this is true.
         """
         shown_incident = self._find_shown_incident()
-        is_over = shown_incident is None or shown_incident.incident.cause_ended is not None
-        return is_over and worst is not shown_incident and worst.incident.cause_ended is None
+        is_shown_over = shown_incident is None or shown_incident.incident.cause_ended is not None
+        return is_shown_over and candidate is not shown_incident and candidate.incident.cause_ended is None
 
     def _is_model_answering(self) -> bool:
         """Return whether a model answer is streaming. Only a new, more urgent incident interrupts it."""
@@ -142,7 +152,7 @@ class DiagnosisPolicy:
             open_incidents = [each for each in self._pipeline.diagnosed if each.incident.ended is None]
             diagnosed = open_incidents[-1] if open_incidents else self._pipeline.diagnosed[-1]
 
-        self._answered.add(diagnosed.incident.id)
+        self._seen_ids.add(diagnosed.incident.id)
         if self._model.settings.is_available:
             self._ask_model(diagnosed)
             return f"asking {self._model.settings.model} about {diagnosed.incident.component}"
@@ -173,8 +183,8 @@ class DiagnosisPolicy:
             )
 
     async def _stream_model_answer(self, diagnosed: DiagnosedIncident) -> AsyncIterator[Chunk]:
-        tickets = await self._earlier(diagnosed) if self._earlier is not None else ()
-        changes = await self._changes(diagnosed) if self._changes is not None else ()
+        tickets = await self._fetch_earlier_tickets(diagnosed) if self._fetch_earlier_tickets is not None else ()
+        changes = await self._fetch_changes(diagnosed) if self._fetch_changes is not None else ()
         logs = await self._read_log_tails(diagnosed)
         bundle = build_bundle(
             diagnosed.incident,
@@ -182,7 +192,7 @@ class DiagnosisPolicy:
             logs,
             earlier_tickets=tickets,
             changes=changes,
-            calm=self._baseline,
+            calm=self._baseline_history,
         )
         request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
         await self._save(save_prompt, diagnosed.incident.id, request, bundle)
@@ -196,7 +206,7 @@ class DiagnosisPolicy:
                 tool_calls.append(chunk)
             yield chunk
         if tool_calls:
-            await self._save(save_looks, diagnosed.incident.id, tool_calls)
+            await self._save(save_tool_calls, diagnosed.incident.id, tool_calls)
 
     async def _save(self, save: Callable[..., Path], *parts: object) -> None:
         try:
@@ -204,10 +214,10 @@ class DiagnosisPolicy:
         except OSError as error:
             LOG.warning("failed to save the model request: %s", error)
 
-    async def _read_log_tails(self, diagnosed: DiagnosedIncident) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    async def _read_log_tails(self, diagnosed: DiagnosedIncident) -> tuple[LogTail, ...]:
         tails = []
         for name in diagnosed.incident.components[:MAX_LOG_TAILS]:
-            details = await self._details(name)
+            details = await self._fetch_details(name)
             if details.log:
                 tails.append((name, details.log[-LOG_TAIL_LINES:]))
         return tuple(tails)

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from console.diagnose.pipeline import DiagnosisPipeline
+from console.faults.actor import Actor
 from console.faults.lab import Lab, build_tls
 from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
@@ -23,7 +24,7 @@ from console.model.view import SIMULATED_SOURCE, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
 from console.settings import remove_cluster_settings
-from console.storage import StorageError
+from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.leases import CONSOLE_LEASE, has_living_holder
 from console.storage.runs import list_needed_records
@@ -33,7 +34,7 @@ from console.tikv.tls import TlsError
 from console.util.structs import replace
 
 from .flight_recorder import Recording, remove_old_records
-from .lab_opening import NothingNamedError, choose_platform, find_wanted_lab, open_actor
+from .lab_opening import NoDefaultClusterError, choose_platform, find_wanted_lab, open_actor
 from .lab_supervisor import LabSupervisor, LeaseHeldError
 from .live import Session
 from .options import Options
@@ -52,12 +53,12 @@ async def open_session(options: Options) -> Session:
     """
     if options.pd:
         return await _open_pd_only(options)
-    if options.sim is True:
+    if options.sim is True:  # the user asked for the simulator
         return await _open_simulated(options, "")
     try:
         lab = await find_wanted_lab(options)
-    except NothingNamedError as error:
-        if not options.simulate:
+    except NoDefaultClusterError as error:
+        if not options.simulate:  # this command does not fall back to the simulator
             raise
         return await _open_simulated(options, error.why)
     return await open_on_lab(options, lab, Clock())
@@ -78,27 +79,15 @@ async def open_on_lab(
     db = actor.db
     supervisor = LabSupervisor(actor, db)
     if not options.read_only and not options.detached:
-        try:
-            await supervisor.claim_lease()
-        except LeaseHeldError as error:
-            if options.guest:
-                actor.policy = replace(actor.policy, owner=DETACHED_OWNER)
-            else:
-                actor.lease_conflict = str(error)
-    # Short-lived commands write no recording or tickets, because an open console already does.
-    keeps_history = options.record and not actor.policy.detached
+        await _claim_lease(supervisor, actor, is_guest=options.guest)
+
+    keeps_history = await _should_keep_history(options, actor, lab)
     recording = None
-    unrecorded_reason = ""
-    if options.brief:
-        with contextlib.suppress(StorageError):  # the session reports an unreadable database later
-            keeps_history = not await has_living_holder(db, lab.id, CONSOLE_LEASE)
-    elif keeps_history:
-        with contextlib.suppress(StorageError, OSError):  # the session reports an unwritable directory later
-            needed_records = await list_needed_records(db)
-            await asyncio.to_thread(
-                remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed_records
-            )
-        recording, unrecorded_reason = _start_recording(options, mode, lab.project, clock)
+    no_record_reason = ""
+    if keeps_history and not options.brief:
+        await _prune_recordings(options, db)
+        recording, no_record_reason = _start_recording(options, mode, lab.project, clock)
+
     resources = SessionResources(
         mode=mode,
         project=lab.project,
@@ -109,11 +98,11 @@ async def open_on_lab(
         actor=actor,
         supervisor=supervisor,
         recording=recording,
-        no_record_reason=unrecorded_reason,
+        no_record_reason=no_record_reason,
         db=db,
         embedded=lab.is_embedded,
         keeps_history=keeps_history,
-        is_short=options.is_short,
+        is_short=options.is_short,  # the command exits soon
         load_command=options.load_command,
         closers=(*closers, db.close),
     )
@@ -121,6 +110,36 @@ async def open_on_lab(
     if notice := lab.describe_start():
         session.emit(Noted(0.0, "cluster", notice, "warn"))
     return session
+
+
+async def _claim_lease(supervisor: LabSupervisor, actor: Actor, *, is_guest: bool) -> None:
+    """Claim the lab. If another console holds it, a guest injects detached faults, and any other actor is read-only."""
+    try:
+        await supervisor.claim_lease()
+    except LeaseHeldError as error:
+        if is_guest:
+            actor.policy = replace(actor.policy, owner=DETACHED_OWNER)
+        else:
+            actor.lease_conflict = str(error)
+
+
+async def _should_keep_history(options: Options, actor: Actor, lab: Lab) -> bool:
+    """Return whether the session writes tickets.
+
+    A brief command writes them only if no open console does. A session whose faults are detached does not.
+    """
+    if options.brief:
+        with contextlib.suppress(StorageError):  # the session reports an unreadable database later
+            return not await has_living_holder(actor.db, lab.id, CONSOLE_LEASE)
+    return options.record and not actor.policy.detached
+
+
+async def _prune_recordings(options: Options, db: Database) -> None:
+    with contextlib.suppress(StorageError, OSError):  # the session reports an unwritable directory later
+        needed_records = await list_needed_records(db)
+        await asyncio.to_thread(
+            remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed_records
+        )
 
 
 def _build_with_application(resources: SessionResources, options: Options) -> Session:
@@ -177,7 +196,7 @@ async def _open_pd_only(options: Options) -> Session:
         raise OpenError(f"--pd: {error}", ExitCode.USAGE) from error
     finally:
         await client.close()
-    recording, unrecorded = _start_recording(options, Mode.LIVE, "pd", clock)
+    recording, no_record_reason = _start_recording(options, Mode.LIVE, "pd", clock)
     resources = SessionResources(
         mode=Mode.LIVE,
         project=", ".join(join_address(*split_address(u)) for u in urls),
@@ -187,7 +206,7 @@ async def _open_pd_only(options: Options) -> Session:
         pipeline=DiagnosisPipeline(blind=options.blind),
         no_actor_reason="--pd only observes; faults require a platform: Docker, --kube, --local or --tiup",
         recording=recording,
-        no_record_reason=unrecorded,
+        no_record_reason=no_record_reason,
         is_short=options.is_short,
     )
     return _build_with_application(resources, options)
@@ -196,7 +215,7 @@ async def _open_pd_only(options: Options) -> Session:
 # -- simulated ---------------------------------------------------------------------------------------------------------
 
 
-async def _open_simulated(options: Options, why: str) -> Session:
+async def _open_simulated(options: Options, fallback_reason: str) -> Session:
     from console.sim.application import SimulatedApplication
     from console.sim.physics.world import World
     from console.sim.server import SimServer
@@ -239,9 +258,9 @@ async def _open_simulated(options: Options, why: str) -> Session:
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     session.resources.simulate_application = partial(SimulatedApplication, call_world)
     session.resources.tune_simulator = tune_stores
-    if why:
-        session.why_simulated = why
-        session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {why}", "warn"))
+    if fallback_reason:
+        session.why_simulated = fallback_reason
+        session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {fallback_reason}", "warn"))
     for line in addresses.format_client_lines():
         session.emit(Noted(0.0, SIMULATED_SOURCE, line))
     return session

@@ -25,7 +25,7 @@ from console.util.own_process import describe_operator
 from .options import Options
 
 
-class NothingNamedError(OpenError):
+class NoDefaultClusterError(OpenError):
     """No cluster was specified or found, so the simulator can be used instead."""
 
     def __init__(self, why: str) -> None:
@@ -44,7 +44,7 @@ def choose_platform(address: str) -> Platform[Any]:
 async def find_wanted_lab(options: Options) -> Lab:
     """Return the lab that the options specify, defaulting to a running scratch lab.
 
-    Raises OpenError, or its subclass NothingNamedError.
+    Raises OpenError, or its subclass NoDefaultClusterError.
     """
     address = options.wanted_address
     project = options.project or ""
@@ -61,7 +61,7 @@ async def find_wanted_lab(options: Options) -> Lab:
         nearby = [await asyncio.to_thread(load_traits(name).describe_nearby) for name in list_platform_names()]
         reason = "; ".join(filter(None, (*nearby, str(error))))
         if isinstance(error, NoClusterError):
-            raise NothingNamedError(reason) from error
+            raise NoDefaultClusterError(reason) from error
         raise OpenError(reason, error.code) from error
     except PlatformError as error:
         raise OpenError(str(error)) from error

@@ -27,7 +27,7 @@ from .parts import SessionParts
 from .resources import Experiments
 from .view_builder import build_view
 
-FIRST_PICTURE_TIMEOUT_S = 1.0  # after this, draw the cluster even without a PD leader
+FIRST_FRAME_TIMEOUT_S = 1.0  # after this, draw the cluster even without a PD leader
 
 
 @dataclass(eq=False, kw_only=True)
@@ -45,7 +45,10 @@ class Session(SessionParts):
         finally:
             await session.close("test finished")
 
-    All methods run on one event loop. `wiring.py` creates and connects the parts.
+    All methods run on one event loop. `wiring.py` creates and connects the parts, which `SessionParts` lists.
+
+    In the names of `SessionApi`, *news* means session events, *own reads* are the read probes, and the console's
+    *opinion* is its incidents and diagnoses.
     """
 
     why_simulated: str = ""  # set if the simulator is a fallback
@@ -53,8 +56,8 @@ class Session(SessionParts):
     _view: View | None = None
     _chapter: Chapter | None = None
     _demo: Demo | None = None
-    _is_presented: bool = False  # a demo is running or has run
-    _opinion_hidden: bool = False  # True while participants are guessing the fault
+    _is_presentation_mode: bool = False  # a demo is running or has run
+    _are_incidents_hidden: bool = False  # True while participants are guessing the fault
     _closing: asyncio.Task[tuple[Revert, ...]] | None = None
 
     def __post_init__(self) -> None:
@@ -69,7 +72,7 @@ class Session(SessionParts):
             draws_first: Defer nonessential startup work until the UI has drawn its first frame. Injections wait until
                 the preflight and the first sweep have finished.
         """
-        self.operations.list_faults()
+        self.operations.list_faults()  # also subscribes to the actor's changes
         if self.resources.supervisor is not None:
             await self.resources.supervisor.revert_leftovers(self)
             self.tasks.start("supervisor", self.resources.supervisor.run(self))
@@ -79,11 +82,11 @@ class Session(SessionParts):
             return
         if self.resources.actor is not None:
             self.resources.actor.is_ready.clear()
-        self.tasks.start("start", self._start_after_first_picture())
+        self.tasks.start("start", self._start_after_first_frame())
 
-    async def _start_after_first_picture(self) -> None:
+    async def _start_after_first_frame(self) -> None:
         try:
-            await self.wait_until(lambda: self.cluster.leader is not None, FIRST_PICTURE_TIMEOUT_S)
+            await self.wait_until(lambda: self.cluster.leader is not None, FIRST_FRAME_TIMEOUT_S)
             await asyncio.sleep(BEAT_S)  # let the UI draw
             self._start_background_tasks()
             await self.tasks.wait("preflight", "first sweep")
@@ -171,9 +174,9 @@ class Session(SessionParts):
             return self._view
         self.update_records()
         view = build_view(
-            self, why_simulated=self.why_simulated, chapter=self._chapter, is_presented=self._is_presented
+            self, why_simulated=self.why_simulated, chapter=self._chapter, is_presented=self._is_presentation_mode
         )
-        self._view = remove_opinion(view) if self._opinion_hidden else view
+        self._view = remove_opinion(view) if self._are_incidents_hidden else view
         return self._view
 
     async def inspect_component(self, component: str) -> ComponentDetails:
@@ -189,16 +192,18 @@ class Session(SessionParts):
             ordered: Exits expected from the caller's faults. Those from other consoles are read from the journal.
         """
         await self.sources.wait_for_crash_log()
-        ordered = [*ordered]
+        expected_exits = [*ordered]
         actor = self.resources.actor
         if actor is not None:
             for injection in actor.injections:
-                if injection.called is None:
+                if not injection.is_called_here:
                     began = self.resources.clock.to_session_time(injection.began_wall)
                     expires = self.resources.clock.to_session_time(injection.expires_wall)
-                    ordered += list_ordered_ends(injection, began, expires)
+                    expected_exits += list_ordered_ends(injection, began, expires)
         incidents = [diagnosed.incident for diagnosed in self.diagnosed]
-        return list_crashes(self.resources.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
+        return list_crashes(
+            self.resources.pipeline.cluster, incidents, since, expected_exits, allows_kills=allows_kills
+        )
 
     async def run_deciding_test(self) -> str:
         """Run the deciding test for the current ambiguity, add its result to the timeline and return it."""
@@ -223,13 +228,13 @@ class Session(SessionParts):
             visible_session: The restricted session that a learner sees in a drill.
             remote: Whether the questions come from a chat.
         """
-        secret = self.operations.master.keeps_secret
+        secret = self.operations.game_master.keeps_secret
         lab = self.lookups.tickets.lab
         asking_session = visible_session or cast("SessionApi", self)
         advisor: AdvisorApi = load_extra("build_advisor")(
             asking_session,
             self.resources,
-            self.tools.run_tool,
+            self.model_tools.run_tool,
             lab=lab,
             secret=secret,
             exam=exam,
@@ -252,7 +257,7 @@ class Session(SessionParts):
 
     def diagnose(self, incident: str = "") -> str:
         """Start a diagnosis with the model if one is configured, or else with the rules. Return a one-line reply."""
-        if self._opinion_hidden:
+        if self._are_incidents_hidden:
             return "diagnosis hidden until you answer (:answer KIND COMPONENT)"
         return self.policy.diagnose_now(incident)
 
@@ -264,7 +269,7 @@ class Session(SessionParts):
 
     @property
     def live(self) -> Operations | None:
-        """Fault injection and other cluster operations. None in a PD-only session."""
+        """The operations that only a live cluster supports, such as fault injection. None in a PD-only session."""
         return self.operations if self.resources.actor is not None else None
 
     @property
@@ -289,15 +294,15 @@ class Session(SessionParts):
     def set_demo(self, demo: Demo | None) -> None:
         """Route the presenter's keys to a demo, or to none. Setting a demo enables presentation mode permanently."""
         self._demo = demo
-        if demo is not None and not self._is_presented:
-            self._is_presented = True
+        if demo is not None and not self._is_presentation_mode:
+            self._is_presentation_mode = True
             self.timeline.present()
             self.changes.note_change()
 
     def hide_opinion(self, hidden: bool) -> None:
         """Hide or show incidents and diagnoses, for when participants are guessing the fault."""
-        if hidden != self._opinion_hidden:
-            self._opinion_hidden = hidden
+        if hidden != self._are_incidents_hidden:
+            self._are_incidents_hidden = hidden
             self.changes.note_change()
 
     def wake_waiting(self) -> None:

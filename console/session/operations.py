@@ -92,16 +92,17 @@ class Operations:
         self._changed = changed
         self._now = resources.clock.now
         self.actor = resources.actor
-        self.check = consistency
+        self.check = consistency  # starts and stops the consistency check
         self._own_load = own_load
         self._load_tool = load_tool
         own_load.listeners.append(self._offer_load_faults)
         self.progress: RevertProgress | None = None
         self.detached = False  # True if active faults should outlive this session
-        self.master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)
-        self._watches: dict[str, abort_conditions.AbortWatch] = {}
+        self.game_master = game_master.GameMaster(self.actor.policy.seed if self.actor is not None else None)
+        self._abort_watches: dict[str, abort_conditions.AbortWatch] = {}
         self.tripped: dict[str, abort_conditions.TrippedCondition] = {}  # by injection
         self.faults: tuple[FaultEntry, ...] = ()
+        self._injected_ids: set[str] = set()  # this session's successful injections
         self._correlation_ids: dict[str, str] = {}  # by injection, so that its revert is logged with the same ID
 
     @property
@@ -109,9 +110,12 @@ class Operations:
         return self._resources.pipeline.cluster
 
     def list_faults(self) -> None:
-        """Populate the fault list with unknown availability. `check_availability` fills that in later."""
+        """Initialize `faults` and subscribe to the actor's changes. Call this once, when the session starts.
+
+        Availability is unknown until `check_availability` has run.
+        """
         if self.actor is not None:
-            self.actor.set_listeners(self._changed, self._report_foreign_change, self._report_audit_failure)
+            self.actor.set_listeners(self._changed, self._report_external_change, self._report_audit_failure)
             self.faults = tuple(FaultEntry(fault, NOT_CHECKED) for fault in self.actor.faults)
 
     async def check_availability(self) -> None:
@@ -169,7 +173,9 @@ class Operations:
         if request.kind == game_master.GAME_MASTER:
             await self.check_availability()  # a new session has not checked availability yet
             earlier_ids = {each.id for each in self.actor.injections}
-            result = await self.master.inject_secret_fault(request, self.faults, earlier_ids, self._inject_by_actor)
+            result = await self.game_master.inject_secret_fault(
+                request, self.faults, earlier_ids, self._inject_by_actor
+            )
         else:
             result = await self._inject_by_actor(request)
 
@@ -179,10 +185,11 @@ class Operations:
             return result
         for injection in result:
             self._report_injection(injection, asked_at)
+            self._injected_ids.add(injection.id)
             self._correlation_ids[injection.id] = get_correlation_id()
-            self._watches[injection.id] = watch
+            self._abort_watches[injection.id] = watch
         self._changed()
-        return tuple(self.master.mask_secret(injection) for injection in result)
+        return tuple(self.game_master.mask_secret(injection) for injection in result)
 
     def _report_refusal(self, request: InjectionRequest, refusal: Refusal, asked_at: float) -> None:
         """Emit a refusal. If the fault was attempted but had no effect, include the attempted injections."""
@@ -193,7 +200,7 @@ class Operations:
             tried_at = asked_at
             for injection in self.actor.injections:
                 is_recent = injection.called is not None and injection.called >= asked_at
-                if is_recent and injection.id not in self._correlation_ids:  # Only successful injections have one.
+                if is_recent and injection.id not in self._injected_ids:
                     attempts.append(injection)
         self._emit(
             Refused(
@@ -220,21 +227,24 @@ class Operations:
         assert self.actor is not None
         return await self.actor.inject(request, self._read_cluster, fresh_data_timeout_s=FRESH_DATA_TIMEOUT_S)
 
-    def _report_injection(self, injection: Injection, asked: float) -> None:
-        began = injection.called if injection.called is not None else asked
-        self._emit(Injected(self._now(), began, injection, self.master.mask_secret(injection)))
+    def _report_injection(self, injection: Injection, asked_at: float) -> None:
+        began = injection.called if injection.called is not None else asked_at
+        self._emit(Injected(self._now(), began, injection, self.game_master.mask_secret(injection)))
 
-    def _report_foreign_change(self, before: Injection | None, after: Injection, revert: RevertSteps | None) -> None:
+    def _report_external_change(self, before: Injection | None, after: Injection, revert: RevertSteps | None) -> None:
         """Emit events for a change made by another console, a command or the watchdog, using the journal's times."""
         now = self._now()
-        if before is None and after.state.live:
-            (began,) = self._to_past_times(now, after.began_wall)
-            self._emit(Injected(now, began, after, after, elsewhere=True))
-            return
-        has_revert_begun = after.state.undone or after.state is REVERTING_STATE
-        if before is None or before.state.undone or not has_revert_begun:
-            return
+        if before is None:
+            if after.state.live:
+                (began,) = self._to_past_times(now, after.began_wall)
+                self._emit(Injected(now, began, after, after, elsewhere=True))
+        elif not before.state.undone and (after.state.undone or after.state is REVERTING_STATE):
+            self._report_external_revert(before, after, revert, now)
 
+    def _report_external_revert(
+        self, before: Injection, after: Injection, revert: RevertSteps | None, now: float
+    ) -> None:
+        """Emit the start of a revert, its end, or both if it ran entirely between two reads of the journal."""
         began = now
         verified = now
         if revert is not None:
@@ -260,13 +270,14 @@ class Operations:
         If it is part of a host or zone fault, all injections of that fault are reverted. The ID must exist.
         """
         assert self.actor is not None, "a session without an actor has no injections"
-        fault = select_fault(self.actor.live, injection)
-        results = await self.revert_injections([each.id for each in fault] or [injection])
+        related_injections = select_fault(self.actor.live, injection)
+        injection_ids = [each.id for each in related_injections] or [injection]
+        results = await self.revert_injections(injection_ids)
         worst_outcome = find_worst_outcome(results)
         worst_results = [result for result in results if result.outcome is worst_outcome]
         worst = worst_results[0]
-        if worst.outcome is Outcome.COMPLETE and len(fault) > 1:
-            return replace(worst, component=fault[0].domain)
+        if worst.outcome is Outcome.COMPLETE and len(related_injections) > 1:
+            return replace(worst, component=related_injections[0].domain)
         return worst
 
     async def revert_injections(self, ids: Sequence[str], reason: str = ASKED_FOR) -> tuple[Revert, ...]:
@@ -336,19 +347,19 @@ class Operations:
 
     def _collect_aborted(self) -> list[Coroutine[Any, Any, None]]:
         """Return the reverts of injections whose abort condition is met."""
-        if self.actor is None or not self._watches:
+        if self.actor is None or not self._abort_watches:
             return []
         active = {each.id: each for each in self.actor.live if each.state is not REVERTING_STATE}
         reverts = []
-        for injection_id, watch in list(self._watches.items()):
+        for injection_id, watch in list(self._abort_watches.items()):
             if injection_id not in active:
-                del self._watches[injection_id]
+                del self._abort_watches[injection_id]
                 continue
             updated_watch, tripped = watch.check_cluster(self._cluster)
             if tripped is None:
-                self._watches[injection_id] = updated_watch
+                self._abort_watches[injection_id] = updated_watch
             else:
-                del self._watches[injection_id]
+                del self._abort_watches[injection_id]
                 reverts.append(self._abort_injection(active[injection_id], tripped))
         return reverts
 
@@ -364,7 +375,7 @@ class Operations:
             await self.revert_injections([injection.id], f"abort condition: {tripped}")
 
     def _report_removal(self, injection: Injection) -> None:
-        self._emit(FaultRemoved(self._now(), injection, revealed=self.master.reveal_injection(injection.id)))
+        self._emit(FaultRemoved(self._now(), injection, revealed=self.game_master.reveal_injection(injection.id)))
         self._changed()
 
     def _report_result(self, result: Revert) -> None:
@@ -372,10 +383,10 @@ class Operations:
         if self.progress is not None and not self.progress.finished:
             results = (*self.progress.results, result)
             self.progress = replace(self.progress, done=self.progress.done + 1, results=results)
-        self._report_verdict(result)
+        self._score_diagnoses(result)
         self._changed()
 
-    def _report_verdict(self, result: Revert) -> None:
+    def _score_diagnoses(self, result: Revert) -> None:
         """Score the diagnosis against the reverted fault, which is no longer secret."""
         record = self._tracker.find_record(result.injection)
         if record is None:

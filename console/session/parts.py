@@ -46,13 +46,13 @@ class SessionParts:
     """
 
     resources: SessionResources
-    changes: ChangeCounter
+    changes: ChangeCounter  # counts changes and events, and wakes those who wait for them
     tasks: Tasks
     timeline: Timeline
     sinks: Sinks
     ticket_writer: TicketWriter
     sources: Sources
-    reading: ReadingSupervisor
+    reading: ReadingSupervisor  # runs the read probes
     usage: UsageHistory
     inspector: ComponentInspector
     tracker: FaultTracker
@@ -65,8 +65,8 @@ class SessionParts:
     application: ApplicationController
     repositories: RepositoryFeed
     unsent_alerts: UnsentAlertFeed
-    tools: ModelTools
-    policy: DiagnosisPolicy
+    model_tools: ModelTools
+    policy: DiagnosisPolicy  # decides when incidents are diagnosed
     deciding_tests: DecidingTests
     lookups: Lookups
 
@@ -153,7 +153,7 @@ class SessionParts:
         actor = self.resources.actor
         if actor is None:
             return ()
-        return tuple(self.operations.master.mask_secret(injection) for injection in actor.injections)
+        return tuple(self.operations.game_master.mask_secret(injection) for injection in actor.injections)
 
     def update_records(self) -> None:
         """Update the fault records, and the timeline that shows them."""

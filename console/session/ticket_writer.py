@@ -1,7 +1,7 @@
 """Stores incidents as tickets. A sink collects the changes, and a background task writes them to the database.
 
-Flickers and incidents with severity `info` get no ticket. An unwritable database never blocks the session. Writes are
-retried later, and the failure is reported once.
+Unconfirmed incidents and those with severity `info` get no ticket. An unwritable database never blocks the session.
+Writes are retried later, and the failure is reported once.
 """
 
 from __future__ import annotations
@@ -60,15 +60,17 @@ MAX_EVIDENCE_LINES = 12
 class _WrittenState(Struct, frozen=True):
     """The state of an incident when its ticket was last written."""
 
-    ticket: str
+    ticket_id: str
     finding_count: int
     severity: str
     fault: str
-    ended: bool
-    is_over: bool  # whether the cause had ended
+    has_incident_ended: bool  # the cluster and its clients had recovered
+    has_cause_ended: bool
 
 
 class _EndedRun(NamedTuple):
+    """An experiment run that has ended."""
+
     id: str
     began_wall: float
     ended_wall: float
@@ -101,9 +103,9 @@ class TicketWriter:
         self._written: dict[str, _WrittenState] = {}  # by incident
         self._wake = asyncio.Event()
         self._answers: deque[DiagnosisRun] = deque(maxlen=MAX_WAITING_EVENTS)
-        self._faults: dict[str, Injection] = {}  # hidden until they are reverted
-        self._revealed: deque[Injection] = deque(maxlen=MAX_WAITING_EVENTS)
-        self._runs: deque[_EndedRun] = deque(maxlen=MAX_WAITING_EVENTS)
+        self._active_injections: dict[str, Injection] = {}  # hidden until they are reverted
+        self._reverted_injections: deque[Injection] = deque(maxlen=MAX_WAITING_EVENTS)
+        self._ended_runs: deque[_EndedRun] = deque(maxlen=MAX_WAITING_EVENTS)
         self._next_old_check = MIN_HEALTHY_S  # on the session clock
         self._write_error = ""  # empty unless the last write failed
 
@@ -114,14 +116,14 @@ class TicketWriter:
         match event:
             case IncidentChanged():
                 pass
-            case DiagnosisDone(_, run) if run.status is DiagnosisStatus.DONE:
-                self._answers.append(run)
+            case DiagnosisDone(_, answer) if answer.status is DiagnosisStatus.DONE:
+                self._answers.append(answer)
             case Injected(_, _, injection):
-                self._faults[injection.id] = injection
-            case FaultRemoved(_, injection) if injection.id in self._faults:
-                self._revealed.append(self._faults.pop(injection.id))
-            case RunEnded(_, run):
-                self._runs.append(_EndedRun(run.id, run.began_wall, run.ended_wall))
+                self._active_injections[injection.id] = injection
+            case FaultRemoved(_, injection) if injection.id in self._active_injections:
+                self._reverted_injections.append(self._active_injections.pop(injection.id))
+            case RunEnded(_, ended_run):
+                self._ended_runs.append(_EndedRun(ended_run.id, ended_run.began_wall, ended_run.ended_wall))
             case _:
                 return
         self._wake.set()
@@ -143,11 +145,11 @@ class TicketWriter:
         diagnosed_incidents = self._diagnosed()
         if any(each.incident.ended is None for each in diagnosed_incidents):
             return True
-        if any(not written.ended for written in self._written.values()):
+        if any(not written.has_incident_ended for written in self._written.values()):
             return True
         if self._write_error or self._now() < MIN_HEALTHY_S:
             return True
-        return any(self._is_unwritten(each) for each in diagnosed_incidents)
+        return any(self._needs_write(each) for each in diagnosed_incidents)
 
     async def close(self) -> None:
         """Write the remaining changes. For an embedded simulator, also end its open tickets."""
@@ -155,8 +157,8 @@ class TicketWriter:
             return
         try:
             async with asyncio.timeout(CLOSE_S):
-                await self.write_tickets(last=True)
-                if self._written:
+                await self.write_tickets(include_unsettled=True)
+                if self._holds_lease:
                     await release_lease(self._resources.database, self.lab, self._lease_name, self.who)
             if self._resources.embedded and self._resources.db is not None:
                 now = self._resources.clock.wall()
@@ -167,19 +169,15 @@ class TicketWriter:
         except (StorageError, TimeoutError) as error:
             LOG.warning("tickets: failed to write final updates: %s", error)
 
-    async def write_tickets(self, *, last: bool = False) -> None:
-        """Write all pending changes.
-
-        Args:
-            last: Include incidents that have not settled yet.
-        """
+    async def write_tickets(self, *, include_unsettled: bool = False) -> None:
+        """Write all pending changes. An incident gets its ticket once its cause has settled, unless requested now."""
         if self._resources.db is None:
             return
         try:
             for diagnosed in self._diagnosed():
-                if not self._is_unwritten(diagnosed):
+                if not self._needs_write(diagnosed):
                     continue
-                if last or self._has_settled(diagnosed):
+                if include_unsettled or self._has_settled(diagnosed):
                     await self._write_ticket(diagnosed)
             await self._end_merged()
             await self._link_events()
@@ -196,6 +194,11 @@ class TicketWriter:
             self._write_error = type(error).__name__
 
     @property
+    def _holds_lease(self) -> bool:
+        """Whether this process holds the ticket lease, which it acquires with its first ticket."""
+        return bool(self._written)
+
+    @property
     def _lease_name(self) -> str:
         return f"{TICKET_LEASE_PREFIX}{os.getpid()}"
 
@@ -206,16 +209,17 @@ class TicketWriter:
         """Convert a session time to Unix time."""
         return self._resources.clock.wall() - (self._now() - t) / self._resources.clock.speed
 
-    def _is_unwritten(self, diagnosed: DiagnosedIncident) -> bool:
+    def _needs_write(self, diagnosed: DiagnosedIncident) -> bool:
         """Return whether an incident needs a new ticket, or has changed since its ticket was written."""
         incident = diagnosed.incident
         diagnosis = diagnosed.diagnosis
         before = self._written.get(incident.id)
         if before is None:
-            return incident.sure and not incident.flicker and diagnosis.severity != "info"
-        if before.ended and self._ticket_book.incidents[before.ticket][-1] != incident.id:
+            is_confirmed = incident.sure
+            return is_confirmed and diagnosis.severity != "info"
+        if before.has_incident_ended and self._ticket_book.incidents[before.ticket_id][-1] != incident.id:
             return False  # a later occurrence has taken over its ticket
-        return before != self._build_written_state(before.ticket, diagnosed)
+        return before != self._build_written_state(before.ticket_id, diagnosed)
 
     def _has_settled(self, diagnosed: DiagnosedIncident) -> bool:
         """Return whether an incident's cause is stable enough to record.
@@ -226,21 +230,22 @@ class TicketWriter:
         incident = diagnosed.incident
         if incident.ended is not None:
             return True
-        if {finding.symptom for finding in incident.findings if finding.alone} == {Symptom.MEMORY_LIMITED}:
+        strong_symptoms = {finding.symptom for finding in incident.findings if finding.alone}
+        if strong_symptoms == {Symptom.MEMORY_LIMITED}:
             return False
         wait_s = SETTLE_S if incident.components else LOCATE_S
         return self._now() - incident.opened >= wait_s
 
-    def _build_written_state(self, ticket: str, diagnosed: DiagnosedIncident) -> _WrittenState:
+    def _build_written_state(self, ticket_id: str, diagnosed: DiagnosedIncident) -> _WrittenState:
         incident = diagnosed.incident
         diagnosis = diagnosed.diagnosis
         return _WrittenState(
-            ticket=ticket,
+            ticket_id=ticket_id,
             finding_count=len(incident.findings),
             severity=diagnosis.severity,
             fault=diagnosis.fault,
-            ended=incident.ended is not None,
-            is_over=diagnosis.is_over,
+            has_incident_ended=incident.ended is not None,
+            has_cause_ended=diagnosis.is_over,
         )
 
     async def _write_ticket(self, diagnosed: DiagnosedIncident) -> None:
@@ -250,7 +255,7 @@ class TicketWriter:
         component, symptom = identify_cause(incident)
         recording = self._resources.recording
         record_path = str(recording.path) if recording is not None else ""
-        previous_ticket = before.ticket if before is not None else ""
+        previous_ticket_id = before.ticket_id if before is not None else ""
         snapshot = tickets.IncidentSnapshot(
             lab=self.lab,
             project=self._resources.project,
@@ -263,19 +268,19 @@ class TicketWriter:
             evidence=_list_evidence(incident, self._resources.pipeline.cluster),
             diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis),
             record=record_path,
-            ticket=previous_ticket,
+            ticket=previous_ticket_id,
             is_located=bool(incident.components),
         )
 
-        if not self._written:
+        if not self._holds_lease:
             await acquire_lease(db, self.lab, self._lease_name, self.who, 0.0)  # valid while this process runs
-        name = await tickets.record_incident(db, self.who, snapshot)
+        ticket_id = await tickets.record_incident(db, self.who, snapshot)
         if incident.ended is not None:
             entry = self._describe_end(diagnosed, incident.ended)
-            await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), entry)
-        self._written[incident.id] = self._build_written_state(name, diagnosed)
-        if before is None or before.ticket != name:
-            self._ticket_book.incidents.setdefault(name, []).append(incident.id)
+            await tickets.record_end(db, self.who, ticket_id, self._to_wall_time(incident.ended), entry)
+        self._written[incident.id] = self._build_written_state(ticket_id, diagnosed)
+        if before is None or before.ticket_id != ticket_id:
+            self._ticket_book.incidents.setdefault(ticket_id, []).append(incident.id)
 
     def _describe_end(self, diagnosed: DiagnosedIncident, ended: float) -> str:
         impact = diagnosed.impact
@@ -285,40 +290,44 @@ class TicketWriter:
     async def _end_merged(self) -> None:
         """Close the tickets of incidents that turned out to be part of another one."""
         present = {each.incident.id for each in self._diagnosed()}
-        merged_ids = [key for key, written in self._written.items() if key not in present and not written.ended]
+        merged_ids = [
+            key for key, written in self._written.items() if key not in present and not written.has_incident_ended
+        ]
         for merged_id in merged_ids:
-            written_ticket = self._written[merged_id]
-            self._written[merged_id] = replace(written_ticket, ended=True)
-            open_tickets = {written.ticket for written in self._written.values() if not written.ended}
-            if written_ticket.ticket not in open_tickets:
+            written_state = self._written[merged_id]
+            self._written[merged_id] = replace(written_state, has_incident_ended=True)
+            open_ticket_ids = {
+                written.ticket_id for written in self._written.values() if not written.has_incident_ended
+            }
+            if written_state.ticket_id not in open_ticket_ids:
                 wall = self._resources.clock.wall()
                 await tickets.record_end(
-                    self._resources.database, self.who, written_ticket.ticket, wall, "part of another incident"
+                    self._resources.database, self.who, written_state.ticket_id, wall, "part of another incident"
                 )
 
     async def _link_events(self) -> None:
         """Add answers, revealed injections and ended runs to the tickets of their incidents."""
         db = self._resources.database
-        unwritten_ids = {each.incident.id for each in self._diagnosed() if self._is_unwritten(each)}
+        pending_ids = {each.incident.id for each in self._diagnosed() if self._needs_write(each)}
         # An event for one of these incidents stays queued until a later cycle has opened the ticket.
-        awaiting_ticket = unwritten_ids - self._written.keys()
+        awaiting_ticket = pending_ids - self._written.keys()
         await self._link_answers(db, awaiting_ticket)
         await self._link_injections(db, awaiting_ticket)
-        await self._link_runs(db)
+        await self._link_experiment_runs(db)
 
     async def _link_answers(self, db: Database, awaiting_ticket: set[str]) -> None:
-        for run in list(self._answers):
-            if run.incident in awaiting_ticket:
+        for answer in list(self._answers):
+            if answer.incident in awaiting_ticket:
                 continue
             # Skip automatic rule-based diagnoses. A requested one has a note.
-            is_automatic = run.author == RULES_AUTHOR and not run.note
-            if run.incident in self._written and run.diagnosis is not None and not is_automatic:
-                data = _build_diagnosis_data(run.author, run.diagnosis)
-                await tickets.record_diagnosis(db, self._written[run.incident].ticket, run.author, data)
-            self._answers.remove(run)
+            is_automatic = answer.author == RULES_AUTHOR and not answer.note
+            if answer.incident in self._written and answer.diagnosis is not None and not is_automatic:
+                data = _build_diagnosis_data(answer.author, answer.diagnosis)
+                await tickets.record_diagnosis(db, self._written[answer.incident].ticket_id, answer.author, data)
+            self._answers.remove(answer)
 
     async def _link_injections(self, db: Database, awaiting_ticket: set[str]) -> None:
-        for injection in list(self._revealed):
+        for injection in list(self._reverted_injections):
             record = self._find_record(injection.id)
             incident_ids = []
             if record is not None:
@@ -332,21 +341,27 @@ class TicketWriter:
             # All injections of a host or zone fault are listed under the ID of the first.
             first_id = record.injection if record is not None and injection.domain else injection.id
             text = f"{injection.kind} on {injection.domain or injection.component} ({first_id})"
-            ticket_ids = [self._written[each].ticket for each in incident_ids if each in self._written]
-            for ticket in ticket_ids:
-                await tickets.link_ticket(db, injector, ticket, injection=text)
-            self._revealed.remove(injection)
+            ticket_ids = [self._written[each].ticket_id for each in incident_ids if each in self._written]
+            for ticket_id in ticket_ids:
+                await tickets.link_ticket(db, injector, ticket_id, injection=text)
+            self._reverted_injections.remove(injection)
 
-    async def _link_runs(self, db: Database) -> None:
-        while self._runs:
-            run = self._runs[0]  # It stays queued until all its links are written, so that a failure is retried.
+    async def _link_experiment_runs(self, db: Database) -> None:
+        while self._ended_runs:
+            experiment_run = self._ended_runs[
+                0
+            ]  # It stays queued until all its links are written, so that a failure is retried.
             for diagnosed in self._diagnosed():
                 written = self._written.get(diagnosed.incident.id)
                 if written is None:
                     continue
-                if run.began_wall <= self._to_wall_time(diagnosed.incident.began) <= run.ended_wall:
-                    await tickets.link_ticket(db, self.who, written.ticket, run=run.id)
-            self._runs.popleft()
+                if (
+                    experiment_run.began_wall
+                    <= self._to_wall_time(diagnosed.incident.began)
+                    <= experiment_run.ended_wall
+                ):
+                    await tickets.link_ticket(db, self.who, written.ticket_id, run=experiment_run.id)
+            self._ended_runs.popleft()
 
     async def _end_old_tickets(self) -> None:
         """End the open tickets of consoles that have exited, if the cluster is healthy."""
@@ -377,15 +392,15 @@ class TicketWriter:
         if self._resources.db is None:
             return ()
         component, symptom = identify_cause(diagnosed.incident)
-        written_ticket = self._written.get(diagnosed.incident.id)
+        written_state = self._written.get(diagnosed.incident.id)
         try:
             similar = await tickets.find_similar_tickets(self._resources.db, self.lab, component, symptom)
         except StorageError:
             return ()
-        own_ticket = written_ticket.ticket if written_ticket is not None else ""
+        own_ticket_id = written_state.ticket_id if written_state is not None else ""
         descriptions = []
         for ticket in similar:
-            if ticket.id != own_ticket:
+            if ticket.id != own_ticket_id:
                 descriptions.append(_describe_ticket(ticket))
             elif ticket.count > 1:
                 since = format_utc_minute(ticket.first_wall)

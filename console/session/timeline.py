@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from console.boundary.shapes import read_mapping
 from console.impact.lag import (
@@ -16,7 +17,7 @@ from console.model.crash import CRASH_LOG_KIND
 from console.model.failure_words import describe_failure
 from console.model.fault import Outcome
 from console.model.fault_record import FaultRecord
-from console.model.load_tool import STATE_KIND, LoadToolState, ToolPhase
+from console.model.load_tool import STATE_KIND, LoadToolState, ToolFailure, ToolPhase
 from console.model.observation import CONSOLE, LOAD_TOOL, PLATFORM_SOURCES, Observation
 from console.model.session_events import FaultRemoved, Noted, Refused, RevertBegun, Reverted, RunEnded, SessionEvent
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
@@ -51,6 +52,11 @@ WORDING_BY_ACTION = {
 }
 
 
+class _RenderedRecord(NamedTuple):
+    record: FaultRecord
+    lines: list[TimelineEvent]
+
+
 class Timeline:
     """A sink that logs events and merges them with those of the fault records. Views display `events`.
 
@@ -61,7 +67,7 @@ class Timeline:
     def __init__(self) -> None:
         self._log: deque[TimelineEvent] = deque(maxlen=MAX_EVENTS)
         self._records: tuple[FaultRecord, ...] = ()
-        self._lines_by_record: dict[str, tuple[FaultRecord, list[TimelineEvent]]] = {}
+        self._lines_by_record: dict[str, _RenderedRecord] = {}
         self._events: tuple[TimelineEvent, ...] = ()
         self._is_outdated = False
         self._is_presented = False
@@ -90,21 +96,26 @@ class Timeline:
         self._records = records
 
     def _merge_events(self) -> tuple[TimelineEvent, ...]:
-        failures = [event for event in self._log if event.action and event.tone != "good"]
-        earlier_lines = self._lines_by_record
-        self._lines_by_record = {}
+        self._lines_by_record = self._render_records()
         events = [event for event in self._log if not self._is_explained(event)]
-        for record in self._records[-MAX_RECORDS:]:
-            # Records are immutable, so the lines are rebuilt only if the record is a different object.
-            rendered_record, lines = earlier_lines.get(record.key, (None, []))
-            if rendered_record is not record:
-                new_lines = [
-                    replace(each, text=self._clean(each.text)) for each in list_record_events(record, failures)
-                ]
-                lines = _keep_first_wording(new_lines, lines)
-            self._lines_by_record[record.key] = (record, lines)
-            events += lines
+        for rendered in self._lines_by_record.values():
+            events += rendered.lines
         return tuple(sorted(events, key=lambda event: event.t)[-MAX_EVENTS:])
+
+    def _render_records(self) -> dict[str, _RenderedRecord]:
+        """Return the lines of the latest records by key, reusing those of records that have not changed."""
+        failures = [event for event in self._log if event.action and event.tone != "good"]
+        rendered_by_key = {}
+        for record in self._records[-MAX_RECORDS:]:
+            earlier = self._lines_by_record.get(record.key)
+            if earlier is not None and earlier.record is record:  # records are immutable
+                rendered_by_key[record.key] = earlier
+                continue
+            lines = [replace(each, text=self._clean(each.text)) for each in list_record_events(record, failures)]
+            if earlier is not None:
+                lines = _keep_first_wording(lines, earlier.lines)
+            rendered_by_key[record.key] = _RenderedRecord(record, lines)
+        return rendered_by_key
 
     def _is_explained(self, event: TimelineEvent) -> bool:
         """Return whether a PD source failed or recovered during a PD fault, which already has its own events.
@@ -156,8 +167,10 @@ class Timeline:
         """Add timeline events for any platform, PD leader, source, app or load tool change in an observation."""
         if obs.src == APPLICATION and cluster.application is not None:
             self._add_application_changes(cluster, cluster.application)
-        if obs.src == LOAD_TOOL and obs.kind == STATE_KIND and cluster.load_tool is not None:
+        elif obs.src == LOAD_TOOL and obs.kind == STATE_KIND and cluster.load_tool is not None:
             self._add_tool_changes(obs.t, cluster.load_tool)
+
+        # The first three cases cannot change the PD leader, so it is compared only after other observations.
         if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
         elif obs.kind == CRASH_LOG_KIND and "error" in read_mapping(obs.data):
@@ -166,12 +179,15 @@ class Timeline:
         elif obs.src == CONSOLE and obs.kind.startswith("source/"):
             self._add_source_changes(obs.t, cluster)
         elif cluster.leader != self._leader:
-            before = self._leader
-            self._leader = cluster.leader
-            if before:
-                self.add_event(obs.t, "pd", f"PD leader is {cluster.leader}, was {before}", "warn")
-            else:
-                self.add_event(obs.t, "pd", f"PD leader is {cluster.leader}")
+            self._add_leader_change(obs.t, cluster.leader)
+
+    def _add_leader_change(self, t: float, leader: str | None) -> None:
+        previous_leader = self._leader
+        self._leader = leader
+        if previous_leader:
+            self.add_event(t, "pd", f"PD leader is {leader}, was {previous_leader}", "warn")
+        else:
+            self.add_event(t, "pd", f"PD leader is {leader}")
 
     def _add_engine_event(self, source: str, cluster: Cluster) -> None:
         if not cluster.events or cluster.events[-1] is self._last_engine_event:
@@ -227,17 +243,21 @@ class Timeline:
         self._is_application_late = bool(lag)
 
     def _add_tool_changes(self, t: float, tool: LoadToolState) -> None:
-        """Log load tool state changes, with the last output on failure. Identical restart failures are skipped."""
+        """Log that the load tool has started, finished or failed."""
         before = self._tool or tool
         self._tool = tool
-        failure = tool.failure
-        if failure is None:
-            if tool.phase is ToolPhase.RUNNING:
-                verb = "restarted" if before.is_down else "started"
-                self.add_event(t, "load", f"{tool.name} {verb}", "good")
-            elif tool.phase is ToolPhase.FINISHED:
-                self.add_event(t, "load", f"{tool.name} finished; `y` starts it again", "warn")
-        elif not before.is_down:
+        if tool.failure is not None:
+            self._add_tool_failure(t, tool, tool.failure, before)
+        elif tool.phase is ToolPhase.RUNNING:
+            verb = "restarted" if before.is_down else "started"
+            self.add_event(t, "load", f"{tool.name} {verb}", "good")
+        elif tool.phase is ToolPhase.FINISHED:
+            self.add_event(t, "load", f"{tool.name} finished; `y` starts it again", "warn")
+
+    def _add_tool_failure(self, t: float, tool: LoadToolState, failure: ToolFailure, before: LoadToolState) -> None:
+        """Log a new failure with the tool's last output. Log a failed restart only if its cause has changed."""
+        is_failed_restart = before.is_down
+        if not is_failed_restart:
             for line in failure.output:
                 self.add_event(t, "load", f"| {line}")
             text = f"{failure.summary}; restarting it" if tool.is_down else failure.summary
@@ -286,14 +306,14 @@ class Timeline:
 
 def _keep_first_wording(lines: Sequence[TimelineEvent], earlier: Sequence[TimelineEvent]) -> list[TimelineEvent]:
     """Keep each finding's text as first displayed, although its values and tense change later."""
-    shown = [event for event in earlier if event.source == FINDING_SOURCE]
+    # The earlier versions of the findings, oldest first. Each one replaces at most one line.
+    first_versions = defaultdict[tuple[float, str], list[TimelineEvent]](list)
+    for event in earlier:
+        if event.source == FINDING_SOURCE:
+            first_versions[event.t, event.tone].append(event)
+
     kept = list[TimelineEvent]()
     for event in lines:
-        for first_version in shown:
-            if (first_version.t, first_version.source, first_version.tone) == (event.t, event.source, event.tone):
-                shown.remove(first_version)
-                kept.append(first_version)
-                break
-        else:
-            kept.append(event)
+        versions = first_versions[event.t, event.tone] if event.source == FINDING_SOURCE else []
+        kept.append(versions.pop(0) if versions else event)
     return kept

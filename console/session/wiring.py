@@ -103,7 +103,7 @@ def build_session(resources: SessionResources) -> Session:
     # Diagnosing
     def has_secret() -> bool:
         """Return whether participants must find the fault without hints."""
-        return pipeline.detection.blind or operations.master.keeps_secret
+        return pipeline.detection.blind or operations.game_master.keeps_secret
 
     repositories = RepositoryFeed(resources, sinks.emit, has_secret)
     unsent_alerts = UnsentAlertFeed(resources, tickets.lab, sinks.emit, has_secret)
@@ -116,10 +116,10 @@ def build_session(resources: SessionResources) -> Session:
         diagnoser,
         inspector.inspect_component,
         prompts=get_state_dir() / PROMPTS_FOLDER / prompts_subfolder,
-        look=tools.run_tool,
-        earlier=ticket_writer.describe_earlier_tickets,
+        run_tool=tools.run_tool,
+        fetch_earlier_tickets=ticket_writer.describe_earlier_tickets,
         audit=actor.record_action if actor is not None else None,
-        changes=repositories.list_changes_before,
+        fetch_changes=repositories.list_changes_before,
     )
     deciding_tests = DecidingTests(
         pipeline, sources.directory, inspector.inspect_component, changes.note_change, tasks.start
@@ -146,7 +146,7 @@ def build_session(resources: SessionResources) -> Session:
         application=application,
         repositories=repositories,
         unsent_alerts=unsent_alerts,
-        tools=tools,
+        model_tools=tools,
         policy=policy,
         deciding_tests=deciding_tests,
         lookups=Lookups(
@@ -154,7 +154,7 @@ def build_session(resources: SessionResources) -> Session:
             resources.mode.value,
             tickets,
             resources.settings,
-            keeps_secret=lambda: operations.master.keeps_secret,
+            keeps_secret=lambda: operations.game_master.keeps_secret,
             start_task=tasks.start,
             read_logs=inspector.read_logs,
         ),

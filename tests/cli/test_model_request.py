@@ -7,7 +7,7 @@ import pytest
 
 from console.cli.main import run
 from console.diagnose.llm.model_client import build_model_settings
-from console.session.diagnoser import PROMPTS_FOLDER, save_looks, save_prompt
+from console.session.diagnoser import PROMPTS_FOLDER, save_prompt, save_tool_calls
 from console.settings import DiagnoseSettings, get_state_dir
 
 
@@ -21,6 +21,6 @@ def test_the_last_request_is_printed(capsys):
     assert "no saved model request" in capsys.readouterr().err
     folder = get_state_dir() / PROMPTS_FOLDER / "flight"
     save_prompt(folder, "1", {"model": "m"}, SimpleNamespace(components=["tikv0"]))
-    save_looks(folder, "1", [])
+    save_tool_calls(folder, "1", [])
     assert run(["diagnose", "--last-request"]) == 0
     assert json.loads(capsys.readouterr().out)["request"] == {"model": "m"}

@@ -16,7 +16,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.observe.instance_facts import InstanceFacts
-from console.session.diagnoser import ModelTools, save_looks
+from console.session.diagnoser import ModelTools, save_tool_calls
 from console.tikv.pd_client import PdClient
 from tests.model_server import ScriptedEndpoint
 
@@ -67,7 +67,7 @@ async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint)
 
 
 def test_tool_calls_are_saved_privately(tmp_path: Path) -> None:
-    path = save_looks(tmp_path, "inc-1", [ToolCall("pd_query", {"path": "stores"}, "3 stores")])
+    path = save_tool_calls(tmp_path, "inc-1", [ToolCall("pd_query", {"path": "stores"}, "3 stores")])
     assert json.loads(path.read_text()) == [{"tool": "pd_query", "asked": {"path": "stores"}, "said": "3 stores"}]
     assert path.stat().st_mode & 0o077 == 0
     assert ToolCall("pd_query", {"path": "stores"}, "").line == "[tool call: pd_query stores]"

@@ -85,7 +85,7 @@ async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimS
     reverted = OrderedEnd("tikv1", 0.0, session.now(), revert_began=unordered[0].t - 0.001)
     assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unordered
 
-    await session.ticket_writer.write_tickets(last=True)
+    await session.ticket_writer.write_tickets(include_unsettled=True)
     alike = await tickets.find_similar_tickets(session.resources.db, session.ticket_writer.lab, "tikv1", "crashed")
     (ticket,) = (t for t in alike if t.symptom == "crashed")
     assert any(line.startswith("log of tikv1: ") and "[FATAL]" in line for line in ticket.evidence)

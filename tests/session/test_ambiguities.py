@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Ambiguity, Diagnosis
 from console.model.incident import Incident
-from console.session.deciding_tests import MIN_AMBIGUITY_S, DecidingTestRunner
+from console.session.deciding_tests import MIN_AMBIGUITY_S, DecidingTestSchedule
 
 CONTRADICTION = ("loss of tikv1", "latency of tikv1")
 
@@ -19,8 +19,8 @@ def build_diagnosed_incident(
 
 
 def list_due(*steps: tuple[float, DiagnosedIncident], blind: bool = False) -> list[bool]:
-    ambiguities = DecidingTestRunner()
-    return [ambiguities.find_due([j], t, blind=blind) is not None for t, j in steps]
+    ambiguities = DecidingTestSchedule()
+    return [ambiguities.claim_next_due([j], t, blind=blind) is not None for t, j in steps]
 
 
 def test_lasting_ambiguity_is_tested_once() -> None:

@@ -17,7 +17,7 @@ from console import log
 from console.cli.console_screen import save_theme
 from console.cli.main import run
 from console.faults import watchdog
-from console.session.diagnoser import save_looks
+from console.session.diagnoser import save_tool_calls
 from console.session.flight_recorder import Recording
 from console.settings import get_state_dir
 from console.sim.server import _remove_leftovers
@@ -55,7 +55,7 @@ WRITERS: dict[str, Callable[[], object]] = {
     "watchdog.log": lambda: watchdog.spawn_watchdog(get_state_dir() / "console.db", "unix:///x", "x", "x"),
     "theme": lambda: save_theme("dark"),
     "backups": run_backup,
-    "prompt-x-looks.json": lambda: save_looks(get_state_dir(), "x", []),
+    "prompt-x-looks.json": lambda: save_tool_calls(get_state_dir(), "x", []),
 }
 
 

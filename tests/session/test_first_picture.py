@@ -15,7 +15,7 @@ TIMEOUT_S = 120.0
 
 @pytest.mark.thorough
 async def test_preflight_follows_the_first_picture_and_precedes_a_fault(tmp_path, monkeypatch):
-    monkeypatch.setattr(live, "FIRST_PICTURE_TIMEOUT_S", TIMEOUT_S)
+    monkeypatch.setattr(live, "FIRST_FRAME_TIMEOUT_S", TIMEOUT_S)
     session = await open_session(Options(sim=True, home=tmp_path))
     has_begun, may_end = asyncio.Event(), asyncio.Event()
 

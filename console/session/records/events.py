@@ -1,8 +1,10 @@
-"""Generates the timeline events for a fault record."""
+"""Generates the timeline events for a fault record.
+
+Milestones such as `record.diagnosed`, `record.healthy` and `injection.called` are session times, or None until reached.
+"""
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -53,7 +55,7 @@ def list_record_events(record: FaultRecord, platform_events: Sequence[TimelineEv
             yield TimelineEvent(injection.called, "operator", _describe_injection(injection, record), "act")
     yield from _list_detection_events(record, platform_events)
     diagnosis = record.model_diagnosis or record.diagnosis
-    if record.diagnosed is not None and diagnosis is not None and not record.is_unnamed:
+    if record.diagnosed is not None and diagnosis is not None and not record.is_misdiagnosed:
         yield TimelineEvent(record.diagnosed, "diagnosis", f"diagnosed: {diagnosis.fault} on {diagnosis.place}")
     for period in record.impact.periods:
         yield from _list_impact_events(period, record)
@@ -79,26 +81,26 @@ def _describe_injection(injection: Injection, record: FaultRecord) -> str:
 
 def _list_detection_events(record: FaultRecord, platform_events: Sequence[TimelineEvent]) -> Iterator[TimelineEvent]:
     """Yield the first symptom and the cluster's response. The timer shows each source's detection time."""
-    detected = record.detected
-    if detected is None:
+    detected_at = record.detected
+    if detected_at is None:
         return
     findings: list[Finding] = []
-    pd_statements: list[Finding] = []
+    pd_findings: list[Finding] = []
     for each in record.incidents:
         findings += [
             finding for finding in each.incident.findings if not finding.is_left_over and not finding.is_aftermath
         ]
-        pd_statements += each.incident.keep_pd_statements().findings
+        pd_findings += each.incident.filter_to_pd_reports().findings
 
-    is_reported_by_platform = any(abs(event.t - detected) <= SAME_EVENT_S for event in platform_events)
-    if findings and not is_reported_by_platform and detected != record.pd_noticed:
-        first = _find_nearest(findings, detected)
+    is_reported_by_platform = any(abs(event.t - detected_at) <= SAME_EVENT_S for event in platform_events)
+    if findings and not is_reported_by_platform and detected_at != record.pd_noticed:
+        first = _find_nearest(findings, detected_at)
         is_client_impact = first.vantage is Vantage.WORKLOAD and bool(record.impact.periods)
         text = "client impact detected" if is_client_impact else first.text
-        yield TimelineEvent(detected, FINDING_SOURCE, text, "bad")
-    if pd_statements and record.pd_noticed is not None:
-        statement = _find_nearest(pd_statements, record.pd_noticed)
-        yield TimelineEvent(record.pd_noticed, FINDING_SOURCE, statement.text, "bad")
+        yield TimelineEvent(detected_at, FINDING_SOURCE, text, "bad")
+    if pd_findings and record.pd_noticed is not None:
+        pd_finding = _find_nearest(pd_findings, record.pd_noticed)
+        yield TimelineEvent(record.pd_noticed, FINDING_SOURCE, pd_finding.text, "bad")
     for finding in findings:
         if finding.symptom is Symptom.LEADERS_LEFT and finding.seen >= record.began:
             yield TimelineEvent(finding.seen, FINDING_SOURCE, finding.text, "warn")
@@ -108,7 +110,8 @@ def _find_nearest(findings: Sequence[Finding], t: float) -> Finding:
     """Return the finding that was seen, or seen again, closest to time `t`."""
 
     def measure_distance(finding: Finding) -> float:
-        return min(abs(seen - t) for seen in (finding.seen, finding.again) if seen is not None)
+        seen_times = [finding.seen] if finding.again is None else [finding.seen, finding.again]
+        return min(abs(seen - t) for seen in seen_times)
 
     return min(findings, key=measure_distance)
 
@@ -125,19 +128,20 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
 
     # If a slowdown is adjacent to a stall, the stall's event marks the transition.
     stalls = record.impact.select(ImpactType.STALLED) if period.type is ImpactType.DEGRADED else []
-    if all(stall.ended != period.began for stall in stalls):
+    follows_stall = any(stall.ended == period.began for stall in stalls)  # adjacent periods share the exact time
+    precedes_stall = any(stall.began == period.ended for stall in stalls)
+    if not follows_stall:
         began = period.began
         # The onset is interpolated, and must not list the effect just before its cause.
         if record.detected is not None and 0 < record.detected - began <= SAME_EVENT_S:
             began = min(record.detected, period.ended)
         yield TimelineEvent(began, source, f"{subject} {wording.start_text}", wording.start_tone)
-    if period.is_ongoing or any(stall.began == period.ended for stall in stalls):
-        return
-    if not _is_outlasted(period, record):
+    has_recovered = not period.is_ongoing and not precedes_stall and not _turns_into_throughput_loss(period, record)
+    if has_recovered:
         yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
 
 
-def _is_outlasted(period: ImpactPeriod, record: FaultRecord) -> bool:
+def _turns_into_throughput_loss(period: ImpactPeriod, record: FaultRecord) -> bool:
     """Return whether errors or high latency gave way to a stall or slowdown, which is not a recovery."""
     if period.type not in (ImpactType.FAILING, ImpactType.HIGH_LATENCY):
         return False
@@ -175,9 +179,10 @@ def _find_early_symptom_end(record: FaultRecord) -> float | None:
     """Return when the symptoms of an injected fault ended, if the fault was still active at that time."""
     if not record.injections or record.is_momentary or not record.incidents:
         return None
-    symptoms_ended = find_latest_end([each.incident.ended for each in record.incidents])
-    if symptoms_ended == math.inf:
+    incident_ends = [each.incident.ended for each in record.incidents]
+    if None in incident_ends:  # an incident is still open
         return None
+    symptoms_ended = find_latest_end(incident_ends)
 
     if record.ended is None:
         is_reverting = any(each.state is InjectionState.REVERTING for each in record.injections)
@@ -194,8 +199,9 @@ def describe_result(record: FaultRecord) -> tuple[str, str]:
         if record.kind == FaultWord.DNS:
             return f"{record.title} was not detected: it only affects new DNS lookups", "info"
         return f"missed: {record.title} was not detected by any source", "warn"
-    detection = "detected" if record.before else f"detected in {record.detected - record.began:.1f}s"
-    if not record.is_unnamed:
+    began_before_session = record.before
+    detection = "detected" if began_before_session else f"detected in {record.detected - record.began:.1f}s"
+    if not record.is_misdiagnosed:
         return f"{detection}, correctly diagnosed", "good"
     if diagnosis.fault == FaultWord.UNKNOWN:
         return f"{detection}, but not diagnosed", "warn"

@@ -71,9 +71,9 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
     diagnosed_word = best.diagnosis.fault if best is not None else ""
     signature = signatures.get(find_answer_word(record.kind)) or signatures.get(diagnosed_word)
 
-    is_unnamed = False
+    is_misdiagnosed = False
     if best is not None:
-        is_unnamed = best.incident.flicker or not is_named(best.diagnosis, record.kind)
+        is_misdiagnosed = best.incident.flicker or not is_named(best.diagnosis, record.kind)
 
     # PD tracks the health of stores and of its own members, but not of TiDB servers.
     targets = [injection.component for injection in record.injections]
@@ -84,7 +84,7 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
         _add_detection_times(record, own),
         incidents=tuple(RecordedIncident(each.incident, each.diagnosis) for each in ranked),
         pd_sees=is_visible_type and not is_sql_only,
-        is_unnamed=is_unnamed,
+        is_misdiagnosed=is_misdiagnosed,
         running=record.is_active or any(each.incident.ended is None for each in own),
     )
 
@@ -146,8 +146,8 @@ def add_diagnosis_time(
     diagnosed = record.diagnosed
     is_awaiting_answer = is_model_run and run.status is DiagnosisStatus.STREAMING
     if record.model_diagnosis is not None:
-        record = replace(record, is_unnamed=False)
-    elif record.is_unnamed:
+        record = replace(record, is_misdiagnosed=False)
+    elif record.is_misdiagnosed:
         diagnosed = None
     elif not is_awaiting_answer and now - record.incidents[0].incident.opened >= SETTLE_S:
         diagnosed = diagnosed or now

@@ -1,16 +1,24 @@
-"""Keeps the fault records of a session up to date."""
+"""Keeps the fault records of a session up to date.
+
+A record passes through these stages:
+
+1. *Running*: its fault is active, or one of its incidents is open. It is rebuilt on every update.
+2. *Ended*: it is still rebuilt, because late effects may be attributed to it. Its client impact is reused once *final*.
+3. *Closed*: nothing has changed for `CLOSE_AFTER_S`, or the actor no longer lists its injections. It is kept as it is.
+"""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.impact.attribution import ImpactSummary, is_settled, summarize_faults
 from console.impact.measurement import list_fault_times, measure_impact
 from console.impact.periods import ImpactPeriod
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, RegionList
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import Injection, Outcome, group_by_request
@@ -28,6 +36,17 @@ from .milestones import add_diagnosis_time, add_healthy_time, build_injected_rec
 CLOSE_AFTER_S = MAX_RESPONSE_DELAY_S + 30.0  # a record without a change for this long is not rebuilt
 
 
+class _UpdateInputs(NamedTuple):
+    """Everything that the records depend on. An update with equal inputs is skipped."""
+
+    injections: Sequence[Injection]
+    diagnosed: Sequence[DiagnosedIncident]
+    run: DiagnosisRun | None
+    latest_samples: tuple[object, ...]
+    region_list: RegionList
+    diagnosable_count: int  # incidents that are old enough to be diagnosed
+
+
 class FaultTracker:
     """Maintains a record for each injection request from any process, and for each unattributed incident.
 
@@ -38,7 +57,7 @@ class FaultTracker:
         self.records: tuple[FaultRecord, ...] = ()  # oldest first
         self._times: dict[str, InjectionTimes] = {}  # by injection
         self._periods: tuple[ImpactPeriod, ...] = ()  # including those whose samples have expired
-        self._inputs: tuple[object, ...] = ()  # inputs of the last update
+        self._inputs: _UpdateInputs | None = None  # of the last update
 
     @property
     def latest_injected(self) -> FaultRecord | None:
@@ -79,7 +98,7 @@ class FaultTracker:
 
     def _set_times(self, injection: str, times: InjectionTimes) -> None:
         self._times[injection] = times
-        self._inputs = ()  # forces the next update
+        self._inputs = None  # forces the next update
 
     def update(
         self,
@@ -90,12 +109,22 @@ class FaultTracker:
     ) -> None:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
         samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application, int(cluster.t))
-        settled_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
-        inputs = (injections, diagnosed, run, samples, cluster.region_list, settled_count)
+        diagnosable_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
+        inputs = _UpdateInputs(injections, diagnosed, run, samples, cluster.region_list, diagnosable_count)
         if inputs == self._inputs:
             return
         self._inputs = inputs
+        records = self._rebuild_records(injections, diagnosed, run, cluster)
+        if records != self.records:  # otherwise keep the old tuple, which the timeline compares by identity
+            self.records = records
 
+    def _rebuild_records(
+        self,
+        injections: Sequence[Injection],
+        diagnosed: Sequence[DiagnosedIncident],
+        run: DiagnosisRun | None,
+        cluster: Cluster,
+    ) -> tuple[FaultRecord, ...]:
         previous = {record.key: record for record in self.records}
         faults = list(self._list_faults(injections))
         closed = _find_closed(self.records, faults, diagnosed, cluster.t)
@@ -103,21 +132,17 @@ class FaultTracker:
         for record in closed.values():
             closed_incidents.update(incident.id for incident in _list_all_incidents(record))
 
-        records = _attribute_incidents(
+        attributed_records = _attribute_incidents(
             [fault for fault in faults if fault.first.id not in closed],
             [each for each in diagnosed if each.incident.id not in closed_incidents],
             previous,
         )
-        if records:
-            impacts = self._summarize_impacts(records, list(closed.values()), previous, diagnosed, cluster)
-            records = [
-                _complete_record(record, previous.get(record.key), impacts[record.key], run, cluster)
-                for record in records
-            ]
-
-        updated = tuple(sorted((*closed.values(), *records), key=lambda record: record.began))
-        if updated != self.records:
-            self.records = updated
+        records = list(closed.values())
+        if attributed_records:
+            impacts = self._summarize_impacts(attributed_records, list(closed.values()), previous, diagnosed, cluster)
+            for record in attributed_records:
+                records.append(_complete_record(record, previous.get(record.key), impacts[record.key], run, cluster))
+        return tuple(sorted(records, key=lambda record: record.began))
 
     def _summarize_impacts(
         self,
@@ -127,21 +152,23 @@ class FaultTracker:
         diagnosed: Sequence[DiagnosedIncident],
         cluster: Cluster,
     ) -> dict[str, ImpactSummary]:
-        """Return the client impact of each open record. Periods can still be assigned to closed records."""
+        """Return the client impact of each of `records`. Periods can still be assigned to closed records."""
         all_records = [*closed, *records]
         fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(all_records))
         impact = measure_impact(cluster, fault_times)
         self._periods = impact.add_expired(self._periods)
         spans = build_spans(all_records)
-        settled = dict[str, ImpactSummary]()
+        final_impacts = dict[str, ImpactSummary]()
         for record in records:
             before = previous.get(record.key)
             if before is None or before.running:
                 continue
             if is_settled(before.impact, spans[record.key], impact):
-                settled[record.key] = before.impact
-        unsettled = [spans[record.key] for record in records if record.key not in settled]
-        return settled | summarize_faults(impact, unsettled, rivals=list(spans.values()), periods=self._periods)
+                final_impacts[record.key] = before.impact
+        changing_spans = [spans[record.key] for record in records if record.key not in final_impacts]
+        return final_impacts | summarize_faults(
+            impact, changing_spans, rivals=list(spans.values()), periods=self._periods
+        )
 
     def _list_faults(self, injections: Sequence[Injection]) -> Iterator[InjectedFault]:
         """Yield the requests that have at least one started injection, oldest first."""
@@ -197,8 +224,8 @@ def _find_closed(
     closed = dict[str, FaultRecord]()
     for record in records:
         fault = fault_by_key.get(record.key)
-        is_forgotten = bool(record.injections) and fault is None  # The actor no longer lists its injections.
-        if is_forgotten or not _can_change(record, fault, open_ids, now):
+        is_unlisted = bool(record.injections) and fault is None  # The actor no longer lists its injections.
+        if is_unlisted or not _can_change(record, fault, open_ids, now):
             closed[record.key] = record
     return closed
 
@@ -222,37 +249,46 @@ class _Attribution(NamedTuple):
     incidents: list[DiagnosedIncident]
 
 
+@dataclass
+class _Draft:
+    """A record that can still gain side effects."""
+
+    record: FaultRecord
+    attribution: _Attribution | None  # None if the fault was observed rather than injected
+
+
 def _attribute_incidents(
     faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident], previous: Mapping[str, FaultRecord]
 ) -> list[FaultRecord]:
     """Return a record for each fault, in order, followed by one for each confirmed incident that belongs to none."""
     attributions = [_Attribution(fault, list_own_incidents(fault, faults, diagnosed)) for fault in faults]
-    records = list[FaultRecord]()
+    drafts = list[_Draft]()
     attributed_ids = set[str]()
-    for index, (fault, own) in enumerate(attributions):
+    for index, attribution in enumerate(attributions):
+        fault, own = attribution
         attributed_ids.update(each.incident.id for each in own)
-        taken_over = _list_taken_over(fault, later=attributions[index + 1 :])
-        incidents = _keep_shown_incidents(own, previous.get(fault.first.id), diagnosed, taken_over)
+        reassigned_ids = _list_reassigned(fault, later=attributions[index + 1 :])
+        incidents = _keep_shown_incidents(own, previous.get(fault.first.id), diagnosed, reassigned_ids)
         record = build_injected_record(fault, incidents)
         open_ids = {each.incident.id for each in incidents if each.incident.ended is None}
-        records.append(replace(record, running=record.is_active or bool(open_ids - taken_over)))
+        drafts.append(_Draft(replace(record, running=record.is_active or bool(open_ids - reassigned_ids)), attribution))
 
     for each in diagnosed:
         incident = each.incident
+        is_confirmed = incident.sure
         # A consistency violation is not a server failure; the check that found it reports it.
-        if incident.id in attributed_ids or not incident.sure or incident.component == CHECKED_COMPONENT:
+        if incident.id in attributed_ids or not is_confirmed or incident.component == CHECKED_COMPONENT:
             continue
-        cause_index = _find_cause_index(each, attributions, records)
-        if cause_index is None:
-            records.append(build_observed_record(each))
+        cause = _find_cause(each, drafts)
+        if cause is None:
+            drafts.append(_Draft(build_observed_record(each), attribution=None))
         else:
-            cause = records[cause_index]
-            side_effect = RecordedIncident(incident, each.diagnosis)
-            records[cause_index] = replace(cause, side_effects=(*cause.side_effects, side_effect))
-    return records
+            side_effects = (*cause.record.side_effects, RecordedIncident(incident, each.diagnosis))
+            cause.record = replace(cause.record, side_effects=side_effects)
+    return [draft.record for draft in drafts]
 
 
-def _list_taken_over(fault: InjectedFault, later: Sequence[_Attribution]) -> set[str]:
+def _list_reassigned(fault: InjectedFault, later: Sequence[_Attribution]) -> set[str]:
     """Return the IDs of the incidents that belong to faults injected after this one had ended."""
     incident_ids = set[str]()
     for other in later:
@@ -261,22 +297,16 @@ def _list_taken_over(fault: InjectedFault, later: Sequence[_Attribution]) -> set
     return incident_ids
 
 
-def _find_cause_index(
-    diagnosed: DiagnosedIncident, attributions: Sequence[_Attribution], records: Sequence[FaultRecord]
-) -> int | None:
-    """Return the index of the latest record that has this incident as a side effect, preferring injected faults.
-
-    Args:
-        records: One record for each attribution, followed by the records of observed faults.
-    """
-    for index in reversed(range(len(attributions))):
-        fault, own = attributions[index]
-        if is_side_effect(diagnosed, fault, own):
-            return index
+def _find_cause(diagnosed: DiagnosedIncident, drafts: Sequence[_Draft]) -> _Draft | None:
+    """Return the latest draft that has this incident as a side effect, preferring injected faults."""
+    for draft in reversed(drafts):
+        attribution = draft.attribution
+        if attribution is not None and is_side_effect(diagnosed, attribution.fault, attribution.incidents):
+            return draft
     if is_response(diagnosed.incident):
-        for index in reversed(range(len(attributions), len(records))):
-            if list_components(records[index]).intersection(diagnosed.incident.components):
-                return index
+        for draft in reversed(drafts):
+            if draft.attribution is None and list_components(draft.record).intersection(diagnosed.incident.components):
+                return draft
     return None
 
 
@@ -284,18 +314,18 @@ def _keep_shown_incidents(
     own: Sequence[DiagnosedIncident],
     before: FaultRecord | None,
     diagnosed: Sequence[DiagnosedIncident],
-    taken_over: set[str],
+    reassigned_ids: set[str],
 ) -> list[DiagnosedIncident]:
     """Return a fault's incidents, including any that were already displayed for it.
 
-    An incident that ended unconfirmed still counts as a detection. An incident in `taken_over`, which now belongs to a
-    later fault, keeps the state in which it was last displayed.
+    An incident that ended unconfirmed still counts as a detection. An incident in `reassigned_ids`, which now belongs
+    to a later fault, keeps the state in which it was last displayed.
     """
     shown = {} if before is None else {each.incident.id: each for each in before.incidents}
-    flickers = [each for each in diagnosed if each.incident.flicker and each.incident.id in shown]
+    unconfirmed = [each for each in diagnosed if each.incident.flicker and each.incident.id in shown]
     incidents = list[DiagnosedIncident]()
-    for each in (*own, *flickers):
-        if each.incident.id not in taken_over:
+    for each in (*own, *unconfirmed):
+        if each.incident.id not in reassigned_ids:
             incidents.append(each)
         elif (kept := shown.get(each.incident.id)) is not None:
             incidents.append(DiagnosedIncident(kept.incident, kept.diagnosis))
