@@ -16,7 +16,7 @@ from console.model.exit_codes import ExitCode
 from console.reports import weekly_email
 from console.reports.markup import format_plain_text
 from console.reports.period_figures import DEMO_TYPE, format_kpi_table, load_period_figures
-from console.reports.period_report import build_period_report, draw_plot
+from console.reports.period_report import ReportPeriod, build_period_report, draw_outage_chart
 from console.reports.weekly_email import load_week_context
 
 from .argument_aliases import RenamedOption
@@ -28,6 +28,7 @@ from .result_output import find_route, send_report
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
 MAX_WINDOW_S = 3660 * 86400.0
 DAY_S = 86400.0
+STDOUT_PATH = "-"
 
 
 class Window(click.ParamType[float]):
@@ -106,25 +107,24 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
 
     if since is None or until is None:
         raise CommandError("report requires --from and --to, or `weekly`", ExitCode.USAGE)
-    first = _parse_day(since, "--from")
-    last = _parse_day(until, "--to")
-    if last < first:
+    first_day = _parse_day(since, "--from")
+    last_day = _parse_day(until, "--to")
+    if last_day < first_day:
         raise CommandError(f"--to {until} is before --from {since}", ExitCode.USAGE)
-    runs = run_async(list_stored_runs(first, last + DAY_S))
-    end = min(time.time(), last + DAY_S)
-    live = run_async(query_database(lambda db: load_period_figures(db, first, end, "LIVE")))
-    counted_runs = [r for r in runs if r.type != DEMO_TYPE]
-    demos = len(runs) - len(counted_runs)
-    click.echo(
-        build_period_report(
-            counted_runs, first, last, live.outages, demos=demos, known_until=end, watched_s=live.watched_s
-        ),
-        nl=False,
-    )
+    end_of_last_day = last_day + DAY_S
+    runs = run_async(list_stored_runs(first_day, end_of_last_day))
+    known_until = min(time.time(), end_of_last_day)
+    live_figures = run_async(query_database(lambda db: load_period_figures(db, first_day, known_until, "LIVE")))
+
+    counted_runs = [run for run in runs if run.type != DEMO_TYPE]
+    demo_count = len(runs) - len(counted_runs)
+    period = ReportPeriod(first_day, last_day, known_until=known_until, watched_s=live_figures.watched_s)
+    click.echo(build_period_report(counted_runs, period, live_figures.outages, demo_count=demo_count), nl=False)
     return ExitCode.OK
 
 
 def _parse_day(text: str, option: str) -> float:
+    """Return the Unix time at which a UTC date starts. Raises CommandError."""
     try:
         return datetime.datetime.strptime(text, "%Y-%m-%d").replace(tzinfo=datetime.UTC).timestamp()
     except ValueError as error:
@@ -152,45 +152,56 @@ def _parse_day(text: str, option: str) -> float:
 @click.option(
     "--whole-days", is_flag=True, help="Cover the seven full days before today (UTC), so reports have no gaps."
 )
-def write_weekly_letter(output: str | None, route: str | None, simulated: bool, whole_days: bool) -> int:
+def write_weekly_email(output: str | None, route: str | None, simulated: bool, whole_days: bool) -> int:
     """Report on the last seven days, including today: runs, findings, targets and a chart, as a text and HTML email."""
     if route is not None:
         find_route(route)  # Fail before reading any data.
-    until = time.time()
-    since = until // DAY_S * DAY_S - 6 * DAY_S  # Midnight UTC six days ago.
-    if whole_days:
-        until = since + 6 * DAY_S
-        since = since - DAY_S
+    since, until = _find_week_bounds(time.time(), whole_days=whole_days)
     mode = "SIMULATED" if simulated else "LIVE"
     week = run_async(query_database(lambda db: load_period_figures(db, since, until, mode)))
     context = run_async(query_database(lambda db: load_week_context(db, week, mode)))
-    before = week.list_outages_between(since - 7 * DAY_S, since)
-    if output is None and route is None and _has_terminal():
+    previous_outages = week.list_outages_between(since - 7 * DAY_S, since)
+
+    # Without `--out` or `--route`, a terminal gets plain text and a pipe gets the email.
+    has_destination = output is not None or route is not None
+    if not has_destination and _has_terminal():
         click.echo(f"{weekly_email.build_subject(week)}\n")
-        click.echo(format_plain_text(weekly_email.build_text(week, before, context)), nl=False)
-    elif output is not None or route is None:
-        letter = weekly_email.build_letter(week, earlier=before, context=context).as_bytes()
-        if output in (None, "-"):
-            click.echo(letter.decode(), nl=False)
-        else:
-            _write_letter(Path(str(output)), letter)
-            click.echo(output)
+        click.echo(format_plain_text(weekly_email.build_text(week, previous_outages, context)), nl=False)
+        return ExitCode.OK
+    email_path = output if has_destination else STDOUT_PATH
+
+    if email_path is not None:
+        email = weekly_email.build_email(week, earlier=previous_outages, context=context)
+        _write_email(email_path, email.as_bytes())
     if route is not None:
-        with TemporaryDirectory() as folder:
-            picture = Path(folder, weekly_email.PICTURE_NAME)
-            picture.write_text(draw_plot(week.outages, week.since, week.until), encoding="utf-8")
-            send_report(
-                route, weekly_email.build_subject(week), weekly_email.build_text(week, before, context), [picture]
-            )
+        with TemporaryDirectory() as directory:
+            chart_path = Path(directory, weekly_email.CHART_NAME)
+            chart_path.write_text(draw_outage_chart(week.outages, week.since, week.until), encoding="utf-8")
+            subject = weekly_email.build_subject(week)
+            send_report(route, subject, weekly_email.build_text(week, previous_outages, context), [chart_path])
     return ExitCode.OK
+
+
+def _find_week_bounds(now: float, *, whole_days: bool) -> tuple[float, float]:
+    """Return the start and end of the last seven UTC days. The last is today, or yesterday with `whole_days`."""
+    start_of_today = now // DAY_S * DAY_S
+    if whole_days:
+        return start_of_today - 7 * DAY_S, start_of_today
+    return start_of_today - 6 * DAY_S, now
 
 
 def _has_terminal() -> bool:
     return sys.stdout.isatty()
 
 
-def _write_letter(path: Path, letter: bytes) -> None:
+def _write_email(destination: str, email: bytes) -> None:
+    """Print the email, or write it to a file and print the path. Raises CommandError."""
+    if destination == STDOUT_PATH:
+        click.echo(email.decode(), nl=False)
+        return
+    path = Path(destination)
     try:
-        path.write_bytes(letter)
+        path.write_bytes(email)
     except OSError as error:
         raise CommandError(f"{path}: {error.strerror}", ExitCode.NOT_RUN) from error
+    click.echo(destination)

@@ -1,4 +1,7 @@
-"""Builds a period's Markdown report of experiments, findings and recommendations, and its incident chart."""
+"""Builds a period's Markdown report of experiments, findings and recommendations, and its outage chart.
+
+The report's text calls an `UnplannedOutage` an incident.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,9 @@ import datetime
 import math
 from collections import Counter
 from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec import Struct
 
 from console.model.listed_rows import Kpi
 from console.storage.runs import StoredRun
@@ -15,12 +21,13 @@ from console.util.safe_output import escape_markdown_cell
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
 from .kpi import UnplannedOutage
 
+# Chart dimensions, in pixels.
 WIDTH = 720
 HEIGHT = 260
-LEFT_MARGIN = 48
+_LEFT_MARGIN = 48
 _RIGHT_MARGIN = 16
-TOP = 40
-BOTTOM = 40
+_TOP_MARGIN = 40
+_BOTTOM_MARGIN = 40
 DAY_S = 86400.0
 MAX_DAYS = 62
 MAX_ADVICE = 12
@@ -28,8 +35,28 @@ SIMULATED_HINT = "Simulated incidents are excluded; see `chaos-console report we
 _SEVERITY_BY_ROLLBACK = {"FAILED": "critical", "PARTIAL": "critical"}
 
 
-def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) -> str:
-    """Return an SVG bar chart of incidents per day. Each bar is labeled with their total duration in minutes."""
+class ReportPeriod(Struct, frozen=True):
+    """What a report covers. Times are Unix timestamps."""
+
+    since: float
+    until: float  # Any time on the last day.
+    known_until: float | None = None  # The end of the available data, if it differs from `until`.
+    watched_s: float | None = None  # How long any console was monitoring. None if unknown.
+    is_simulated: bool = False  # Whether the report covers only simulated clusters.
+
+    @property
+    def data_end(self) -> float:
+        """The end of the available data. Outages that are still open are counted up to this time."""
+        return self.until if self.known_until is None else self.known_until
+
+
+class _Finding(NamedTuple):
+    severity: str
+    markdown: str
+
+
+def draw_outage_chart(outages: Sequence[UnplannedOutage], since: float, until: float) -> str:
+    """Return an SVG bar chart of outages per day. Each bar is labeled with their total duration in minutes."""
     days = max(1, min(MAX_DAYS, math.ceil((until - since) / DAY_S)))
     counts = [0] * days
     minutes = [0.0] * days
@@ -38,21 +65,21 @@ def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) ->
         counts[day] += 1
         minutes[day] += (min(outage.ended, until) - max(outage.began, since)) / 60
     max_count = max([1, *counts])
-    day_width = (WIDTH - LEFT_MARGIN - _RIGHT_MARGIN) / days
-    plot_height = HEIGHT - TOP - BOTTOM
-    axis_y = HEIGHT - BOTTOM
+    day_width = (WIDTH - _LEFT_MARGIN - _RIGHT_MARGIN) / days
+    plot_height = HEIGHT - _TOP_MARGIN - _BOTTOM_MARGIN
+    axis_y = HEIGHT - _BOTTOM_MARGIN
 
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}" '
         'font-family="sans-serif" font-size="11">',
         f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#ffffff"/>',
-        f'<text x="{LEFT_MARGIN}" y="20" font-size="14">Incidents per day and total duration</text>',
-        f'<line x1="{LEFT_MARGIN}" x2="{WIDTH - _RIGHT_MARGIN}" y1="{axis_y}" y2="{axis_y}" stroke="#7f8c8d"/>',
-        f'<text x="{LEFT_MARGIN - 8}" y="{TOP + 4}" text-anchor="end">{max_count}</text>',
-        f'<text x="{LEFT_MARGIN - 8}" y="{axis_y}" text-anchor="end">0</text>',
+        f'<text x="{_LEFT_MARGIN}" y="20" font-size="14">Incidents per day and total duration</text>',
+        f'<line x1="{_LEFT_MARGIN}" x2="{WIDTH - _RIGHT_MARGIN}" y1="{axis_y}" y2="{axis_y}" stroke="#7f8c8d"/>',
+        f'<text x="{_LEFT_MARGIN - 8}" y="{_TOP_MARGIN + 4}" text-anchor="end">{max_count}</text>',
+        f'<text x="{_LEFT_MARGIN - 8}" y="{axis_y}" text-anchor="end">0</text>',
     ]
     for n in range(days):
-        x = LEFT_MARGIN + n * day_width
+        x = _LEFT_MARGIN + n * day_width
         height = counts[n] / max_count * plot_height
         middle = x + day_width / 2
         if counts[n]:
@@ -69,84 +96,90 @@ def draw_plot(outages: Sequence[UnplannedOutage], since: float, until: float) ->
 
 def build_period_report(
     runs: Sequence[StoredRun],
-    since: float,
-    until: float,
+    period: ReportPeriod,
     outages: Sequence[UnplannedOutage] = (),
-    earlier: Sequence[UnplannedOutage] | None = None,
-    demos: int = 0,
-    known_until: float | None = None,
-    watched_s: float | None = None,
     *,
+    previous_outages: Sequence[UnplannedOutage] | None = None,
+    demo_count: int = 0,
     missed_targets: Sequence[Kpi] = (),
-    is_simulated: bool = False,
 ) -> str:
     """Return the Markdown report for a period, which may have no runs.
 
     Args:
-        outages: The period's unplanned outages.
-        earlier: The previous period's unplanned outages, for comparison.
-        demos: The number of demos, which are excluded from all other counts.
-        known_until: The end time assigned to open outages, if it differs from `until`.
-        watched_s: The seconds during which any console was monitoring.
-        is_simulated: Whether the report covers only simulated clusters.
+        previous_outages: The previous period's outages, or None to omit the comparison.
+        demo_count: The number of demos, which are excluded from all other counts.
     """
-    open_from = until if known_until is None else known_until
-    confirmed_runs = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
     findings = []
     for run in runs:
         findings += _list_findings(run)
-    simulated_count = 0 if is_simulated else sum(run.mode == "SIMULATED" for run in runs)
+    finding_lines = [f"- **{finding.severity}**: {finding.markdown}" for finding in findings]
 
-    title = "Resilience report of simulated clusters" if is_simulated else "Resilience report"
-    simulated_note = f" ({simulated_count} on simulated clusters)" if simulated_count else ""
+    lines = _build_header(runs, period, len(findings), missed_targets)
+    lines += _build_section("Summary", _build_summary(runs, period, outages, previous_outages, demo_count))
+    lines += _build_section("Incidents", list_incidents(outages, period.data_end))
+    lines += _build_section("Critical Findings", finding_lines)
+    lines += _build_section("Recommendations", _build_checklist(runs, outages))
+    return "\n".join(lines) + "\n"
+
+
+def _build_section(heading: str, body: Sequence[str]) -> list[str]:
+    return ["", f"## {heading}", "", *(body or ["none"])]
+
+
+def _build_header(
+    runs: Sequence[StoredRun], period: ReportPeriod, finding_count: int, missed_targets: Sequence[Kpi]
+) -> list[str]:
+    title = "Resilience report of simulated clusters" if period.is_simulated else "Resilience report"
+    confirmed_count = sum(run.status == "HYPOTHESIS_CONFIRMED" for run in runs)
+    simulated_count = _count_simulated(runs)
+    simulated_note = ""
+    if simulated_count and not period.is_simulated:
+        simulated_note = f" ({simulated_count} on simulated clusters)"
     lines = [
         f"# {title}",
         "",
-        f"- Period: {_format_day(since)} to {_format_day(until)}",
+        f"- Period: {_format_day(period.since)} to {_format_day(period.until)}",
         f"- Experiments run: {len(runs)}{simulated_note}",
-        f"- Hypotheses confirmed: {len(confirmed_runs)}",
-        f"- Vulnerabilities found: {len(findings)}",
+        f"- Hypotheses confirmed: {confirmed_count}",
+        f"- Vulnerabilities found: {finding_count}",
     ]
     for kpi in missed_targets:
         description = f"{kpi.label} is {kpi.value_text} (target {kpi.target})"
         lines.append(f"- Target missed: {escape_markdown_cell(description)}")
+    return lines
 
-    lines += ["", "## Summary", "", _compare_outages(outages, earlier)]
-    if watched_s is not None:
-        lines.append(_describe_coverage(watched_s, open_from - since))
-    may_use_simulator = simulated_count > 0 or watched_s == 0
-    if may_use_simulator and not is_simulated:
+
+def _build_summary(
+    runs: Sequence[StoredRun],
+    period: ReportPeriod,
+    outages: Sequence[UnplannedOutage],
+    previous_outages: Sequence[UnplannedOutage] | None,
+    demo_count: int,
+) -> list[str]:
+    lines = [_compare_outages(outages, previous_outages)]
+    if period.watched_s is not None:
+        lines.append(_describe_coverage(period.watched_s, period.data_end - period.since))
+    # Simulated runs, or no live monitoring at all, suggest that the reader wants the other report.
+    shows_simulated_hint = not period.is_simulated and (_count_simulated(runs) > 0 or period.watched_s == 0)
+    if shows_simulated_hint:
         lines.append(SIMULATED_HINT)
-    if demos:
-        lines.append(f"{pluralize(demos, 'demo')} excluded from all counts.")
+    if demo_count:
+        lines.append(f"{pluralize(demo_count, 'demo')} excluded from all counts.")
     lines.append("")
     if outages:
-        lines += [*describe_response(outages, open_from), ""]
-    lines += _build_summary(runs)
-
-    finding_lines = [f"- **{severity}**: {text}" for severity, text in findings]
-    lines += [
-        "",
-        "## Incidents",
-        "",
-        *(list_incidents(outages, open_from) or ["none"]),
-        "",
-        "## Critical Findings",
-        "",
-        *(finding_lines or ["none"]),
-        "",
-        "## Recommendations",
-        "",
-        *(_build_checklist(runs, outages) or ["none"]),
-    ]
-    return "\n".join(lines) + "\n"
+        lines += [*describe_response(outages, period.data_end), ""]
+    return lines + _build_experiment_table(runs)
 
 
-def _compare_outages(outages: Sequence[UnplannedOutage], earlier: Sequence[UnplannedOutage] | None) -> str:
+def _count_simulated(runs: Sequence[StoredRun]) -> int:
+    return sum(run.mode == "SIMULATED" for run in runs)
+
+
+def _compare_outages(outages: Sequence[UnplannedOutage], previous_outages: Sequence[UnplannedOutage] | None) -> str:
     summary = f"{summarize_outages(outages).capitalize()}."
-    if earlier is None:
+    if previous_outages is None:
         return summary
-    return f"{summary} Previous period: {summarize_outages(earlier)}."
+    return f"{summary} Previous period: {summarize_outages(previous_outages)}."
 
 
 def _describe_coverage(watched_s: float, period_s: float) -> str:
@@ -157,7 +190,7 @@ def _describe_coverage(watched_s: float, period_s: float) -> str:
     return f"Monitored for {format_length(watched_s)} ({percent} of the period); the report covers only that time."
 
 
-def _build_summary(runs: Sequence[StoredRun]) -> list[str]:
+def _build_experiment_table(runs: Sequence[StoredRun]) -> list[str]:
     if not runs:
         return ["No experiment was run in this period."]
     head = format_table_head("experiment", "runs", "confirmed", "rejected", "failed", "detection (s)", "recovery (s)")
@@ -182,17 +215,17 @@ def _format_range(values: Sequence[float | None]) -> str:
     return f"{low:.1f}" if high - low < 0.05 else f"{low:.1f} to {high:.1f}"
 
 
-def _list_findings(run: StoredRun) -> list[tuple[str, str]]:
+def _list_findings(run: StoredRun) -> list[_Finding]:
     if run.rollback != "COMPLETE":
         finding = f"{run.experiment} ({run.id}): rollback {run.rollback}: {run.why}"
-        return [(_SEVERITY_BY_ROLLBACK[run.rollback], escape_markdown_cell(finding))]
+        return [_Finding(_SEVERITY_BY_ROLLBACK[run.rollback], escape_markdown_cell(finding))]
     if run.status == "HYPOTHESIS_REJECTED":
-        return [("high", escape_markdown_cell(f"{run.experiment} ({run.id}): {run.why}"))]
+        return [_Finding("high", escape_markdown_cell(f"{run.experiment} ({run.id}): {run.why}"))]
     return []
 
 
 def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutage]) -> list[str]:
-    """Return action items for run recommendations, recurring incidents and tickets without notes."""
+    """Return action items for run recommendations, recurring outages and tickets without notes."""
     advice: dict[str, list[str]] = {}
     for run in runs:
         for text in _list_advice(run):

@@ -1,4 +1,7 @@
-"""Compares two series of runs, such as before and after an upgrade. Differences within the noise are ignored."""
+"""Compares two series of runs, such as before and after an upgrade. Differences within the noise are ignored.
+
+Each row's `better` is True if the second series is better, False if it is worse, and None if neither can be said.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ from console.util.structs import replace
 
 from .significance import is_beyond_noise
 
-MIN_RUNS = 3  # minimum runs per side for estimating noise
+MIN_RUNS = 3  # minimum runs per series for estimating noise
 SAMPLE_PERIOD_S = 1.0  # the resolution of measured durations
 NOISE_SHARE = 0.05  # the resolution of other metrics, as a fraction of their value
 _MISSING = "—"
@@ -33,29 +36,27 @@ _MORE_IS_BETTER: dict[str, bool] = {
     MeasureKey.ERRORS: False,
     MeasureKey.COVERAGE: True,
 }
-Series = Sequence[StoredRun]
+Series = Sequence[StoredRun]  # Repeated runs of one experiment.
 
 
-class Figure(Struct, frozen=True):
+class Metric(Struct, frozen=True):
     """A metric that can be read from a stored run."""
 
     name: str
     read: Callable[[StoredRun], float | None]
     unit: str = ""
     more_is_better: bool | None = None  # None if the metric is informational
-    is_headline: bool = False
+    is_always_shown: bool = False  # Otherwise its row is a detail unless the difference is significant.
 
     def list_values(self, runs: Series) -> list[float]:
         """Return the metric's value for each run that measured it."""
         return [value for value in map(self.read, runs) if value is not None]
 
 
-OUTAGE_FIGURE = Figure("longest outage", lambda run: run.outage_s, "s", more_is_better=False, is_headline=True)
-RECOVERY_FIGURE = Figure("time to recover", lambda run: run.recovery_s, "s", more_is_better=False, is_headline=True)
-TSO_STALL_FIGURE = Figure("transactions blocked", lambda run: run.facts.get("tso_stall_s"), "s", more_is_better=False)
-
-
-WRITE_STALL_FIGURE = Figure(
+OUTAGE_METRIC = Metric("longest outage", lambda run: run.outage_s, "s", more_is_better=False, is_always_shown=True)
+RECOVERY_METRIC = Metric("time to recover", lambda run: run.recovery_s, "s", more_is_better=False, is_always_shown=True)
+TSO_STALL_METRIC = Metric("transactions blocked", lambda run: run.facts.get("tso_stall_s"), "s", more_is_better=False)
+WRITE_STALL_METRIC = Metric(
     "longest write stall",
     lambda run: (run.facts.get("consistency") or {}).get("longest_gap_s"),
     "s",
@@ -65,28 +66,30 @@ WRITE_STALL_FIGURE = Figure(
 
 def compare_runs(first: Series, second: Series) -> Comparison:
     """Compare the outcomes, metrics and criteria of two series. Differences are second minus first."""
-    sides = (first, second)
     compare_texts = partial(_compare_texts, first, second)
     rows = [
         compare_texts("experiment", lambda run: run.experiment),
         compare_texts("versions", _describe_versions),
         ComparisonRow("runs", str(len(first)), str(len(second))),
-        _compare_outcomes("status", sides, lambda run: shorten_status(run.status), shorten_status(Status.CONFIRMED)),
-        _compare_outcomes("rollback", sides, lambda run: run.rollback, Outcome.COMPLETE),
-        *(_compare_figure(figure, sides) for figure in list_figures(first[0])),
-        *_compare_criteria(sides),
+        _compare_outcomes(
+            "status", first, second, lambda run: shorten_status(run.status), shorten_status(Status.CONFIRMED)
+        ),
+        _compare_outcomes("rollback", first, second, lambda run: run.rollback, Outcome.COMPLETE),
+        *(_compare_metric(metric, first, second) for metric in list_metrics(first[0])),
+        *_compare_criteria(first, second),
         ComparisonRow("began", format_utc(first[0].began_wall), format_utc(second[0].began_wall), is_detail=True),
-        compare_texts("cluster", lambda run: f"{run.mode} {run.project}", is_headline=False),
-        compare_texts("targets allowed", lambda run: str(run.max_targets), is_headline=False),
-        compare_texts("meant", lambda run: ", ".join(run.facts.get("intended") or ()), is_headline=False),
-        compare_texts("deviated", lambda run: ", ".join(run.facts.get("deviated") or ()), is_headline=False),
+        compare_texts("cluster", lambda run: f"{run.mode} {run.project}", is_detail=True),
+        compare_texts("targets allowed", lambda run: str(run.max_targets), is_detail=True),
+        # The components that the faults targeted, and those that were affected.
+        compare_texts("meant", lambda run: ", ".join(run.facts.get("intended") or ()), is_detail=True),
+        compare_texts("deviated", lambda run: ", ".join(run.facts.get("deviated") or ()), is_detail=True),
     ]
     obstacle = find_obstacle(first, second)
     return Comparison(
         build_entry(first[0]),
         build_entry(second[0]),
         tuple(rows),
-        (_read_series(first[0].facts), _read_series(second[0].facts)),
+        (_read_throughput_samples(first[0].facts), _read_throughput_samples(second[0].facts)),
         verdict=_describe_verdict(rows, obstacle),
         is_worse=_evaluate_worse(rows, obstacle),
     )
@@ -168,12 +171,12 @@ def _describe_versions(run: StoredRun) -> str:
 
 
 def _compare_texts(
-    first: Series, second: Series, name: str, read_text: Callable[[StoredRun], str], *, is_headline: bool = True
+    first: Series, second: Series, name: str, read_text: Callable[[StoredRun], str], *, is_detail: bool = False
 ) -> ComparisonRow:
     first_text = _join_distinct(first, read_text)
     second_text = _join_distinct(second, read_text)
     difference = "" if first_text == second_text else "differs"
-    return ComparisonRow(name, first_text, second_text, difference, is_detail=not is_headline)
+    return ComparisonRow(name, first_text, second_text, difference=difference, is_detail=is_detail)
 
 
 def _join_distinct(runs: Series, read_text: Callable[[StoredRun], str]) -> str:
@@ -182,17 +185,18 @@ def _join_distinct(runs: Series, read_text: Callable[[StoredRun], str]) -> str:
 
 
 def _compare_outcomes(
-    name: str, sides: Sequence[Series], read_text: Callable[[StoredRun], str], good_outcome: str
+    name: str, first: Series, second: Series, read_text: Callable[[StoredRun], str], good_outcome: str
 ) -> ComparisonRow:
-    """Compare categorical outcomes. A side is better if only that side has `good_outcome` in every run."""
-    first, second = sides
+    """Compare categorical outcomes. A series is better if only that series has `good_outcome` in every run."""
     first_counts = Counter(map(read_text, first))
     second_counts = Counter(map(read_text, second))
     is_first_good = first_counts.keys() == {good_outcome}
     is_second_good = second_counts.keys() == {good_outcome}
     better = None if is_first_good == is_second_good else is_second_good
     difference = "" if first_counts.keys() == second_counts.keys() else "differs"
-    return ComparisonRow(name, _format_counts(first_counts), _format_counts(second_counts), difference, better)
+    return ComparisonRow(
+        name, _format_counts(first_counts), _format_counts(second_counts), difference=difference, better=better
+    )
 
 
 def _format_counts(counts: Counter[str]) -> str:
@@ -201,15 +205,15 @@ def _format_counts(counts: Counter[str]) -> str:
     return ", ".join(f"{count} {word}" for word, count in counts.most_common())
 
 
-def list_figures(run: StoredRun) -> list[Figure]:
+def list_metrics(run: StoredRun) -> list[Metric]:
     """Return the metrics to compare for runs of this experiment."""
-    figures = [
-        OUTAGE_FIGURE,
-        WRITE_STALL_FIGURE,
-        TSO_STALL_FIGURE,
-        RECOVERY_FIGURE,
-        Figure("time to detect", lambda each: each.detection_s, "s"),  # This measures the console, not the cluster.
-        Figure("throughput during the fault vs. baseline", _read_kept_share, "%", more_is_better=True),
+    metrics = [
+        OUTAGE_METRIC,
+        WRITE_STALL_METRIC,
+        TSO_STALL_METRIC,
+        RECOVERY_METRIC,
+        Metric("time to detect", lambda each: each.detection_s, "s"),  # This measures the console, not the cluster.
+        Metric("throughput during the fault vs. baseline", _read_throughput_percent, "%", more_is_better=True),
     ]
     for behaviour in run.facts.get("behaviour") or ():
         measure = str(behaviour.get("measure"))
@@ -220,8 +224,8 @@ def list_figures(run: StoredRun) -> list[Figure]:
             is_evaluated = phase == "fault" and measure != MeasureKey.THROUGHPUT
             read = partial(_read_behaviour, measure=measure, phase=phase)
             more_is_better = _MORE_IS_BETTER.get(measure) if is_evaluated else None
-            figures.append(Figure(f"{label} {phase}{unit}", read, more_is_better=more_is_better))
-    return figures
+            metrics.append(Metric(f"{label} {phase}{unit}", read, more_is_better=more_is_better))
+    return metrics
 
 
 def _read_behaviour(run: StoredRun, measure: str, phase: str) -> float | None:
@@ -232,38 +236,40 @@ def _read_behaviour(run: StoredRun, measure: str, phase: str) -> float | None:
     return None
 
 
-def _read_kept_share(run: StoredRun) -> float | None:
+def _read_throughput_percent(run: StoredRun) -> float | None:
+    """Return the throughput during the fault as a percentage of the baseline."""
     baseline = _read_behaviour(run, MeasureKey.THROUGHPUT, "baseline")
     under_fault = _read_behaviour(run, MeasureKey.THROUGHPUT, "fault")
     return 100 * under_fault / baseline if baseline and under_fault is not None else None
 
 
-def _compare_figure(figure: Figure, sides: Sequence[Series]) -> ComparisonRow:
-    first_values, second_values = map(figure.list_values, sides)
+def _compare_metric(metric: Metric, first: Series, second: Series) -> ComparisonRow:
+    first_values = metric.list_values(first)
+    second_values = metric.list_values(second)
     row = compare_values(
-        figure.name, first_values, second_values, unit=figure.unit, more_is_better=figure.more_is_better
+        metric.name, first_values, second_values, unit=metric.unit, more_is_better=metric.more_is_better
     )
-    return replace(row, is_detail=row.is_detail and not figure.is_headline)
+    return replace(row, is_detail=False) if metric.is_always_shown else row
 
 
 def compare_values(
-    name: str, one: Sequence[float], two: Sequence[float], *, unit: str, more_is_better: bool | None
+    name: str, first: Sequence[float], second: Sequence[float], *, unit: str, more_is_better: bool | None
 ) -> ComparisonRow:
     """Compare two sets of values. The row is marked as a detail unless the difference is significant."""
-    first_text = _format_values(one, unit)
-    second_text = _format_values(two, unit)
-    if not one or not two:
+    first_text = _format_values(first, unit)
+    second_text = _format_values(second, unit)
+    if not first or not second:
         return ComparisonRow(name, first_text, second_text, is_detail=True)
-    delta = statistics.median(two) - statistics.median(one)
+    delta = statistics.median(second) - statistics.median(first)
     difference = compact_units(f"{format_number(delta, signed=True)} {unit}".strip()) if delta else ""
-    is_measured = min(len(one), len(two)) >= MIN_RUNS
-    if is_measured and is_beyond_noise(one, two, find_resolution(unit, [*one, *two])):
+    has_enough_runs = min(len(first), len(second)) >= MIN_RUNS
+    if has_enough_runs and is_beyond_noise(first, second, find_resolution(unit, [*first, *second])):
         has_increased = delta > 0
         better = None if more_is_better is None else has_increased == more_is_better
-        return ComparisonRow(name, first_text, second_text, difference, better)
-    if is_measured and difference:
+        return ComparisonRow(name, first_text, second_text, difference=difference, better=better)
+    if has_enough_runs and difference:
         difference = "within noise"
-    return ComparisonRow(name, first_text, second_text, difference, is_detail=True)
+    return ComparisonRow(name, first_text, second_text, difference=difference, is_detail=True)
 
 
 def find_resolution(unit: str, values: Sequence[float]) -> float:
@@ -285,8 +291,7 @@ def _format_values(values: Sequence[float], unit: str) -> str:
     return median if lowest == highest else f"{median} ({lowest} to {highest})"
 
 
-def _compare_criteria(sides: Sequence[Series]) -> list[ComparisonRow]:
-    first, second = sides
+def _compare_criteria(first: Series, second: Series) -> list[ComparisonRow]:
     names: list[str] = []
     for run in (*first, *second):
         names.extend(str(criterion.get("criterion")) for criterion in run.facts.get("criteria") or ())
@@ -294,9 +299,10 @@ def _compare_criteria(sides: Sequence[Series]) -> list[ComparisonRow]:
     rows = []
     for name in dict.fromkeys(names):
         label = compact_units(clean_line(name, 100))
-        row = _compare_outcomes(label, sides, partial(_read_criterion, name=name), _PASS_WORDS[True])
+        row = _compare_outcomes(label, first, second, partial(_read_criterion, name=name), _PASS_WORDS[True])
         is_in_both = _MISSING not in (row.first, row.second)
-        rows.append(replace(row, better=row.better if is_in_both else None, is_detail=not row.difference))
+        better = row.better if is_in_both else None  # A criterion that one series lacks says nothing about it.
+        rows.append(replace(row, better=better, is_detail=not row.difference))
     return rows
 
 
@@ -307,6 +313,6 @@ def _read_criterion(run: StoredRun, name: str) -> str:
     return _MISSING
 
 
-def _read_series(block: RunFacts) -> tuple[float | None, ...]:
-    series = block.get("series")
-    return tuple(series.get("ops") or ()) if isinstance(series, Mapping) else ()
+def _read_throughput_samples(facts: RunFacts) -> tuple[float | None, ...]:
+    samples_by_metric = facts.get("series")
+    return tuple(samples_by_metric.get("ops") or ()) if isinstance(samples_by_metric, Mapping) else ()

@@ -13,12 +13,14 @@ from console.model.run_values import RunEvent
 from .markup import OwnText
 from .markup import build_element as tag
 
-# Heights are in pixels. Widths and x positions are percentages, so that text keeps its size on a narrow page.
-HEIGHT = 290
-TOP = 54
-BOTTOM = 236
-_SMALL_TOP = 20
-_SMALL_BOTTOM = 72
+# Heights and y positions are in pixels from the top.
+# Widths and x positions are percentages, so that text keeps its size on a narrow page.
+_CHART_HEIGHT_PX = 290
+_PLOT_TOP_PX = 54
+_PLOT_BOTTOM_PX = 236
+_PLOT_HEIGHT_PX = _PLOT_BOTTOM_PX - _PLOT_TOP_PX
+_SMALL_PLOT_TOP_PX = 20
+_SMALL_PLOT_BOTTOM_PX = 72
 LEVEL_COLOURS = {"GREEN": "#3fa34d", "YELLOW": "#e3b505", "ORANGE": "#e07020", "RED": "#c0392b", "BLIND": "#7f8c8d"}
 _MARK_COLOURS: dict[str, str] = {
     RunEvent.INJECTED: "#d9480f",
@@ -28,6 +30,11 @@ _MARK_COLOURS: dict[str, str] = {
 }
 _CURVE_COLOUR = "#3b6fd4"
 _GREY = "#7d8590"
+# A centered label near an edge would be cut off. These are the x positions beyond which labels are moved inward.
+_MIN_CENTERED_FAULT_X = 6
+_MAX_REVERT_LABEL_X = 86
+_MIN_CENTERED_MARK_X = 10
+_MAX_CENTERED_MARK_X = 85
 _MAX_TICKS = 6
 _SECONDS_PER_TICK = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600)
 
@@ -36,11 +43,11 @@ def draw_plot(title: str, facts: RunFacts) -> str:
     """Return the chart as a standalone SVG document."""
     picture = tag(
         "svg",
-        tag("rect", width=900, height=HEIGHT + 40, fill="#ffffff"),
+        tag("rect", width=900, height=_CHART_HEIGHT_PX + 40, fill="#ffffff"),
         tag("text", title[:100], x=24, y=26, font_size=15),
-        tag("svg", draw_chart(facts), x=24, y=36, width=852, height=HEIGHT),
+        tag("svg", draw_chart(facts), x=24, y=36, width=852, height=_CHART_HEIGHT_PX),
         xmlns="http://www.w3.org/2000/svg",
-        viewBox=f"0 0 900 {HEIGHT + 40}",
+        viewBox=f"0 0 900 {_CHART_HEIGHT_PX + 40}",
         font_family="sans-serif",
     )
     return tostring(picture, encoding="unicode") + "\n"
@@ -53,26 +60,26 @@ def draw_chart(facts: RunFacts) -> Element:
     ops = series.get("ops", ())
     if len(times) < 2:
         return tag("svg", tag("text", "No data.", y=24, fill=_GREY), width="100%", height=40)
-    end = max(times[-1], 1)
+    duration_s = max(times[-1], 1)
     measured_ops = [value for value in ops if value is not None]
-    top = _round_up(max([*measured_ops, 1.0]))
-    positions = [100 * t / end for t in times]
+    max_ops = _round_up(max([*measured_ops, 1.0]))
+    positions = [100 * t / duration_s for t in times]
     marks = []
     for mark in facts.get("timeline", ()):
         if mark["what"] in _MARK_COLOURS:
-            position = min(100, max(0, 100 * mark["t"] / end))
+            position = min(100, max(0, 100 * mark["t"] / duration_s))
             marks.append((position, mark["what"]))
 
     phases = series.get("phase", ())
     return tag(
         "svg",
-        *_draw_spans(positions, phases, {"fault": "#e07020"}, y=TOP, height=BOTTOM - TOP, opacity=0.12),
-        *_draw_spans(positions, series.get("level", ()), LEVEL_COLOURS, y=BOTTOM + 10, height=8),
-        _draw_curve(positions, ops, top, TOP, BOTTOM - TOP),
-        *_draw_axes(end, top),
+        *_draw_spans(positions, phases, {"fault": "#e07020"}, y=_PLOT_TOP_PX, height=_PLOT_HEIGHT_PX, opacity=0.12),
+        *_draw_spans(positions, series.get("level", ()), LEVEL_COLOURS, y=_PLOT_BOTTOM_PX + 10, height=8),
+        _draw_curve(positions, ops, max_ops, top_px=_PLOT_TOP_PX, height_px=_PLOT_HEIGHT_PX),
+        *_draw_axes(duration_s, max_ops),
         *_draw_marks(marks),
         width="100%",
-        height=HEIGHT,
+        height=_CHART_HEIGHT_PX,
         font_size=12,
         fill=_GREY,
         role="img",
@@ -86,26 +93,31 @@ def draw_fault_chart(samples: Sequence[tuple[float, float]], reverted_s: float, 
         return tag("svg", tag("text", "No data.", y=24, fill=_GREY), width="100%", height=40)
     times = [t for t, _ in samples]
     start = min(times[0], 0.0)
-    width_s = max(times[-1], reverted_s) - start
+    duration_s = max(times[-1], reverted_s) - start
     # A catch-up burst is clipped, because it would flatten the rest of the curve.
-    top = 1.5 * (baseline_ops or max(ops for _, ops in samples) or 1.0)
-    positions = [100 * (t - start) / width_s for t in times]
-    injected_x = 100 * (0.0 - start) / width_s
-    reverted_x = 100 * (reverted_s - start) / width_s
-    height = _SMALL_BOTTOM - _SMALL_TOP
-    shade = {"x": f"{injected_x:.2f}%", "width": f"{reverted_x - injected_x:.2f}%", "y": _SMALL_TOP, "height": height}
+    max_ops = 1.5 * (baseline_ops or max(ops for _, ops in samples) or 1.0)
+    clipped_ops = [min(ops, max_ops) for _, ops in samples]
+    positions = [100 * (t - start) / duration_s for t in times]
+    injected_x = 100 * (0.0 - start) / duration_s
+    reverted_x = 100 * (reverted_s - start) / duration_s
+    height = _SMALL_PLOT_BOTTOM_PX - _SMALL_PLOT_TOP_PX
+    shade = {
+        "x": f"{injected_x:.2f}%",
+        "width": f"{reverted_x - injected_x:.2f}%",
+        "y": _SMALL_PLOT_TOP_PX,
+        "height": height,
+    }
 
     baseline_label = f"baseline {baseline_ops:,.0f} ops/s" if baseline_ops else ""
-    label_y = _SMALL_BOTTOM + 13
-    # Keep both labels inside the chart.
-    fault_anchor = "middle" if injected_x > 6 else "start"
-    end_label_x = min(reverted_x, 86)
+    label_y = _SMALL_PLOT_BOTTOM_PX + 13
+    fault_anchor = "middle" if injected_x > _MIN_CENTERED_FAULT_X else "start"
+    end_label_x = min(reverted_x, _MAX_REVERT_LABEL_X)
     return tag(
         "svg",
         tag("rect", fill="#e07020", opacity=0.12, **shade),
-        _draw_curve(positions, [min(ops, top) for _, ops in samples], top, _SMALL_TOP, height),
-        tag("line", x2="100%", y1=_SMALL_BOTTOM, y2=_SMALL_BOTTOM, stroke=_GREY, opacity=0.5),
-        tag("text", baseline_label, y=_SMALL_TOP - 5),
+        _draw_curve(positions, clipped_ops, max_ops, top_px=_SMALL_PLOT_TOP_PX, height_px=height),
+        tag("line", x2="100%", y1=_SMALL_PLOT_BOTTOM_PX, y2=_SMALL_PLOT_BOTTOM_PX, stroke=_GREY, opacity=0.5),
+        tag("text", baseline_label, y=_SMALL_PLOT_TOP_PX - 5),
         tag("text", "fault", x=f"{injected_x:.2f}%", y=label_y, text_anchor=fault_anchor),
         tag("text", f"ends {reverted_s:.0f}s", x=f"{end_label_x:.2f}%", y=label_y, text_anchor="middle"),
         width="100%",
@@ -141,36 +153,48 @@ def _draw_spans(
             yield tag("rect", tag("title", value), fill=colours[value], **place, **shape)
 
 
-def _draw_curve(positions: Sequence[float], ops: Sequence[float | None], top: float, y: int, height: int) -> Element:
-    """Return the curve, with a gap wherever throughput was not measured."""
+def _draw_curve(
+    positions: Sequence[float], ops: Sequence[float | None], max_ops: float, *, top_px: int, height_px: int
+) -> Element:
+    """Return the curve, with a gap wherever throughput was not measured.
+
+    The curve is drawn in a 100 by 100 box that is stretched over the plot: `max_ops` is at y = 0, and zero at y = 100.
+    """
     shapes = []
     for is_measured, group in groupby(zip(positions, ops, strict=True), key=lambda point: point[1] is not None):
         if is_measured:
-            points = [(x, 100 - 100 * (value or 0) / top) for x, value in group]
+            points = [(x, 100 - 100 * (value or 0) / max_ops) for x, value in group]
             line = " ".join(f"{x:.2f},{y:.2f}" for x, y in points)
             area = f"{points[0][0]:.2f},100 {line} {points[-1][0]:.2f},100"
             stroke = {"stroke": _CURVE_COLOUR, "stroke_width": 2, "vector_effect": "non-scaling-stroke"}
             shapes.append(tag("polygon", points=OwnText(area), fill=_CURVE_COLOUR, opacity=0.12))
             shapes.append(tag("polyline", points=OwnText(line), fill="none", stroke_linejoin="round", **stroke))
     box = {"viewBox": "0 0 100 100", "preserveAspectRatio": "none", "overflow": "visible"}
-    return tag("svg", *shapes, y=y, width="100%", height=height, **box)
+    return tag("svg", *shapes, y=top_px, width="100%", height=height_px, **box)
 
 
-def _draw_axes(end: float, top: float) -> Iterator[Element]:
+def _draw_axes(duration_s: float, max_ops: float) -> Iterator[Element]:
     for share in (0, 0.5, 1):
-        y = BOTTOM - share * (BOTTOM - TOP)
+        y = _PLOT_BOTTOM_PX - share * _PLOT_HEIGHT_PX
         yield tag("line", x2="100%", y1=y, y2=y, stroke=_GREY, opacity=0.3)
         unit = " ops/s" if share == 1 else ""
-        yield tag("text", f"{top * share:,g}{unit}", y=y - 5)
-    for t in range(0, math.ceil(0.95 * end), _choose_tick_seconds(end)):  # A label at the edge would be cut off.
-        yield tag("text", f"{t}s", x=f"{100 * t / end:.2f}%", y=BOTTOM + 38, text_anchor="middle" if t else "start")
+        yield tag("text", f"{max_ops * share:,g}{unit}", y=y - 5)
+    ticks_end_s = math.ceil(0.95 * duration_s)  # A label at the edge would be cut off.
+    for t in range(0, ticks_end_s, _choose_tick_seconds(duration_s)):
+        yield tag(
+            "text",
+            f"{t}s",
+            x=f"{100 * t / duration_s:.2f}%",
+            y=_PLOT_BOTTOM_PX + 38,
+            text_anchor="middle" if t else "start",
+        )
 
 
-def _choose_tick_seconds(end: float) -> int:
+def _choose_tick_seconds(duration_s: float) -> int:
     for seconds in _SECONDS_PER_TICK:
-        if end / seconds <= _MAX_TICKS:
+        if duration_s / seconds <= _MAX_TICKS:
             return seconds
-    return math.ceil(end / _MAX_TICKS)
+    return math.ceil(duration_s / _MAX_TICKS)
 
 
 def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
@@ -181,13 +205,13 @@ def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
         x = f"{position:.2f}%"
         colour = _MARK_COLOURS[event]
         y = 14 + 16 * (len(labels) % 2)
-        line_top = TOP if label in labels else y + 4
-        yield tag("line", x1=x, x2=x, y1=line_top, y2=BOTTOM, stroke=colour, stroke_dasharray=3)
+        line_top = _PLOT_TOP_PX if label in labels else y + 4
+        yield tag("line", x1=x, x2=x, y1=line_top, y2=_PLOT_BOTTOM_PX, stroke=colour, stroke_dasharray=3)
         if label not in labels:
             labels.append(label)
-            if position > 85:
+            if position > _MAX_CENTERED_MARK_X:
                 anchor = "end"
-            elif position > 10:
+            elif position > _MIN_CENTERED_MARK_X:
                 anchor = "middle"
             else:
                 anchor = "start"

@@ -17,20 +17,20 @@ from console.storage.runs import StoredRun
 
 from .run_comparison import (
     MIN_RUNS,
-    OUTAGE_FIGURE,
-    RECOVERY_FIGURE,
-    TSO_STALL_FIGURE,
-    WRITE_STALL_FIGURE,
-    Figure,
+    OUTAGE_METRIC,
+    RECOVERY_METRIC,
+    TSO_STALL_METRIC,
+    WRITE_STALL_METRIC,
+    Metric,
     compare_runs,
     find_obstacle,
     find_resolution,
-    list_figures,
+    list_metrics,
 )
 from .significance import calculate_p_value, is_beyond_noise
 
 MAX_UNCLEAR_RUNS = 8  # per side; runs are added up to this number while the verdict is unclear
-OUTAGE_FIGURES = (OUTAGE_FIGURE, WRITE_STALL_FIGURE, TSO_STALL_FIGURE)
+OUTAGE_METRICS = (OUTAGE_METRIC, WRITE_STALL_METRIC, TSO_STALL_METRIC)
 RELEVANT_RATIO = 2.0  # runs are added until a change of this size is either found or ruled out
 MIN_RECOVERY_REGRESSION = 1.5  # ratio of the median times to recover
 SUSPICION_LEVEL = 0.1  # a two-sided p-value below this justifies more runs, but no verdict
@@ -93,7 +93,7 @@ def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluatio
         return Evaluation(TuningVerdict.INCONCLUSIVE, obstacle)
 
     rows = compare_runs(baseline.runs, candidate.runs).rows
-    tolerated = [RECOVERY_FIGURE.name] if _is_recovery_similar(baseline, candidate) else []
+    tolerated = [RECOVERY_METRIC.name] if _is_recovery_similar(baseline, candidate) else []
     worse = [row.name for row in rows if row.better is False and row.name not in tolerated]
     if "status" in worse:
         rejected = [run for run in candidate.runs if run.status != Status.CONFIRMED]
@@ -102,17 +102,17 @@ def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluatio
         return Evaluation(TuningVerdict.WORSE, f"the candidate is worse in {worse[0]}")
 
     better = {row.name for row in rows if row.better}
-    improved = [figure for figure in OUTAGE_FIGURES if figure.name in better]
+    improved = [metric for metric in OUTAGE_METRICS if metric.name in better]
     if not improved:
-        is_unclear = any(_may_differ(figure, baseline, candidate) for figure in OUTAGE_FIGURES)
+        is_unclear = any(_may_differ(metric, baseline, candidate) for metric in OUTAGE_METRICS)
         reason = "the outages differ by no more than run-to-run noise"
         return Evaluation(TuningVerdict.NO_DIFFERENCE, reason, is_unclear=is_unclear)
-    for figure in list_figures(baseline.runs[0]):
-        if figure.name not in tolerated and _may_be_worse(figure, baseline, candidate):
-            reason = f"the candidate is better in {improved[0].name}, but may be worse in {figure.name}"
+    for metric in list_metrics(baseline.runs[0]):
+        if metric.name not in tolerated and _may_be_worse(metric, baseline, candidate):
+            reason = f"the candidate is better in {improved[0].name}, but may be worse in {metric.name}"
             return Evaluation(TuningVerdict.INCONCLUSIVE, reason, is_unclear=True)
     # One-second samples can understate a short outage, so report the smallest gain.
-    gains = [_describe_gain(figure, baseline, candidate) for figure in improved]
+    gains = [_describe_gain(metric, baseline, candidate) for metric in improved]
     return min(gains, key=lambda gain: gain.speedup or math.inf)
 
 
@@ -144,43 +144,43 @@ def _is_recovery_similar(baseline: TuningSide, candidate: TuningSide) -> bool:
     That time is mostly the server's startup, which clients do not wait for. It varies so little that a difference of a
     second or two is significant.
     """
-    before = RECOVERY_FIGURE.list_values(baseline.runs)
-    after = RECOVERY_FIGURE.list_values(candidate.runs)
+    before = RECOVERY_METRIC.list_values(baseline.runs)
+    after = RECOVERY_METRIC.list_values(candidate.runs)
     if not before or not after:
         return False
     return statistics.median(after) < MIN_RECOVERY_REGRESSION * statistics.median(before)
 
 
-def _may_differ(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> bool:
+def _may_differ(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> bool:
     """Return whether a duration may have changed: the test is nearly significant, or cannot rule out a large gain."""
-    before = figure.list_values(baseline.runs)
-    after = figure.list_values(candidate.runs)
+    before = metric.list_values(baseline.runs)
+    after = metric.list_values(candidate.runs)
     if min(len(before), len(after)) < MIN_RUNS:
         return False
-    resolution = find_resolution(figure.unit, [*before, *after])
+    resolution = find_resolution(metric.unit, [*before, *after])
     if is_beyond_noise(before, after, resolution, SUSPICION_LEVEL):
         return True
     return calculate_p_value(before, after, resolution, RELEVANT_RATIO) >= SUSPICION_LEVEL / 2
 
 
-def _may_be_worse(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> bool:
+def _may_be_worse(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> bool:
     """Return whether a metric is worse with borderline significance, or its median is much worse."""
-    before = figure.list_values(baseline.runs)
-    after = figure.list_values(candidate.runs)
-    if figure.more_is_better is None or min(len(before), len(after)) < MIN_RUNS:
+    before = metric.list_values(baseline.runs)
+    after = metric.list_values(candidate.runs)
+    if metric.more_is_better is None or min(len(before), len(after)) < MIN_RUNS:
         return False
-    resolution = find_resolution(figure.unit, [*before, *after])
-    smaller, larger = (after, before) if figure.more_is_better else (before, after)
+    resolution = find_resolution(metric.unit, [*before, *after])
+    smaller, larger = (after, before) if metric.more_is_better else (before, after)
     if statistics.median(larger) <= statistics.median(smaller) + resolution:
         return False
     is_much_worse = statistics.median(larger) >= RELEVANT_RATIO * max(*smaller, resolution)
     return is_much_worse or is_beyond_noise(before, after, resolution, SUSPICION_LEVEL)
 
 
-def _describe_gain(figure: Figure, baseline: TuningSide, candidate: TuningSide) -> Evaluation:
-    before = statistics.median(figure.list_values(baseline.runs))
-    after = statistics.median(figure.list_values(candidate.runs))
-    reason = f"{figure.name} fell from {before:.1f}s to {after:.1f}s"
+def _describe_gain(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> Evaluation:
+    before = statistics.median(metric.list_values(baseline.runs))
+    after = statistics.median(metric.list_values(candidate.runs))
+    reason = f"{metric.name} fell from {before:.1f}s to {after:.1f}s"
     if not after:
         return Evaluation(TuningVerdict.IMPROVED, reason)
     speedup = round(before / after, 1)

@@ -24,13 +24,13 @@ from .incident_list import format_length, summarize_outages
 from .kpi import UnplannedOutage, sum_watched_seconds
 from .markup import format_plain_text
 from .period_figures import DEMO_TYPE, PeriodFigures, format_kpi_table
-from .period_report import build_period_report, draw_plot
+from .period_report import ReportPeriod, build_period_report, draw_outage_chart
 
 WEEK_S = 7 * 86400.0
 TREND_WEEKS = 4
 MAX_OPEN_TICKETS = 10
 _WORD_BY_STATUS: dict[str, str] = {Status.CONFIRMED.value: "confirmed", Status.REJECTED.value: "rejected"}
-PICTURE_NAME = "incidents.svg"
+CHART_NAME = "incidents.svg"
 _PAGE_STYLE = (
     "body{font-family:sans-serif;max-width:60em}table{border-collapse:collapse}"
     "td,th{border:1px solid #bbb;padding:.2em .6em;text-align:left}"
@@ -142,22 +142,22 @@ def build_text(
     targets = format_kpi_table(measured_kpis) if figures.kpis else ""
     unmeasured_names = [k.label for k in figures.kpis if k.value is None]
     without_data = f"\nNot measured in this period: {', '.join(unmeasured_names)}.\n" if unmeasured_names else ""
+    period = ReportPeriod(
+        figures.since, figures.until - 1, watched_s=figures.watched_s, is_simulated=figures.is_simulated
+    )
     report = build_period_report(
         figures.runs,
-        figures.since,
-        until=figures.until - 1,
-        outages=figures.outages,
-        earlier=earlier_outages,
-        demos=figures.demos,
-        watched_s=figures.watched_s,
+        period,
+        figures.outages,
+        previous_outages=earlier_outages,
+        demo_count=figures.demos,
         missed_targets=figures.missed_targets,
-        is_simulated=figures.is_simulated,
     )
     context_text = format_week_context(figures, context) if context is not None else ""
     return f"{report}{context_text}\n## Targets\n\n{targets}{without_data}"
 
 
-def build_letter(
+def build_email(
     figures: PeriodFigures,
     sender: str = "",
     to: str = "",
@@ -190,6 +190,6 @@ def build_letter(
     assert isinstance(parts, list), "an email with an alternative is multipart"
     html_part = parts[1]
     assert isinstance(html_part, EmailMessage), "added above"
-    svg = draw_plot(figures.outages, figures.since, figures.until).encode()
-    html_part.add_related(svg, "image", "svg+xml", cid=cid, filename=PICTURE_NAME, disposition="inline")
+    svg = draw_outage_chart(figures.outages, figures.since, figures.until).encode()
+    html_part.add_related(svg, "image", "svg+xml", cid=cid, filename=CHART_NAME, disposition="inline")
     return message

@@ -10,7 +10,7 @@ import pytest
 
 from console.cli.main import run as command
 from console.reports.kpi import UnplannedOutage
-from console.reports.period_report import build_period_report
+from console.reports.period_report import ReportPeriod, build_period_report
 from console.storage import tickets
 from console.storage.database import open_database
 from console.storage.runs import StoredRun
@@ -28,7 +28,7 @@ def test_report_has_counts_findings_and_actions() -> None:
         build_run(2, "HYPOTHESIS_REJECTED", why="errors <= 1% did not hold: 7%"),
         build_run(3, "EXPERIMENT_FAILED", "PARTIAL", "tikv1 <did> not come back"),
     ]
-    text = build_period_report(runs, 86400.0, 4 * 86400.0)
+    text = build_period_report(runs, ReportPeriod(86400.0, 4 * 86400.0))
     assert "Experiments run: 3" in text
     assert "Hypotheses confirmed: 1" in text
     assert "Vulnerabilities found: 2" in text
@@ -47,7 +47,9 @@ def test_incidents_are_named_with_cost_cause_and_lesson() -> None:
         UnplannedOutage("tikv2", "disk-slow", 100_000.0 + n, 100_300.0 + n, "T2", 10.0, "disk-slow")
         for n in (0.0, 900.0)
     ]
-    text = build_period_report([], 86400.0, 4 * 86400.0, [*slow, crash], earlier=[], demos=2)
+    text = build_period_report(
+        [], ReportPeriod(86400.0, 4 * 86400.0), [*slow, crash], previous_outages=[], demo_count=2
+    )
     assert "3 incidents, 11min total, about 41,300 missed operations. Previous period: no incidents." in text
     assert "- **kill of tikv1**: Fri 02 Jan 01:00 UTC, 43s, about 41,200 missed operations, ticket T1" in text
     assert "  - cause: it was &lt;b>killed" in text
@@ -81,7 +83,7 @@ def test_report_measures_the_response_of_people() -> None:
         UnplannedOutage("tikv1", "exited", monday_noon, monday_noon + 600, acknowledged=monday_noon + 45),
         UnplannedOutage("tikv2", "exited", sunday_noon, until),
     ]
-    text = build_period_report([], monday_noon, until, outages)
+    text = build_period_report([], ReportPeriod(monday_noon, until), outages)
     assert "- Acknowledged: 1 of 2, after 45s" in text
     assert "- Ended: 1 of 2, after 10min (median; max 10min)" in text
     assert "local time): 1" in text
@@ -106,7 +108,7 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
 
 def test_simulated_runs_and_a_short_watch_are_not_taken_for_more() -> None:
     runs = [build_run(1, "HYPOTHESIS_CONFIRMED"), replace(build_run(2, "HYPOTHESIS_CONFIRMED"), mode="SIMULATED")]
-    text = build_period_report(runs, 0.0, 7 * 86400.0, watched_s=60.0)
+    text = build_period_report(runs, ReportPeriod(0.0, 7 * 86400.0, watched_s=60.0))
     assert "Experiments run: 2 (1 on simulated clusters)" in text
     assert "(less than 1% of the period)" in text
 

@@ -10,8 +10,8 @@ from console.model.listed_rows import Kpi, KpiResult
 from console.model.ticket import TicketEntry
 from console.reports.markup import format_plain_text
 from console.reports.period_figures import PeriodFigures, format_kpi_table
-from console.reports.period_report import draw_plot
-from console.reports.weekly_email import build_letter, build_subject, build_text
+from console.reports.period_report import draw_outage_chart
+from console.reports.weekly_email import build_email, build_subject, build_text
 from console.util.structs import replace
 from tests.ui.screen_data import build_ticket
 
@@ -25,7 +25,7 @@ def build_week() -> PeriodFigures:
 
 
 def test_email_has_text_html_and_its_plot() -> None:
-    read = email.message_from_bytes(build_letter(build_week(), to="b@example.org").as_bytes(), policy=default)
+    read = email.message_from_bytes(build_email(build_week(), to="b@example.org").as_bytes(), policy=default)
     assert read["Subject"] == "Resilience, week to 1970-01-07: 1 incident, 1 target missed"
     text, html = read.get_body(("plain",)), read.get_body(("html",))
     assert text is not None
@@ -45,10 +45,10 @@ def test_a_reader_without_markdown_sees_straight_columns() -> None:
 
 
 def test_the_plot_counts_by_day() -> None:
-    drawn = draw_plot(build_week().outages, 0.0, 7 * DAY_S)
+    drawn = draw_outage_chart(build_week().outages, 0.0, 7 * DAY_S)
     assert "10min" in drawn
     assert drawn.count("#c0392b") == 1
-    assert draw_plot([], 0.0, 7 * DAY_S).count("#c0392b") == 0
+    assert draw_outage_chart([], 0.0, 7 * DAY_S).count("#c0392b") == 0
 
 
 def test_figures_as_a_table_hold_no_markup() -> None:
