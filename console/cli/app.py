@@ -10,7 +10,8 @@ import click
 from msgspec import Struct
 
 from console.application.interface import asks_for_sql
-from console.experiments.application_verdict import APPLICATION_FAULTS, ApplicationFault, FaultTrial
+from console.experiments.application_faults import APPLICATION_FAULTS, ApplicationFault
+from console.experiments.application_verdict import FaultTrial
 from console.faults.api_version import USES_API_V2, requests_api_v2, uses_api_v2
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
@@ -122,7 +123,7 @@ def _test_and_print(
     results: Results, args: _TestArgs, lab_args: LabArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
 ) -> int:
     faults = _choose_faults(args.only)
-    options = add_application(build_options(cluster_args, own=True), application_args, is_required=True)
+    options = add_application(build_options(cluster_args, reverts_own_only=True), application_args, is_required=True)
     if options.pd:
         raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     if options.read_only:
@@ -215,7 +216,7 @@ async def _run_test(
         try:
             print_step("waiting", f"for the app on the {harness.mode.value} cluster")
             await test.prepare()
-            async for trial in test.play_faults(faults, is_chosen=is_chosen):
+            async for trial in test.run_faults(faults, is_chosen=is_chosen):
                 print_step("verdict", f"{trial.verdict.label}: {trial.reason}")
                 trials.append(trial)
                 if trial.run and (stored_run := await find_run(harness.db, trial.run)):

@@ -17,7 +17,6 @@ from console.settings import ApplicationSettings
 from console.tikv.server_ends import list_seen_crashes
 from console.util.formatting import elide_middle, join_words, pluralize
 from console.util.safe_output import clean_line
-from console.util.structs import replace
 
 from .common import print_table
 from .wrapped_text import wrap_text
@@ -47,37 +46,34 @@ class ApplicationResult(Struct, frozen=True, kw_only=True):
     @property
     def overall(self) -> str:
         """PASS, FAIL or INCONCLUSIVE."""
-        has_failed = any(trial.verdict.is_blame for trial in self.trials)
-        return "FAIL" if has_failed else _RESULT_BY_CODE.get(self.exit_code, "INCONCLUSIVE")
+        is_app_at_fault = any(trial.verdict.is_blame for trial in self.trials)
+        if is_app_at_fault:  # Even if a failed revert determines the exit code.
+            return "FAIL"
+        return _RESULT_BY_CODE.get(self.exit_code, "INCONCLUSIVE")
 
     @property
-    def decisive_trial(self) -> FaultTrial | None:
+    def reported_verification_trial(self) -> FaultTrial | None:
         """The trial whose data verification is reported: the first that failed, or else the last that ran."""
         verified = [trial for trial in self.trials if trial.data.status is not DataStatus.NOT_CHECKED]
-        failed = (trial for trial in verified if trial.data.status is DataStatus.FAILED)
-        return next(failed, verified[-1] if verified else None)
+        for trial in verified:
+            if trial.data.status is DataStatus.FAILED:
+                return trial
+        return verified[-1] if verified else None
 
 
 def to_data(result: ApplicationResult) -> dict[str, Any]:
     """Return the object that `--json` prints."""
-    decisive = result.decisive_trial
-    status = DataStatus.NOT_CHECKED if decisive is None else decisive.data.status
-    failed = decisive if status is DataStatus.FAILED else None
     return {
         "project": result.view.project,
         "mode": result.view.mode.value,
         "application": to_builtins(result.application),
         "result": result.overall,
-        "data": {
-            "status": status.value,
-            "first_failed_after": failed and failed.fault,
-            "output": [] if failed is None else list(failed.data.output),
-        },
+        "data": _verification_to_data(result.reported_verification_trial),
         "regions": result.regions,
         "tables": result.tables,
         "probe_uses_cluster": result.probe_uses_cluster,
         "faults": [
-            {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": _name_result(trial)}
+            {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": _format_result(trial)}
             for trial in result.trials
         ],
         "advice": list_advice(result.trials),
@@ -86,16 +82,19 @@ def to_data(result: ApplicationResult) -> dict[str, Any]:
     }
 
 
+def _verification_to_data(trial: FaultTrial | None) -> dict[str, Any]:
+    status = DataStatus.NOT_CHECKED if trial is None else trial.data.status
+    if trial is None or status is not DataStatus.FAILED:
+        return {"status": status.value, "first_failed_after": None, "output": []}
+    return {"status": status.value, "first_failed_after": trial.fault, "output": list(trial.data.output)}
+
+
 def print_result(result: ApplicationResult) -> None:
     """Print the details of each problem, followed by the table and summary.
 
     The summary comes last so that it stays visible on a short terminal.
     """
-    printed = set[str]()  # A panic or a reason to skip often repeats under every fault.
-    for trial in result.trials:
-        if trial.verdict is not Survival.NOT_PLAYED or trial.reason not in printed:
-            _print_details(replace(trial, panics=tuple(panic for panic in trial.panics if panic not in printed)))
-        printed.update((trial.reason, *trial.panics))
+    _print_problems(result.trials)
     if advice := list_advice(result.trials):
         click.echo("\nSuggestions")
         for sentence in advice:
@@ -107,7 +106,22 @@ def print_result(result: ApplicationResult) -> None:
         _print_wrapped(text, label.ljust(LABEL_WIDTH))
 
 
-def _name_result(trial: FaultTrial) -> str:
+def _print_problems(trials: Sequence[FaultTrial]) -> None:
+    """Print each trial's details. A panic or a reason to skip often repeats under every fault, and is printed once."""
+    seen_reasons = set[str]()
+    seen_panics = set[str]()
+    for trial in trials:
+        is_skipped = trial.verdict is Survival.NOT_PLAYED
+        is_repeated_skip = is_skipped and trial.reason in seen_reasons
+        if not is_repeated_skip:
+            new_panics = [panic for panic in trial.panics if panic not in seen_panics]
+            _print_details(trial, new_panics)
+        seen_reasons.add(trial.reason)
+        seen_panics.update(trial.panics)
+
+
+def _format_result(trial: FaultTrial) -> str:
+    """Return FAIL if the app is at fault, SKIP if the fault was not injected, or else PASS or ERROR."""
     if trial.verdict.is_blame:
         return "FAIL"
     if trial.verdict is Survival.NOT_PLAYED:
@@ -119,14 +133,17 @@ def _build_row(trial: FaultTrial) -> tuple[str, ...]:
     times = ("-", "-", "-")
     if trial.reverted_s is not None:
         stall = f"{trial.longest_stall_s:.0f}s" if trial.stalls else "none"
-        times = (_format_return(trial.cluster_back_s), _format_return(trial.application_back_s), stall)
-    return trial.fault, *times, trial.verdict.label, _DATA_CELLS.get(trial.data.status, "-"), _name_result(trial)
+        times = (_format_recovery_time(trial.cluster_back_s), _format_recovery_time(trial.application_back_s), stall)
+    return trial.fault, *times, trial.verdict.label, _DATA_CELLS.get(trial.data.status, "-"), _format_result(trial)
 
 
-def _format_return(seconds: float | None) -> str:
+def _format_recovery_time(seconds: float | None) -> str:
+    """Format the time from injection to recovery, which is None without a recovery and 0 without a stall."""
     if seconds is None:
         return "never"
-    return f"{max(1, round(seconds))}s" if seconds else "always"
+    if seconds == 0:
+        return "always"
+    return f"{max(1, round(seconds))}s"
 
 
 def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
@@ -136,7 +153,7 @@ def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
     if result.probe_uses_cluster is None and result.exit_code is ExitCode.OK:
         facts.append(("Warning", "no cluster outage interrupted the probe; make sure that it uses the cluster"))
     facts += [("Crash", crash.summary) for crash in list_seen_crashes(result.view.cluster, result.view.incidents)]
-    passed = sum(_name_result(trial) == "PASS" for trial in result.trials)
+    passed = sum(_format_result(trial) == "PASS" for trial in result.trials)
     cluster = "the simulator" if result.view.mode is Mode.SIMULATED else "a live cluster"
     return [
         *facts,
@@ -145,7 +162,7 @@ def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
 
 
 def _describe_data(result: ApplicationResult) -> str:
-    trial = result.decisive_trial
+    trial = result.reported_verification_trial
     if not result.application.verify:
         return "not checked; pass --verify COMMAND to check the app's invariants"
     if trial is None:
@@ -163,16 +180,18 @@ def _print_output(title: str, lines: Sequence[str]) -> None:
         click.echo("\n  | ".join((f"  {title}:", *lines)))
 
 
-def _print_details(trial: FaultTrial) -> None:
+def _print_details(trial: FaultTrial, new_panics: Sequence[str]) -> None:
     """Print the details that do not fit in the trial's table row."""
-    if trial.verdict is Survival.SURVIVED and not trial.panics:
+    if trial.verdict is Survival.SURVIVED and not new_panics:
         return
     click.echo()
     reason = "the app kept running after a panic" if trial.verdict is Survival.SURVIVED else trial.reason
-    _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (reason, trial.control)))}")
+    restart_outcome = trial.control  # A stuck or crashed app is restarted as a control run.
+    clauses = [clause for clause in (reason, restart_outcome) if clause]
+    _print_wrapped(f"{trial.fault}: {'; '.join(clauses)}")
     if trial.error and trial.verdict not in (Survival.SURVIVED, Survival.VERIFY_FAILED):
         _print_wrapped(f"last failed probe: {elide_middle(trial.error, MAX_QUOTED_ERROR_LENGTH)}", "  ")
-    for panic in trial.panics:
+    for panic in new_panics:
         _print_wrapped(f"output: {panic}", "  ")
     app_output = trial.output if trial.verdict is Survival.CRASHED else trial.output[-BRIEF_OUTPUT_LINES:]
     _print_output("last app output", app_output)

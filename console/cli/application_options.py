@@ -36,7 +36,12 @@ class ApplicationArgs(Struct, frozen=True, kw_only=True):
     startup_timeout: float | None = None
     verify: str | None = None
     verify_timeout: float | None = None
-    program: Sequence[str] = ()
+    program: Sequence[str] = ()  # The command after `--`, which starts the app.
+
+    @property
+    def has_probe(self) -> bool:
+        """Whether `--url` or `--check` was given."""
+        return self.url is not None or self.check is not None
 
 
 class ApplicationCommand(ClusterCommand):
@@ -97,43 +102,59 @@ def add_application(
 ) -> Options:
     """Add the application from the command line, or else from the config file, to the session options.
 
-    Raises CommandError if the options are invalid.
+    A simulated app, such as `--url sim:stuck`, also selects the simulated cluster. Raises CommandError if the options
+    are invalid.
 
     Args:
         is_required: Fail if no application is specified.
         fallback_url: The simulated app to use on a simulated cluster, or if no other app is configured.
     """
-    application = options.settings.app
-    has_probe_option = args.url is not None or args.check is not None
-    may_use_fallback = options.sim or not _has_probe(application)
-    if has_probe_option:  # A different app, so keep only the time limits from the config file.
-        application = _replace_probe(application, args.url or "", args.check or "")
-    elif fallback_url and may_use_fallback and not args.program:
-        application = _replace_probe(application, fallback_url, "")
-    application = _apply_args(application, args)
-
-    is_on_command_line = has_probe_option or args.program or args.verify
-    is_default = not is_required and not is_on_command_line
-    mistake = application.find_mistake()
-    # A session may ignore the config file's app. If it does use the app, launch errors are reported at startup.
-    if not mistake and not is_default:
-        mistake = _find_launch_mistake(application)
-    if mistake:
-        raise CommandError(f"--{mistake}", ExitCode.USAGE)
+    application = _apply_args(_choose_application(options, args, fallback_url), args)
+    # An app that only the config file asks for is optional: the session skips it if it cannot be used.
+    is_requested = is_required or args.has_probe or bool(args.program) or bool(args.verify)
+    _validate_application(application, is_requested=is_requested)
 
     if not _has_probe(application):
-        if is_required or args != ApplicationArgs():
+        has_application_options = args != ApplicationArgs()
+        if is_required or has_application_options:
             remedy = "pass --url URL or --check COMMAND (--url sim:stuck simulates an app)"
             raise CommandError(f"no app probe specified: {remedy}", ExitCode.USAGE)
         return options
+
     if application.is_simulated:
-        if _selects_real_cluster(options):
-            remedy = "for other clusters, specify your app with --url or --check"
-            raise CommandError(f"{application.url} runs only on the simulated cluster; {remedy}", ExitCode.USAGE)
-        options = replace(options, sim=True)
-    elif options.speed != 1 and not is_default:
+        options = _select_simulator(options, application)
+    elif is_requested and options.speed != 1:
         raise CommandError("--speed: a real application cannot keep up with a faster simulation", ExitCode.USAGE)
-    return replace(options, application=application, is_application_default=is_default)
+    return replace(options, application=application, is_application_default=not is_requested)
+
+
+def _choose_application(options: Options, args: ApplicationArgs, fallback_url: str) -> ApplicationSettings:
+    """Return the app that the command line probes, or else the fallback if it applies, or else the configured app."""
+    configured = options.settings.app
+    if args.has_probe:
+        return _replace_probe(configured, args.url or "", args.check or "")
+    may_use_fallback = options.sim or not _has_probe(configured)
+    if fallback_url and may_use_fallback and not args.program:
+        return _replace_probe(configured, fallback_url, "")
+    return configured
+
+
+def _validate_application(application: ApplicationSettings, *, is_requested: bool) -> None:
+    """Raise CommandError if the settings are invalid. An optional app's launch errors are reported at startup."""
+    mistake = application.find_mistake()
+    if not mistake and is_requested:
+        mistake = _find_launch_mistake(application)
+    if mistake:
+        # Each message starts with the name of the invalid setting, so the dashes make it name the option.
+        raise CommandError(f"--{mistake}", ExitCode.USAGE)
+
+
+def _select_simulator(options: Options, application: ApplicationSettings) -> Options:
+    """Switch to the simulated cluster for a simulated app. Raises CommandError if a real cluster is selected."""
+    if _selects_real_cluster(options):
+        remedy = "for other clusters, specify your app with --url or --check"
+        raise CommandError(f"{application.url} runs only on the simulated cluster; {remedy}", ExitCode.USAGE)
+    return replace(options, sim=True)
 
 
 def _has_probe(application: ApplicationSettings) -> bool:
@@ -147,6 +168,7 @@ def _selects_real_cluster(options: Options) -> bool:
 
 
 def _replace_probe(application: ApplicationSettings, url: str, check: str) -> ApplicationSettings:
+    """Return the settings for a different app, which keeps only the configured time limits."""
     return replace(application, url=url, check=check, command=[], request="", data="", headers=[], verify="")
 
 

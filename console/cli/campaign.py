@@ -281,7 +281,7 @@ def _start_campaign(
     as_json: bool,
 ) -> int:
     campaign_plan = load_named_campaign(file)
-    options = add_application(build_options(cluster_args, own=True), application_args)
+    options = add_application(build_options(cluster_args, reverts_own_only=True), application_args)
     options = add_load_command(options, load_command)
     if options.pd:
         raise CommandError(
@@ -362,7 +362,7 @@ def _continue_campaign(
     limit = option_values.pop("limit")
     if docker_host:
         option_values["docker_host"] = docker_host
-    options = add_application(build_options(ClusterArgs(**option_values), own=True), application_args)
+    options = add_application(build_options(ClusterArgs(**option_values), reverts_own_only=True), application_args)
     options = add_load_command(options, load_command)
     options.settings.safety.limit = limit
     approver = _ask_about_remaining_runs(record) if options.settings.safety.ask_person else ""

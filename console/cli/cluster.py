@@ -112,7 +112,7 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
         raise CommandError(f"--rto must be {MIN_RTO_S:g}s to {MAX_RTO_S:g}s, got {args.rto_s:g}s", ExitCode.USAGE)
     if not (args.yes or args.dry_run or sys.stdin.isatty()):
         raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
-    options = build_options(cluster_args, own=True, record=not args.dry_run)
+    options = build_options(cluster_args, reverts_own_only=True, record=not args.dry_run)
     if options.pd:
         raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     options = add_load_command(options, args.load_command)
@@ -132,7 +132,7 @@ async def _prepare(
 ) -> tuple[ClusterReport, list[PlannedScenario]]:
     """Wait for a healthy cluster, then return an empty report and the plan. Raises CommandError."""
     session = harness.session
-    if not await wait_until_observed(session, OBSERVE_TIMEOUT_S, well_is_enough=True):
+    if not await wait_until_observed(session, OBSERVE_TIMEOUT_S, trusts_healthy_startup=True):
         raise build_unobserved_failure(session)
     watch = ClusterWatch(harness, rto_s)
     if not await harness.wait_until(lambda: not watch.find_unhealthy_server(), HEALTH_TIMEOUT_S):

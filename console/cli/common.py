@@ -191,6 +191,8 @@ def build_platform_address(**values: PlatformValue | bool) -> str:
 
 def cluster_options(command: Callback) -> Callback:
     """Add the options that select and observe a cluster. The command receives them as `cluster_args`."""
+    # click passes one keyword argument per option, and two wrappers bundle them. The outer one, applied second, moves
+    # the platform-specific options into a `platform` dict. The inner one moves that and the rest into `cluster_args`.
     command = group_options("cluster_args", ClusterArgs)(command)
     command = collect_options("platform", [option.name for option in list_platform_options()], dict)(command)
     for option in reversed(
@@ -262,45 +264,42 @@ def build_options(
     simulate: bool = False,
     read_only: bool = False,
     detached: bool = False,
-    guest: bool = False,
-    own: bool = False,
+    detaches_if_locked: bool = False,
+    reverts_own_only: bool = False,
     record: bool = True,
     brief: bool = False,
 ) -> Options:
     """Build session options from the command line and the config file. Raises CommandError.
 
     Args:
-        simulate: Fall back to a simulated cluster if no cluster is specified or found.
-
-    The other flags set the `Options` fields of the same name.
+        simulate: Fall back to a simulated cluster if none is specified or found. In contrast, `args.sim` requires one.
+        read_only: Refuse all injections.
+        detached: Let injected faults outlive this process. The watchdog reverts them.
+        detaches_if_locked: If another console holds the lab, run detached instead of read-only.
+        reverts_own_only: On close, revert only this session's injections.
+        record: Write a recording of the session.
+        brief: For a quick look at the cluster: write no recording, and no tickets if a console has the lab open.
     """
     from console.session.options import Options
 
-    has_other_cluster = args.sim or args.project
-    if args.pd and has_other_cluster:
+    if args.pd and (args.sim or args.project):
         raise CommandError("--pd cannot be combined with --sim or --project", ExitCode.USAGE)
     stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones)
-    try:
-        settings = load_settings()
-    except SettingsError as error:
-        raise CommandError(str(error), ExitCode.USAGE) from error
-    for name, value in (("--project", args.project), ("--docker-host", args.docker_host), ("--sql", args.sql)):
-        if value is not None and not value.strip():
-            raise CommandError(f"{name} {value!r} must not be empty", ExitCode.USAGE)
+    settings = _load_config_file()
+    _reject_blank_values(args)
     if args.sql is not None:
         _set_sql_address(settings, args.sql, is_simulated=bool(args.sim))
     address = build_platform_address(
         docker_host=args.docker_host, pd=args.pd, project=args.project, sim=args.sim, **args.platform
     )
-    cluster = args.platform.get("cluster")
-    urls = tuple(url for url in (args.pd or "").split(",") if url.strip())
-    if args.pd is not None and not urls:
-        raise CommandError(f"--pd {args.pd!r} contains no address (http://HOST:PORT[,...])", ExitCode.USAGE)
+    pd_urls = _parse_pd_urls(args.pd)
+    # `--cluster` is declared as a Kubernetes option, but also selects one of several clusters in a Compose project.
+    cluster_name = args.platform.get("cluster")
     return Options(
         sim=args.sim,
         project=args.project,
-        cluster=str(cluster) if args.project and cluster else "",
-        pd=urls,
+        cluster=str(cluster_name) if args.project and cluster_name else "",
+        pd=pd_urls,
         address=address or args.docker_host or "",
         seed=args.seed,
         speed=args.speed,
@@ -311,11 +310,34 @@ def build_options(
         settings=settings,
         read_only=read_only or settings.safety.read_only,
         detached=detached,
-        guest=guest,
-        own=own,
+        guest=detaches_if_locked,
+        own=reverts_own_only,
         record=record,
         brief=brief,
     )
+
+
+def _load_config_file() -> Settings:
+    try:
+        return load_settings()
+    except SettingsError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
+
+
+def _reject_blank_values(args: ClusterArgs) -> None:
+    for name, value in (("--project", args.project), ("--docker-host", args.docker_host), ("--sql", args.sql)):
+        if value is not None and not value.strip():
+            raise CommandError(f"{name} {value!r} must not be empty", ExitCode.USAGE)
+
+
+def _parse_pd_urls(text: str | None) -> tuple[str, ...]:
+    """Split the value of `--pd` at commas. Raises CommandError if it was given but contains no URL."""
+    if text is None:
+        return ()
+    urls = tuple(url for url in text.split(",") if url.strip())
+    if not urls:
+        raise CommandError(f"--pd {text!r} contains no address (http://HOST:PORT[,...])", ExitCode.USAGE)
+    return urls
 
 
 def _set_sql_address(settings: Settings, address: str, *, is_simulated: bool) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 from msgspec import Struct
@@ -79,6 +79,13 @@ class _RunArgs(Struct, frozen=True, kw_only=True):
     is_raw: bool
     as_json: bool
     read_only: bool
+
+
+class _Series(NamedTuple):
+    """The runs of one `experiment run` command, of which there are several with `--repeat`."""
+
+    runs: list[Run]
+    refusal_message: str | None = None  # Set if the next run was refused.
 
 
 @click.group(cls=CommandGroup)
@@ -219,48 +226,71 @@ def _run_and_print(
     cluster_args: ClusterArgs,
     application_args: ApplicationArgs,
 ) -> int:
+    """Prepare and run the experiment, print the outcome, and return the exit code. Adds each run to `results`."""
+    unapproved_experiment = _load_for_run(name, args, runtime_args)
+    results.title = unapproved_experiment.title
+    options = _build_run_options(args, cluster_args, application_args)
+    own_lab = request_own_lab(unapproved_experiment, options, lab_args)
+    # A dedicated scratch lab has no other users, so only the file limits the targets there.
+    default_limit = options.settings.safety.limit if own_lab is None else unapproved_experiment.max_targets
+    options.settings.safety.limit = args.limit or default_limit
+    chosen_experiment = _obtain_approval(unapproved_experiment, options, args)
+
+    if own_lab is None:
+        work = _execute_runs(options, chosen_experiment, results, repeat=args.repeat, quiet=args.as_json)
+    else:
+        work = _execute_in_own_labs(
+            own_lab, options, chosen_experiment, results, repeat=args.repeat, quiet=args.as_json
+        )
+    series = run_async(work)
+
+    for run in series.runs:
+        for message in send_run_report(run, options):
+            click.echo(message, err=True)
+    if args.as_json:
+        emit_json([build_journal(run) for run in series.runs])
+    elif args.repeat > 1 and series.runs:
+        _print_variance(series.runs)
+
+    codes = [run.exit_code for run in series.runs]
+    if series.refusal_message:
+        raise CommandError(series.refusal_message, _choose_worst_code([*codes, ExitCode.REFUSED]))
+    return _choose_worst_code(codes)
+
+
+def _load_for_run(name: str, args: _RunArgs, runtime_args: RuntimeArgs) -> Experiment:
+    """Load the experiment and apply the options that override it. A refusal is audited. Raises CommandError."""
     runtime_fields = build_runtime_fields(runtime_args)
     try:
-        chosen_experiment = load_experiment(name, runtime_fields, with_library_checks=True, approved_by=args.approve)
-    except CommandError as refusal:
-        if refusal.exit_code == ExitCode.REFUSED:
-            record_refusal(name, refusal.message)
+        loaded = load_experiment(name, runtime_fields, with_library_checks=True, approved_by=args.approve)
+    except CommandError as error:
+        if error.exit_code == ExitCode.REFUSED:
+            record_refusal(name, error.message)
         raise
-    results.title = chosen_experiment.title
-    canary = chosen_experiment.canary and not args.no_canary
-    consistency = chosen_experiment.consistency or args.consistency
-    chosen_experiment = replace(chosen_experiment, canary=canary, consistency=consistency)
+    canary = loaded.canary and not args.no_canary
+    consistency = loaded.consistency or args.consistency
+    return replace(loaded, canary=canary, consistency=consistency)
 
-    options = add_application(build_options(cluster_args, read_only=args.read_only, own=True), application_args)
+
+def _build_run_options(args: _RunArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs) -> Options:
+    options = build_options(cluster_args, read_only=args.read_only, reverts_own_only=True)
+    options = add_application(options, application_args)
     options = add_load_command(options, args.load_command)
     options.settings.safety.raw |= args.is_raw
     if options.pd:
         raise CommandError(
             "--pd is observe-only; an experiment requires a platform that can inject faults", ExitCode.USAGE
         )
-    own_lab = request_own_lab(chosen_experiment, options, lab_args)
-    # A dedicated scratch lab has no other users, so only the file limits the targets there.
-    default_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
-    options.settings.safety.limit = args.limit or default_limit
+    return options
+
+
+def _obtain_approval(chosen_experiment: Experiment, options: Options, args: _RunArgs) -> Experiment:
+    """Return the experiment with its approver. `--approve` suffices unless the settings require a prompt."""
     needs_interactive_approval = options.settings.safety.ask_person
-    if needs_interactive_approval or not args.approve:
-        approver = ask_for_approval([chosen_experiment], required=needs_interactive_approval)
-        chosen_experiment = chosen_experiment.add_approver(approver)
-
-    execute = _execute_runs if own_lab is None else partial(_execute_in_own_labs, own_lab)
-    finished_runs, refusal_message = run_async(execute(options, chosen_experiment, args.repeat, args.as_json, results))
-    for run in finished_runs:
-        for message in send_run_report(run, options):
-            click.echo(message, err=True)
-    if args.as_json:
-        emit_json([build_journal(run) for run in finished_runs])
-    elif args.repeat > 1 and finished_runs:
-        _print_variance(finished_runs)
-
-    codes = [run.exit_code for run in finished_runs]
-    if refusal_message:
-        raise CommandError(refusal_message, _choose_worst_code([*codes, ExitCode.REFUSED]))
-    return _choose_worst_code(codes)
+    if args.approve and not needs_interactive_approval:
+        return chosen_experiment
+    approver = ask_for_approval([chosen_experiment], required=needs_interactive_approval)
+    return chosen_experiment.add_approver(approver)
 
 
 def _choose_worst_code(codes: Sequence[ExitCode]) -> ExitCode:
@@ -271,33 +301,42 @@ def _choose_worst_code(codes: Sequence[ExitCode]) -> ExitCode:
 
 
 async def _execute_in_own_labs(
-    request: ScratchRequest, options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
-) -> tuple[list[Run], str]:
+    request: ScratchRequest,
+    options: Options,
+    chosen_experiment: Experiment,
+    results: Results,
+    *,
+    repeat: int,
+    quiet: bool,
+) -> _Series:
     """Like `_execute_runs`, but with a new scratch lab for each run."""
     finished_runs: list[Run] = []
     for _ in range(repeat):
         async with open_own_lab(request, options) as session_options:
-            new_runs, refusal_message = await _execute_runs(
-                session_options, chosen_experiment, repeat=1, quiet=quiet, results=results, earlier=finished_runs
+            in_this_lab = await _execute_runs(
+                session_options, chosen_experiment, results, repeat=1, quiet=quiet, earlier_runs=finished_runs
             )
-        finished_runs += new_runs
-        if refusal_message or new_runs[-1].exit_code in _CODES_THAT_END_SERIES:
-            return finished_runs, refusal_message
-    return finished_runs, ""
+        finished_runs += in_this_lab.runs
+        if in_this_lab.refusal_message or in_this_lab.runs[-1].exit_code in _CODES_THAT_END_SERIES:
+            return _Series(finished_runs, in_this_lab.refusal_message)
+    return _Series(finished_runs)
 
 
 async def _execute_runs(
     options: Options,
     chosen_experiment: Experiment,
+    results: Results,
+    *,
     repeat: int,
     quiet: bool,
-    results: Results,
-    earlier: Sequence[Run] = (),
-) -> tuple[list[Run], str]:
-    """Run the experiment up to `repeat` times. Return the runs and any refusal message. Raises CommandError.
+    earlier_runs: Sequence[Run] = (),
+) -> _Series:
+    """Run the experiment up to `repeat` times in one session. Raises CommandError.
 
     Args:
-        earlier: Runs of the same series from other sessions.
+        results: Receives each run as it ends, so that `--junit` and `--html` include it even if a later run raises.
+        quiet: Print no steps or results.
+        earlier_runs: Runs of the same series from other sessions.
     """
     from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
 
@@ -327,10 +366,12 @@ async def _execute_runs(
         for _ in range(repeat):
             if (refusal := find_disarmed_refusal(harness.actor, chosen_experiment)) is not None:
                 await audit_refusal(harness.actor, chosen_experiment, refusal)
-                return finished_runs, f"{refusal.code}: {refusal.reason}"
-            series = [*earlier, *finished_runs]
-            first_id = series[0].id if series else ""
-            ended_run = await run_experiment(harness, chosen_experiment, print_step, seen=note_state, repeats=first_id)
+                return _Series(finished_runs, f"{refusal.code}: {refusal.reason}")
+            runs_so_far = [*earlier_runs, *finished_runs]
+            first_run_id = runs_so_far[0].id if runs_so_far else ""
+            ended_run = await run_experiment(
+                harness, chosen_experiment, print_step, on_sample=note_state, first_run_id=first_run_id
+            )
             finished_runs.append(ended_run)
             stored_run = await find_run(harness.db, ended_run.id)
             assert stored_run is not None, "a run that has ended is stored"
@@ -343,7 +384,7 @@ async def _execute_runs(
         raise CommandError(f"failed to save the run: {error}", ExitCode.NOT_RUN) from error
     finally:
         await session.close("experiment finished")
-    return finished_runs, ""
+    return _Series(finished_runs)
 
 
 def _print_result(run: Run, home: Path) -> None:

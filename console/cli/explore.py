@@ -125,7 +125,7 @@ def explore(
         stale_reads=stale_reads,
         shrinks=not no_shrink,
     )
-    options = build_options(replace(cluster_args, seed=seed), read_only=read_only, own=True)
+    options = build_options(replace(cluster_args, seed=seed), read_only=read_only, reverts_own_only=True)
     if options.pd:
         raise CommandError(
             "--pd is observe-only; exploration requires a platform that can inject faults", ExitCode.USAGE
@@ -141,14 +141,14 @@ def explore(
         emit_json(
             {
                 "seed": plan.seed,
-                "ended": result.ended,
+                "ended": result.stop_reason,
                 "saved": saved_file,
                 "archive": archive,
                 "exit_code": result.exit_code,
                 "spent": to_builtins(result.spent),
                 "rounds": list(map(build_journal, result.rounds)),
-                "tries": list(map(build_journal, result.tries)),
-                "shrinking_ended": result.shrinking_ended,
+                "tries": list(map(build_journal, result.shrink_attempts)),
+                "shrinking_ended": result.shrink_stop_reason,
             }
         )
     else:
@@ -169,11 +169,11 @@ def _find_archive(result: ExplorationResult, home: Path) -> str | None:
 def _print_result(seed: int, result: ExplorationResult, saved: str | None, archive: str | None) -> None:
     confirmed_count = sum(run.exit_code == ExitCode.OK for run in result.rounds)
     rounds = f"{pluralize(len(result.rounds), 'round')}, {confirmed_count} confirmed"
-    click.echo(f"seed {seed}: {rounds}; {clean_line(result.ended, 500)}")
-    if result.tries:
+    click.echo(f"seed {seed}: {rounds}; {clean_line(result.stop_reason, 500)}")
+    if result.shrink_attempts:
         click.echo(f"smallest failing schedule: {clean_line(describe_schedule(result.finding_schedule), 500)}")
-    if result.shrinking_ended:
-        click.echo(f"the schedule may not be minimal; {clean_line(result.shrinking_ended, 500)}")
+    if result.shrink_stop_reason:
+        click.echo(f"the schedule may not be minimal; {clean_line(result.shrink_stop_reason, 500)}")
     if saved:
         click.echo(f"reproduce: chaos-console experiment run {saved}")
     if archive and result.exit_code == ExitCode.CHECK_FAILED:  # Otherwise an unreverted fault may be the cause.
@@ -199,7 +199,7 @@ async def _run_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> E
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)
         try:
-            return await Exploration(plan, RunHarness(session, options.home), print_step, print_run).play()
+            return await Exploration(plan, RunHarness(session, options.home), print_step, print_run).run()
         except RefusedError as error:
             raise CommandError(f"{RefusalCode.READ_ONLY}: {error}", ExitCode.REFUSED) from error
         except StorageError as error:

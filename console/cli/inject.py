@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
@@ -68,6 +68,16 @@ _USAGE_REFUSALS = (
     RefusalCode.BAD_ABORT,
     RefusalCode.NO_TARGET,
 )
+_Outcome = tuple[Injection, ...] | Refusal | Preview  # A dry run always yields a preview, and only a dry run does.
+
+
+class _Arguments(NamedTuple):
+    """The positional arguments, and the cluster options that may have consumed one of them."""
+
+    kind: str
+    target: str
+    words: tuple[str, ...]  # Everything after the target: a duration and NAME=VALUE parameters.
+    cluster_args: ClusterArgs
 
 
 def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
@@ -158,20 +168,15 @@ def inject(
       chaos-console inject latency pd-leader 30s delay=200
       chaos-console inject partition zone:b 60s --exceed-limit
     """
-    if kind not in FAULTS and words and (option := _find_option_with_kind(cluster_args)):
-        # The option consumed the fault type, so every argument was parsed one position too early.
-        words = (target, *words)
-        target = kind
-        kind = str(cluster_args.platform[option])
-        cluster_args = replace(cluster_args, platform={**cluster_args.platform, option: ""})
-    fault = _find_fault(kind, target)
-    duration = _read_duration(words, duration, fault)
-    params += tuple(word for word in words if "=" in word and not word.startswith(DURATION_PREFIX))
+    arguments = _realign_arguments(_Arguments(kind, target, words, cluster_args))
+    fault = _find_fault(arguments.kind, arguments.target)
+    duration_s = _read_duration(arguments.words, duration, fault)
+    param_pairs = (*params, *_list_param_words(arguments.words))
     request = InjectionRequest(
-        kind=kind,
-        selector=target,
-        params=parse_params(params, fault),
-        duration_s=duration,
+        kind=arguments.kind,
+        selector=arguments.target,
+        params=parse_params(param_pairs, fault),
+        duration_s=duration_s,
         allow_quorum_loss=allow_quorum_loss,
         abort_if=abort_if,
         exceed_limit=exceed_limit,
@@ -179,26 +184,55 @@ def inject(
     mistake = _find_mistake(fault, request)
     if mistake is not None:
         if dry_run:
-            return _report_preview(_build_refused_preview(kind, fault, mistake), as_json)
+            return _report_preview(_build_refused_preview(request.kind, fault, mistake), as_json)
         raise _build_refusal_failure(mistake)
 
     # The simulated cluster stops with this process, so --sim implies --watch.
     is_watch_requested = watch or abort_if or cluster_args.sim
     should_watch = is_watch_requested and not dry_run
-    options = build_options(cluster_args, read_only=read_only, detached=not should_watch, own=True, guest=True)
+    options = build_options(
+        arguments.cluster_args,
+        read_only=read_only,
+        detached=not should_watch,
+        reverts_own_only=True,
+        detaches_if_locked=True,
+    )
     needs_watchdog = not dry_run and not options.sim
     with _keep_watchdog_ready(options) if needs_watchdog else nullcontext():
         if should_watch:
             return run_async(_inject_and_watch(options, request, as_json))
         if _needs_session(options, request):
-            result = run_async(_inject_with_session(options, request, dry_run))
+            outcome = run_async(_inject_with_session(options, request, dry_run))
         else:
-            result = run_async(_inject_without_session(options, request, dry_run))
+            outcome = run_async(_inject_without_session(options, request, dry_run))
 
-    if isinstance(result, Preview):
-        return _report_preview(result, as_json)
-    print_injections(_require_injected(result), as_json)
+    if isinstance(outcome, Preview):
+        return _report_preview(outcome, as_json)
+    print_injections(_require_injected(outcome), as_json)
     return ExitCode.OK
+
+
+def _realign_arguments(parsed: _Arguments) -> _Arguments:
+    """Correct the arguments if an option consumed the fault type, so that click assigned each one position too early.
+
+    For example, click parses `--local kill tikv1 30s` as `--local=kill`, with kind `tikv1` and target `30s`.
+    """
+    if parsed.kind in FAULTS or not parsed.words:
+        return parsed
+    option = _find_option_with_kind(parsed.cluster_args)
+    if option is None:
+        return parsed
+    platform_values = parsed.cluster_args.platform
+    return _Arguments(
+        kind=str(platform_values[option]),
+        target=parsed.kind,
+        words=(parsed.target, *parsed.words),
+        cluster_args=replace(parsed.cluster_args, platform={**platform_values, option: ""}),
+    )
+
+
+def _list_param_words(words: Sequence[str]) -> list[str]:
+    return [word for word in words if "=" in word and not word.startswith(DURATION_PREFIX)]
 
 
 def _needs_session(options: Options, request: InjectionRequest) -> bool:
@@ -240,7 +274,7 @@ def _keep_watchdog_ready(options: Options) -> AbstractContextManager[None]:
 
 
 def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
-    """Return the option that consumed the fault type as its value, as in `--local kill tikv1 30s`, or None."""
+    """Return the option that consumed the fault type as its value, or None."""
     for option in list_platform_options():
         if option.is_value_optional and cluster_args.platform[option.name] in FAULTS:
             return option.name
@@ -311,13 +345,11 @@ def _choose_refusal_code(refusal: Refusal) -> ExitCode:
 
 
 async def _require_observed(session: Observer) -> None:
-    if not await wait_until_observed(session, well_is_enough=True):
+    if not await wait_until_observed(session, trusts_healthy_startup=True):
         raise build_unobserved_failure(session)
 
 
-async def _inject_with_session(
-    options: Options, request: InjectionRequest, dry_run: bool
-) -> tuple[Injection, ...] | Refusal | Preview:
+async def _inject_with_session(options: Options, request: InjectionRequest, dry_run: bool) -> _Outcome:
     async with run_session(options, "injected and handed off to the watchdog") as session:
         if not dry_run and session.actor is not None:
             session.actor.prepare_injection(request.kind)
@@ -328,9 +360,7 @@ async def _inject_with_session(
         return await session.operations.inject(request)
 
 
-async def _inject_without_session(
-    options: Options, request: InjectionRequest, dry_run: bool
-) -> tuple[Injection, ...] | Refusal | Preview:
+async def _inject_without_session(options: Options, request: InjectionRequest, dry_run: bool) -> _Outcome:
     with pause_garbage_collection():
         from console.session.one_shot_injector import open_one_shot_injector
     try:
@@ -357,42 +387,64 @@ async def _wait_for_rates(session: Observer, kind: str) -> None:
         await session.wait_until(has_rates, RATES_TIMEOUT_S)
 
 
+class _TimelineWatcher:
+    """Waits for an injection's progress, and meanwhile prints new timeline events unless `quiet` is set."""
+
+    def __init__(self, session: Session, *, quiet: bool) -> None:
+        self._session = session
+        self._quiet = quiet
+        # Count printed events by text, because an event can be inserted earlier or have its time refined later.
+        self._printed_counts = Counter(event.text for event in session.view().timeline)
+
+    async def wait_for_end(self, injection_ids: Sequence[str], timeout_s: float) -> None:
+        """Wait until none of these injections is active."""
+
+        def has_ended() -> bool:
+            actor = self._session.actor
+            return not actor or not any(injection.id in injection_ids for injection in actor.live)
+
+        await self._print_events_until(has_ended, timeout_s)
+
+    async def wait_for_revert_result(self, since: float) -> None:
+        """Wait briefly for a revert result, so that it reaches the log and sinks before the session closes."""
+
+        def has_revert_result() -> bool:
+            return any(event.source == "revert" and event.t >= since for event in self._session.view().timeline)
+
+        await self._print_events_until(has_revert_result, REVERT_RESULT_S)
+
+    async def _print_events_until(self, condition: Callable[[], bool], timeout_s: float) -> None:
+        def poll() -> bool:
+            self._print_new_events()
+            return condition()
+
+        await self._session.wait_until(poll, timeout_s)
+
+    def _print_new_events(self) -> None:
+        counts = Counter[str]()
+        for event in self._session.view().timeline:
+            counts[event.text] += 1
+            if not self._quiet and counts[event.text] > self._printed_counts[event.text]:
+                self._printed_counts[event.text] += 1
+                click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
+
+
 async def _inject_and_watch(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject a fault and wait until it expires, trips an abort condition or is reverted."""
     session = await start_session(options)
-    # Track printed events by text, because an event can be inserted earlier or have its time refined later.
-    printed = Counter(event.text for event in session.view().timeline)
-    ids: list[str] = []
-
-    def print_new_events() -> None:
-        listed = Counter[str]()
-        for event in session.view().timeline:
-            listed[event.text] += 1
-            if not as_json and listed[event.text] > printed[event.text]:
-                printed[event.text] += 1
-                click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
-
-    def is_over() -> bool:
-        print_new_events()
-        return not session.actor or not any(injection.id in ids for injection in session.actor.live)
-
-    def has_revert_result() -> bool:
-        print_new_events()
-        return any(event.source == "revert" and event.t >= began for event in session.view().timeline)
-
+    watcher = _TimelineWatcher(session, quiet=as_json)
     try:
         await _require_observed(session)
         began = session.now()
         if any(map(_needs_client_baseline, request.abort_if)):
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), BASELINE_TIMEOUT_S)
         injections = _require_injected(await session.operations.inject(request))
-        ids = [injection.id for injection in injections]
+        injection_ids = [injection.id for injection in injections]
         if options.speed > 1 and session.is_embedded:
             session.start_task("simulated expiry", _expire_in_simulated_time(session, injections))
         longest_s = max(injection.expires_wall - injection.began_wall for injection in session.view().injections)
-        await session.wait_until(is_over, longest_s + _REVERT_GRACE_S)
-        # Let the revert result reach the log and sinks before the session closes.
-        await session.wait_until(has_revert_result, REVERT_RESULT_S)
+        await watcher.wait_for_end(injection_ids, longest_s + _REVERT_GRACE_S)
+        await watcher.wait_for_revert_result(since=began)
     except asyncio.CancelledError:
         print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise
@@ -400,7 +452,7 @@ async def _inject_and_watch(options: Options, request: InjectionRequest, as_json
         await _end_watch(session, "watch stopped")
         raise
     await _end_watch(session, "watch stopped")
-    return print_outcome(session, ids, as_json)
+    return print_outcome(session, injection_ids, as_json)
 
 
 def _needs_client_baseline(abort_condition: str) -> bool:
@@ -425,6 +477,7 @@ async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
 
     If another console owns the injections, closing would not revert them, so they are reverted first.
     """
+    # `called` is a time on this session's clock, so injections from other processes do not have it.
     injected_here = [injection.id for injection in session.view().active if injection.called is not None]
     reverts: tuple[Revert, ...] = ()
     try:

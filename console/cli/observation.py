@@ -36,11 +36,13 @@ class Observer(Protocol):
     async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool: ...
 
 
-async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
+async def wait_until_observed(
+    session: Observer, timeout_s: float = 15.0, *, trusts_healthy_startup: bool = False
+) -> bool:
     """Wait until the platform, PD and the stores have all reported their state. Returns False on timeout.
 
     Args:
-        well_is_enough: Accept data from the busy startup period if it shows that all components are healthy.
+        trusts_healthy_startup: Accept data from the busy startup period if it shows that all components are healthy.
     """
     from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
     from console.model.health.component_health import evaluate_components, list_silent
@@ -58,7 +60,7 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
         # settled.
         if cluster.t >= SETTLED_S and has_fresh_answers(cluster) and not list_silent(cluster):
             return True
-        return well_is_enough and is_healthy(cluster)
+        return trusts_healthy_startup and is_healthy(cluster)
 
     def is_observed() -> bool:
         cluster = session.cluster

@@ -67,9 +67,8 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
     """
     from console.experiments.runs.rehearsal import choose_exit_code
 
-    options = build_options(
-        cluster_args, own=True, detached=dry
-    )  # A detached session takes no lease and does not revert other sessions' faults.
+    # A detached session takes no lease and does not revert other sessions' faults.
+    options = build_options(cluster_args, reverts_own_only=True, detached=dry)
     if options.pd:
         raise CommandError(
             "--pd is observe-only; a rehearsal requires a platform that can inject faults", ExitCode.USAGE

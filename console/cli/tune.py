@@ -95,7 +95,7 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
     results.title = f"Tuning: {experiment.title}"
     if not any(step.injects for step in experiment.method):
         raise CommandError(f"{name} injects no fault, so it has no outage to shorten; try domain-n-1", ExitCode.USAGE)
-    options = build_options(own=True)
+    options = build_options(reverts_own_only=True)
     if options.read_only:
         raise CommandError("READ_ONLY: cannot start a scratch lab in read-only mode", ExitCode.REFUSED)
     options.settings.safety.limit = experiment.max_targets  # These labs have no other users.
@@ -264,7 +264,7 @@ class _Tuner:
 
         runs = self._runs[side]
         first_id = runs[0].id if runs else ""
-        run = await run_experiment(harness, self._experiment, lambda *_: None, repeats=first_id)
+        run = await run_experiment(harness, self._experiment, lambda *_: None, first_run_id=first_id)
         stored_run = await find_run(harness.db, run.id)
         assert stored_run is not None, "a run that has ended is stored"
         runs.append(stored_run)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from console.experiments.application_advice import list_advice
-from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival, evaluate_trial
+from console.experiments.application_faults import ApplicationFault
+from console.experiments.application_verdict import FaultTrial, Survival, evaluate_trial
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.fault_record import FaultRecord

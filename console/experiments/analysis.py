@@ -27,10 +27,18 @@ from .run_state import RunState
 MANUAL_MARK = "manual:"
 # Matches the rollback steps that the console performs itself: reverting its injections, verifying the revert and
 # waiting for the steady state.
-_OWN_STEP = re.compile(
-    r"(?i)(revert|undo|remove|end|lift|put)\b.*\b(injections?|faults?|steps?|it|everything|all)\b"
-    r"|(revert|unpause|reconnect)$|(unpause|thaw|reconnect|(re)?start)\b.*\b(it|store|member|container|target|tikv|pd)\d*\b"
-    r"|(wait|verify|check)\b.*\b(steady state|green|recover\w*)\b"
+_AUTOMATIC_ROLLBACK_STEP = re.compile(
+    r"""
+    # "Revert the injection", "Put everything back"
+    (revert|undo|remove|end|lift|put)\b .* \b(injections?|faults?|steps?|it|everything|all)\b
+    # "Unpause"
+    | (revert|unpause|reconnect)$
+    # "Restart tikv1", "Reconnect the store"
+    | (unpause|thaw|reconnect|(re)?start)\b .* \b(it|store|member|container|target|tikv|pd)\d*\b
+    # "Wait for the steady state", "Verify recovery"
+    | (wait|verify|check)\b .* \b(steady\ state|green|recover\w*)\b
+    """,
+    re.IGNORECASE | re.VERBOSE,
 )
 
 
@@ -42,7 +50,8 @@ def is_marked_manual(step: str) -> bool:
 def list_manual_steps(experiment: Experiment) -> list[str]:
     """Return the rollback plan steps that are not performed by the console or by a rollback with the same name."""
     names = {rollback.name.lower() for rollback in experiment.rollbacks}
-    return [step for step in experiment.rollback_plan if step.lower() not in names and not _OWN_STEP.match(step)]
+    steps_without_rollback = [step for step in experiment.rollback_plan if step.lower() not in names]
+    return [step for step in steps_without_rollback if not _AUTOMATIC_ROLLBACK_STEP.match(step)]
 
 
 class RunSetting(Struct, frozen=True):
@@ -55,7 +64,7 @@ class RunSetting(Struct, frozen=True):
     ended_wall: float
     environments: Sequence[str]  # Environment labels of all affected instances.
     rerun_command: str = ""  # The command that repeats the run on an equivalent cluster.
-    how: str = ""  # Seed, speed and version, for comparing runs.
+    conditions: str = ""  # Seed, speed and version, for comparing runs.
     record: str = ""
     elections: ElectionSettings = ElectionSettings()
     tso_stall_s: float | None = None  # The longest transaction stall since the first injection.
@@ -64,8 +73,8 @@ class RunSetting(Struct, frozen=True):
 def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     """Build the result of a run from its final state."""
     experiment = state.experiment
-    intended, deviated = find_blast_radius(state)
-    unintended_components = tuple(c for c in deviated if c not in intended)
+    targeted_components, affected_components = find_blast_radius(state)
+    unintended_components = tuple(c for c in affected_components if c not in targeted_components)
     detection, recovery, verdicts = measure_run(state)
     ending = RunEnding(setting.environments, _find_stop_reason(state), setting.rerun_command, setting.record)
     gates = evaluate_all_gates(state, verdicts, ending)
@@ -73,8 +82,8 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     outage_s, outage = summarize_outage(state.impact)
     pd_advice = advise_on_tso_stall(setting.tso_stall_s, setting.elections)
     reverts = tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts)
-    played = tuple(state.played[number] for number in sorted(state.played))
-    manual_steps = list_manual_steps(experiment) if state.began is not None else []
+    activities_in_start_order = tuple(state.activities[number] for number in sorted(state.activities))
+    manual_steps = list_manual_steps(experiment) if state.has_injected else []
     return Run(
         id=setting.id,
         experiment=experiment,
@@ -90,8 +99,8 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         gates=gates,
         marks=tuple(state.marks),
         loads=tuple(state.loads),
-        intended=intended,
-        deviated=deviated,
+        intended=targeted_components,
+        deviated=affected_components,
         detection_s=detection,
         seen=_find_detection_times(state),
         explained=_describe_diagnoses(state),
@@ -100,21 +109,21 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         outage=outage,
         tso_stall_s=setting.tso_stall_s,
         periods=() if state.impact is None else state.impact.periods,
-        unexpected=_list_surprises(state, unintended_components),
+        unexpected=_list_unexpected_events(state, unintended_components),
         advice=(*list_advice(state, verdicts, unintended_components, setting.elections), *pd_advice),
         reverts=reverts,
         steady_before=state.steady_before,
         steady_after=state.steady_after,
-        hypothesis=(state.hypothesis[0], state.hypothesis[1]),
-        played=played,
-        during=tuple(state.during),
+        hypothesis=(state.hypothesis_before, state.hypothesis_after),
+        played=activities_in_start_order,
+        during=tuple(state.hypothesis_during),
         toolkit_status=state.toolkit_status,
-        failed_fast=bool(state.failed_fast) and not state.deviated,
-        limit=state.limit,
+        failed_fast=bool(state.fail_fast_reason) and not state.deviation_reason,
+        limit=state.has_hit_limit,
         refused=_find_refusal_code(state),
         record=setting.record,
         rerun_command=setting.rerun_command,
-        how=setting.how,
+        how=setting.conditions,
         effects=state.effects,
         manual_steps=tuple(manual_steps),
         check=state.evaluate_check(),
@@ -128,11 +137,11 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
     recovery = None
     if state.recovered is not None and state.revert_began is not None:
         recovery = state.recovered - state.revert_began
-    if state.began is None:
+    if not state.has_injected:
         return detection, recovery, ()
 
-    intended, deviated = find_blast_radius(state)
-    unintended_components = [c for c in deviated if c not in intended]
+    targeted_components, affected_components = find_blast_radius(state)
+    unintended_components = [c for c in affected_components if c not in targeted_components]
     measures = RunMeasures(
         samples=state.samples,
         impact=state.impact or ImpactSummary(),
@@ -195,20 +204,24 @@ def _find_detection_times(state: RunState) -> tuple[tuple[str, float], ...]:
 
 def _describe_diagnoses(state: RunState) -> str:
     """Describe the diagnoses together with the faults that were actually injected."""
-    if not state.explanations:
+    if not state.diagnoses:
         return ""
     injected_texts = sorted({f"{i.kind} of {i.component}{format_answer_word(i.kind)}" for i in state.injections})
     injected_texts = injected_texts or ["custom actions from the file"]
-    explanations = [f"{fault} of {component} ({confidence:.2f})" for fault, component, confidence in state.explanations]
-    return f"diagnosed {'; '.join(explanations)}; injected {', '.join(injected_texts)}"
+    diagnosed_texts = [f"{each.fault} of {each.component} ({each.confidence:.2f})" for each in state.diagnoses]
+    return f"diagnosed {'; '.join(diagnosed_texts)}; injected {', '.join(injected_texts)}"
 
 
 def _find_refusal_code(state: RunState) -> str:
-    if state.crashes or state.failed_verification:  # The guard refuses further faults once a server is down.
+    """Return the code if the run counts as refused, or else an empty string.
+
+    A finding outranks a refusal, which it may have caused: the guard refuses further faults once a server is down.
+    """
+    oracle_results = state.check.oracles if state.check is not None else ()
+    has_oracle_violation = state.has_injected and any(result.violations for result in oracle_results)
+    if state.crashes or state.failed_verification or has_oracle_violation:
         return ""
-    if state.began is not None and state.check is not None and any(result.violations for result in state.check.oracles):
-        return ""
-    if state.refusal is not None and state.refusal.code != RefusalCode.NOT_APPLIED:
+    if state.refusal is not None and not state.is_partly_applied:  # A partly applied fault is a failure instead.
         return state.refusal.code
     return RefusalCode.NOT_STEADY if state.steady_before is False else ""
 
@@ -255,24 +268,24 @@ def _evaluate_status(
 
 def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> str:
     """Return the reason the hypothesis was rejected, or an empty string if it held."""
-    if state.limit:
-        return f"stopped by {state.aborted}"
-    if state.failed_fast:
-        return f"hypothesis failed during the method: {state.failed_fast}"
+    if state.has_hit_limit:
+        return f"stopped by {state.abort_reason}"
+    if state.fail_fast_reason:
+        return f"hypothesis failed during the method: {state.fail_fast_reason}"
     failed = [v for v in verdicts if v.passed is False]
     if failed:
         return compact_units(f"{failed[0].criterion} failed: {failed[0].actual}")
-    if state.deviated:
-        return f"hypothesis failed after the method: {state.deviated}"
-    if state.began is not None and not state.steady_after and not state.has_destroyed_lab:
-        return f"no steady state after the revert: {'; '.join(state.unsteady_after)}"
+    if state.deviation_reason:
+        return f"hypothesis failed after the method: {state.deviation_reason}"
+    if state.has_injected and not state.steady_after and not state.has_destroyed_lab:
+        return f"no steady state after the revert: {'; '.join(state.unsteady_after_reasons)}"
     return ""
 
 
 def _describe_confirmation(state: RunState) -> str:
     if state.has_destroyed_lab:
         return "all criteria passed; recovery was not measured because the revert recreated the lab"
-    if state.began is not None:
+    if state.has_injected:
         data_note = "; app data was not checked" if state.verification == NOT_VERIFIED else ""
         return f"all criteria passed and the system returned to steady state{data_note}"
     dry = state.experiment.runtime.dry
@@ -284,36 +297,36 @@ def _describe_confirmation(state: RunState) -> str:
 def _find_stop_reason(state: RunState) -> str:
     """Return why the method stopped early, or an empty string if it completed."""
     if state.steady_before is False:
-        return "no steady state before injection: " + "; ".join(state.unsteady)
+        return "no steady state before injection: " + "; ".join(state.unsteady_before_reasons)
     if state.refusal is not None:
         return f"{state.refusal.code}: {state.refusal.reason}"
-    if state.aborted and not state.limit:
-        return f"stopped by {state.aborted}"
-    if state.interrupted:
-        return f"interrupted by a control: {state.interrupted}"
-    if state.broken:
-        return f"an activity failed: {state.broken}"
+    if state.abort_reason and not state.has_hit_limit:
+        return f"stopped by {state.abort_reason}"
+    if state.interrupt_reason:
+        return f"interrupted by a control: {state.interrupt_reason}"
+    if state.failure_reason:
+        return f"an activity failed: {state.failure_reason}"
     return ""
 
 
-def _list_surprises(state: RunState, unintended_components: Sequence[str]) -> tuple[str, ...]:
-    surprises = [*describe_outage(state.impact), *list_tool_failures(state.impact), *state.minor_failures]
+def _list_unexpected_events(state: RunState, unintended_components: Sequence[str]) -> tuple[str, ...]:
+    events = [*describe_outage(state.impact), *list_tool_failures(state.impact), *state.minor_failures]
     if state.failed_verification is not None:
-        surprises += [f"verify output: {line}" for line in state.failed_verification.output]
+        events += [f"verify output: {line}" for line in state.failed_verification.output]
     if state.check is not None and state.check.error:
-        surprises.append(f"consistency check: {state.check.error}")
-    unmet_states = [s for s in state.during if not s.met]
-    if unmet_states:
-        surprises.append(
-            f"hypothesis failed {len(unmet_states)} of {len(state.during)} checks during the method: "
-            f"{unmet_states[0].why}"
+        events.append(f"consistency check: {state.check.error}")
+    failed_checks = [s for s in state.hypothesis_during if not s.met]
+    if failed_checks:
+        events.append(
+            f"hypothesis failed {len(failed_checks)} of {len(state.hypothesis_during)} checks during the method: "
+            f"{failed_checks[0].why}"
         )
     if unintended_components:
-        surprises.append(f"{', '.join(unintended_components)} deviated without being targeted")
-    if state.began is not None and not state.incidents:
-        surprises.append("no source detected the fault")
+        events.append(f"{', '.join(unintended_components)} deviated without being targeted")
+    if state.has_injected and not state.incidents:
+        events.append("no source detected the fault")
     for injection in state.injections:
         has_incident = any(injection.component in incident.components for incident in state.incidents.values())
         if state.incidents and not has_incident:
-            surprises.append(f"{injection.kind} on {injection.component} was not distinguished from other incidents")
-    return tuple(dict.fromkeys(surprises))
+            events.append(f"{injection.kind} on {injection.component} was not distinguished from other incidents")
+    return tuple(dict.fromkeys(events))

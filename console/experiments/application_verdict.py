@@ -1,4 +1,4 @@
-"""Defines the faults of `app test` and judges how the application handled each one. This module performs no I/O.
+"""Judges how the application handled each fault of `app test`. This module performs no I/O.
 
 See docs/applications.md.
 """
@@ -22,9 +22,7 @@ from console.impact.lag import (
     measure_lag,
 )
 from console.impact.periods import clip_periods
-from console.impact.thresholds import (
-    MAX_APP_SILENCE_S,
-)
+from console.impact.thresholds import MAX_APP_SILENCE_S
 from console.model.application import NOT_VERIFIED, ApplicationState, DataStatus, Period, ProbeErrorKind, Verification
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
@@ -32,12 +30,11 @@ from console.model.fault import Outcome
 from console.model.labeled_enum import LabeledEnum
 from console.model.probe_errors import ProbeCounts, count_probes, discount_baseline_errors, has_sustained_errors
 from console.model.sql_activity import SqlDriver
-from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
-BUSIEST_STORE = ""  # Placeholder for the store with the most requests, which leads the app's regions.
-APP_SQL_SERVER = "app-sql-server"  # Placeholder for the TiDB server with the app's active connections.
+from .application_faults import ApplicationFault
+
 MAX_QUOTED_PANICS = 3
 MIN_ERROR_WINDOW_S = 15.0  # Shorter error periods count as bursts.
 MAX_SERIAL_LATENCY_S = 1.0  # Slower probes overlap, so an outage creates a backlog.
@@ -53,72 +50,21 @@ _REJECTION_BY_ERROR_KIND = {
 }
 
 
-class ApplicationFault(Struct, frozen=True):
-    """A fault that `app test` runs against the application."""
-
-    name: str
-    title: str  # Identifies stored runs. model/experiment_titles.py maps former titles.
-    kind: FaultWord
-    selector: str
-    fails_over: bool = True  # The cluster resumes serving while the fault is still active.
-    needs_scratch: bool = False  # The fault stops every server, so it requires a scratch lab.
-
-    @property
-    def needs_sql(self) -> bool:
-        """Whether the fault applies only to SQL apps."""
-        return self.selector == APP_SQL_SERVER
-
-    @property
-    def hangs_connections(self) -> bool:
-        """Whether the app's connections to the target stay open without a response, which no app can fail to notice."""
-        return self.needs_sql and self.kind in (FaultWord.PAUSE, FaultWord.PARTITION)
-
-    @property
-    def targets_storage(self) -> bool:
-        """Whether the fault leaves every TiDB server running, so that it affects only probes that access data."""
-        return self.fails_over and not self.needs_sql
-
-
-APPLICATION_FAULTS = (
-    # Runs first because it shows whether the probe depends on the cluster, which all other verdicts assume.
-    ApplicationFault(
-        "cluster-restart",
-        title="cluster restart",
-        kind=FaultWord.STOP,
-        selector="all",
-        fails_over=False,
-        needs_scratch=True,
-    ),
-    ApplicationFault("tidb-kill", "TiDB kill", FaultWord.KILL, APP_SQL_SERVER),
-    ApplicationFault("tidb-pause", "TiDB pause", FaultWord.PAUSE, APP_SQL_SERVER),
-    ApplicationFault("tidb-partition", "TiDB partition", FaultWord.PARTITION, APP_SQL_SERVER),
-    ApplicationFault("tidb-restart", "TiDB restart", FaultWord.RESTART, APP_SQL_SERVER, fails_over=False),
-    ApplicationFault("store-kill", "store kill", FaultWord.KILL, BUSIEST_STORE),
-    ApplicationFault("store-pause", "store pause", FaultWord.PAUSE, BUSIEST_STORE),
-    ApplicationFault("store-partition", "store partition", FaultWord.PARTITION, BUSIEST_STORE),
-    ApplicationFault("pd-leader-kill", "PD leader kill", FaultWord.KILL, "pd-leader"),
-    ApplicationFault("pd-leader-pause", "PD leader pause", FaultWord.PAUSE, "pd-leader"),
-    ApplicationFault("pd-leader-partition", "PD leader partition", FaultWord.PARTITION, "pd-leader"),
-    ApplicationFault("pd-leader-transfer", "PD leader transfer", FaultWord.LEADER_TRANSFER, "pd-leader"),
-    ApplicationFault("rolling-restart", "rolling restart", FaultWord.ROLLING_RESTART, "all", fails_over=False),
-)
-
-
 class Survival(LabeledEnum):
     """The verdict on how the application handled one fault."""
 
     SURVIVED = "survived"
-    LATE = "late"
-    AFTER_REVERT = "only after the revert", "only after revert"
-    NEVER = "never"
+    LATE = "late"  # The app recovered, but later than `--within` allows.
+    AFTER_REVERT = "only after the revert", "only after revert"  # The app missed the cluster's failover.
+    NEVER = "never"  # The app did not recover.
     CRASHED = "crashed"
     VERIFY_FAILED = "verify failed"
     NOT_JUDGED = "not judged", "inconclusive"  # The cluster did not recover, or the fault ended early.
-    NOT_PLAYED = "not played", "skipped"
+    NOT_PLAYED = "not played", "skipped"  # The fault was not injected.
 
     @property
     def is_blame(self) -> bool:
-        """Whether this verdict counts as an application failure."""
+        """Whether this verdict blames the app, and so fails the test."""
         return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.NOT_PLAYED)
 
 
@@ -189,6 +135,30 @@ def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
     return ExitCode.OK if has_survived else ExitCode.NOT_RUN
 
 
+class _Downtime(Struct, frozen=True, kw_only=True):
+    """The outages from the injection until now, on the session clock.
+
+    Lag is the time that the app was down while the cluster was serving.
+    """
+
+    cluster_outages: Sequence[Period]
+    app_outages: Sequence[Period]
+    lag_s: float  # The longest lag of any app outage.
+    reported_outage: Period | None  # The app outage whose recovery time is reported.
+    cluster_recovered_at: float  # The cluster recovery that corresponds to that outage.
+    hang: Period  # The worst hung request. Its duration is 0 if there was none.
+    hang_lag_s: float
+
+
+class _Judgment(Struct, frozen=True):
+    """A verdict, with the measurements that it rests on."""
+
+    verdict: Survival
+    reason: str
+    lag_s: float
+    recovery_s: float  # From the injection until the app recovered. 0 if it had no outage.
+
+
 def evaluate_trial(
     fault: ApplicationFault,
     cluster: Cluster,
@@ -205,61 +175,90 @@ def evaluate_trial(
         doubt: Why the application cannot be judged. Empty if the cluster recovered.
         cluster_down: The period in which all servers were stopped, if the fault stopped them.
     """
-    measured = cluster.application
-    assert measured is not None, "no fault is injected before the application is ready"
-    application = discount_baseline_errors(measured, baseline.counts)
+    raw_app = cluster.application
+    assert raw_app is not None, "no fault is injected before the application is ready"
+    # Outages are measured without the errors that the app also has when nothing is injected.
+    discounted_app = discount_baseline_errors(raw_app, baseline.counts)
     start = injected.began
-    watched = Period(start, cluster.t)
-    cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
-    outages = clip_periods(list_outages(application), watched)
-    lease_s = find_lease(cluster)
-    lags = {outage: find_lag(cluster_outages, outage, lease_s).seconds for outage in outages}
-    lag_s = max(lags.values(), default=0.0)
-    outage = _choose_reported_outage(lags, application.within_s)
-    cluster_back = _find_matching_return(cluster_outages, outage, lease_s)
-    hang, hang_lag_s = find_worst_hang(cluster, watched) or (Period(start, start), 0.0)
-
-    # Judge by the probes, unless a hung request shows a longer lag than they do.
-    verdict, reason = _judge_probes(fault, cluster, application, injected, baseline, lag_s)
-    application_back_s = outage.ended - start if outage else 0.0
-    is_hang_worse = hang_lag_s > max(lag_s, application.within_s)
-    if is_hang_worse and verdict in (Survival.SURVIVED, Survival.LATE):
-        verdict, reason = _judge_hang(fault, hang, hang_lag_s, injected, application.within_s)
-        lag_s = hang_lag_s
-        application_back_s = hang.ended - start
+    downtime = _measure_downtime(cluster, discounted_app, start)
+    judgment = _judge_recovery(fault, cluster, discounted_app, injected, baseline, downtime)
 
     # Any doubt about the evidence makes the trial inconclusive.
-    has_missed_app = False
-    if not doubt:
-        has_missed_app = verdict is Survival.SURVIVED and _has_missed_app(fault, measured, hang, injected, baseline)
-        doubt = _FAULT_MISSED_APP if has_missed_app else _find_excuse(verdict, measured, baseline, start)
-    if doubt:
-        verdict = Survival.NOT_JUDGED
-        reason = doubt
+    has_passed = not doubt and judgment.verdict is Survival.SURVIVED
+    has_missed_app = has_passed and _has_missed_app(fault, raw_app, downtime.hang, injected, baseline)
+    if has_missed_app:
+        inconclusive_reason = _FAULT_MISSED_APP
+    else:
+        inconclusive_reason = doubt or _find_probe_problem(judgment.verdict, raw_app, baseline, start)
+    verdict = Survival.NOT_JUDGED if inconclusive_reason else judgment.verdict
 
-    stalls = clip_periods(list_stalls(application), watched)
-    panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > start)
-    has_recovered = is_serving(application) and verdict is not Survival.NEVER
-    has_failed_probe = _has_failed_since(measured, start)
-    has_cluster_recovered = cluster_back < cluster.t
-    cluster_back_s = max(0.0, cluster_back - start)
-    relative_stalls = tuple(Period(round(stall.began - start, 1), round(stall.ended - start, 1)) for stall in stalls)
+    has_app_recovered = is_serving(discounted_app) and verdict is not Survival.NEVER
+    has_cluster_recovered = downtime.cluster_recovered_at < cluster.t
+    cluster_recovery_s = max(0.0, downtime.cluster_recovered_at - start)
+    has_failed_probe = _has_failed_since(raw_app, start)
+    panics = dict.fromkeys(panic.text for panic in discounted_app.panics if panic.t > start)
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
-        reason=reason,
+        reason=inconclusive_reason or judgment.reason,
         reverted_s=round(injected.seconds, 1),
-        cluster_back_s=round(cluster_back_s, 1) if has_cluster_recovered else None,
-        application_back_s=round(application_back_s, 1) if has_recovered else None,
-        lag_s=None if doubt else round(lag_s, 1),
-        stalls=relative_stalls,
-        error=measured.error if has_failed_probe else "",
-        error_kind=measured.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
-        probe_uses_cluster=_find_dependence(measured, outages, cluster_outages, cluster_down),
+        cluster_back_s=round(cluster_recovery_s, 1) if has_cluster_recovered else None,
+        application_back_s=round(judgment.recovery_s, 1) if has_app_recovered else None,
+        lag_s=None if inconclusive_reason else round(judgment.lag_s, 1),
+        stalls=_list_relative_stalls(discounted_app, Period(start, cluster.t)),
+        error=raw_app.error if has_failed_probe else "",
+        error_kind=raw_app.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
+        probe_uses_cluster=_infer_probe_uses_cluster(raw_app, downtime, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
-        hung_s=round(hang.seconds, 1),
+        hung_s=round(downtime.hang.seconds, 1),
         has_missed_app=has_missed_app,
     )
+
+
+def _measure_downtime(cluster: Cluster, discounted_app: ApplicationState, start: float) -> _Downtime:
+    watched = Period(start, cluster.t)
+    cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
+    app_outages = clip_periods(list_outages(discounted_app), watched)
+    lease_s = find_lease(cluster)
+    lag_s_by_outage = {outage: find_lag(cluster_outages, outage, lease_s).seconds for outage in app_outages}
+    reported_outage = _choose_reported_outage(lag_s_by_outage, discounted_app.within_s)
+    hang, hang_lag_s = find_worst_hang(cluster, watched) or (Period(start, start), 0.0)
+    return _Downtime(
+        cluster_outages=cluster_outages,
+        app_outages=app_outages,
+        lag_s=max(lag_s_by_outage.values(), default=0.0),
+        reported_outage=reported_outage,
+        cluster_recovered_at=_find_matching_cluster_recovery(cluster_outages, reported_outage, lease_s),
+        hang=hang,
+        hang_lag_s=hang_lag_s,
+    )
+
+
+def _judge_recovery(
+    fault: ApplicationFault,
+    cluster: Cluster,
+    discounted_app: ApplicationState,
+    injected: Period,
+    baseline: ProbeBaseline,
+    downtime: _Downtime,
+) -> _Judgment:
+    """Judge by the probes, unless a hung request shows a longer lag than they do."""
+    within_s = discounted_app.within_s
+    verdict, reason = _judge_probes(fault, cluster, discounted_app, injected, baseline, downtime.lag_s)
+    is_hang_worse = downtime.hang_lag_s > max(downtime.lag_s, within_s)
+    if is_hang_worse and verdict in (Survival.SURVIVED, Survival.LATE):
+        hang_verdict, hang_reason = _judge_hang(fault, downtime.hang, downtime.hang_lag_s, injected, within_s)
+        return _Judgment(hang_verdict, hang_reason, downtime.hang_lag_s, downtime.hang.ended - injected.began)
+    outage = downtime.reported_outage
+    recovery_s = outage.ended - injected.began if outage else 0.0
+    return _Judgment(verdict, reason, downtime.lag_s, recovery_s)
+
+
+def _list_relative_stalls(application: ApplicationState, watched: Period) -> tuple[Period, ...]:
+    """Return the app's stalls within a period, in seconds since that period began."""
+    stalls = clip_periods(list_stalls(application), watched)
+    start = watched.began
+    return tuple(Period(round(stall.began - start, 1), round(stall.ended - start, 1)) for stall in stalls)
 
 
 def _choose_reported_outage(lag_s_by_outage: Mapping[Period, float], within_s: float) -> Period | None:
@@ -291,7 +290,7 @@ def _has_delayed_probes(application: ApplicationState, period: Period, baseline:
     return longest_gap_s > MAX_UNDELAYED_GAP_S + baseline.latency_s
 
 
-def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | None, lease_s: float) -> float:
+def _find_matching_cluster_recovery(cluster_outages: Sequence[Period], outage: Period | None, lease_s: float) -> float:
     """Return the cluster recovery time that corresponds to an app outage, or 0 if the cluster had no outage.
 
     This is the end of the last cluster outage that began before the app's lag or outage ended. If `outage` is None, it
@@ -309,17 +308,13 @@ def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | No
 def _judge_probes(
     fault: ApplicationFault,
     cluster: Cluster,
-    discounted: ApplicationState,
+    discounted_app: ApplicationState,
     injected: Period,
     baseline: ProbeBaseline,
     lag_s: float,
 ) -> tuple[Survival, str]:
-    """Judge by the app's outages. A sustained error rate overrides a milder verdict.
-
-    Args:
-        discounted: The app's state with baseline errors discounted.
-    """
-    verdict, reason = _judge(fault, replace(cluster, application=discounted), injected, lag_s)
+    """Judge by the app's outages. A sustained error rate overrides a milder verdict."""
+    verdict, reason = _judge_lag(fault, replace(cluster, application=discounted_app), injected, lag_s)
     if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
         by_error_rate = _judge_error_rate(fault, cluster, injected, baseline.counts)
         if by_error_rate is not None:
@@ -327,7 +322,7 @@ def _judge_probes(
     return verdict, reason
 
 
-def _judge(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: float) -> tuple[Survival, str]:
+def _judge_lag(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: float) -> tuple[Survival, str]:
     """Judge by `lag_s`, the longest time that the app was down while the cluster was serving."""
     application = cluster.application
     assert application is not None
@@ -391,7 +386,7 @@ def _judge_error_rate(
     return None
 
 
-def _find_excuse(verdict: Survival, application: ApplicationState, baseline: ProbeBaseline, since: float) -> str:
+def _find_probe_problem(verdict: Survival, application: ApplicationState, baseline: ProbeBaseline, since: float) -> str:
     """Return why the probes themselves may have caused a failing verdict, or an empty string."""
     if verdict is Survival.CRASHED or not verdict.is_blame:
         return ""
@@ -405,18 +400,15 @@ def _find_excuse(verdict: Survival, application: ApplicationState, baseline: Pro
     return ""
 
 
-def _find_dependence(
-    application: ApplicationState,
-    outages: Sequence[Period],
-    cluster_outages: Sequence[Period],
-    cluster_down: Period | None,
+def _infer_probe_uses_cluster(
+    application: ApplicationState, downtime: _Downtime, cluster_down: Period | None
 ) -> bool | None:
     """Return whether the probe depends on the cluster, or None if this fault gives no evidence."""
     if cluster_down is not None and cluster_down.seconds > MAX_APP_SILENCE_S:
         # An in-flight response may arrive just after the servers stop.
         fully_down = Period(cluster_down.began + MAX_APP_SILENCE_S, cluster_down.ended)
         return not count_probes(application, fully_down).passed
-    if any(clip_periods(cluster_outages, outage) for outage in outages):
+    if any(clip_periods(downtime.cluster_outages, outage) for outage in downtime.app_outages):
         return True
     return None
 

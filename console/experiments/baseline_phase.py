@@ -12,7 +12,7 @@ from .criteria import list_deviations
 from .file_phases import FileHypothesis, MarkListener
 from .load_ramp import LoadRamp
 from .run_conditions import describe_catch_up, describe_drift
-from .run_state import POLL_S, RunContext, RunState
+from .run_state import POLL_S, CanaryResult, RunContext, RunState
 
 MAX_WARM_UP_S = 40.0  # A client may report only every 10s, and a rate needs two reports.
 MAX_SETTLING_S = 120.0  # Extra time that the baseline may wait for a stable rate.
@@ -52,20 +52,20 @@ class BaselinePhase:
         self._ramp.begin()
         await self._wait_for(experiment.baseline_s)
         await self._wait_for_unsure_incidents()
-        state.unsteady = list_deviations(state.samples[first_index:], experiment.limits)
-        if not state.unsteady:
+        state.unsteady_before_reasons = list_deviations(state.samples[first_index:], experiment.limits)
+        if not state.unsteady_before_reasons:
             first_index = await self._wait_for_steady_rate(first_index)
             await self._wait_for_unsure_incidents()
-            state.unsteady = list_deviations(state.samples[first_index:], experiment.limits)
+            state.unsteady_before_reasons = list_deviations(state.samples[first_index:], experiment.limits)
             if drift := describe_drift(state.samples[first_index:]):
-                state.unsteady.append(f"{drift}, even after {MAX_SETTLING_S:g}s")
-        if not state.unsteady:
-            state.unsteady += await self._hypothesis.evaluate_before()
+                state.unsteady_before_reasons.append(f"{drift}, even after {MAX_SETTLING_S:g}s")
+        if not state.unsteady_before_reasons:
+            state.unsteady_before_reasons += await self._hypothesis.evaluate_before()
 
-        state.steady_before = not state.unsteady
+        state.steady_before = not state.unsteady_before_reasons
         del state.samples[:first_index]  # Warm-up and settling samples are not part of the baseline.
-        if state.unsteady:
-            self._mark(RunEvent.REFUSED, "not steady: " + "; ".join(state.unsteady))
+        if state.unsteady_before_reasons:
+            self._mark(RunEvent.REFUSED, "not steady: " + "; ".join(state.unsteady_before_reasons))
             return False
         if experiment.canary and experiment.breaks:
             return await self._write_canary()
@@ -114,10 +114,10 @@ class BaselinePhase:
         if written:
             return True
         if written is None and not state.experiment.needs_canary:
-            state.unchecked = reason
+            state.canary_skip_reason = reason
             self._mark(RunEvent.NOT_CHECKED, f"data integrity: {reason}")
             return True
-        state.canary = None, reason
+        state.canary = CanaryResult(None, reason)
         remedy = "skip this check with `--no-canary`, or `canary: false` in the file"
         state.refusal = Refusal(RefusalCode.NO_CANARY, f"{reason}; {remedy}")
         self._mark(RunEvent.REFUSED, state.refusal.reason)

@@ -11,13 +11,13 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from console.impact.periods import ImpactType, Source
-from console.model import measures
 from console.model.application import Verification
 from console.model.cluster import Cluster
 from console.model.election_settings import RaftSettings
 from console.model.experiment import CriterionVerdict, Sample, SteadyStateLimits
 from console.model.health.region_health import hash_placement
 from console.model.incident import Incident
+from console.model.measures import SAMPLED_MEASURES, measure_cluster, measure_outdated_coverage
 from console.model.oracles import Oracle
 
 from .criterion_metrics import (
@@ -28,7 +28,7 @@ from .criterion_metrics import (
     VERIFY_METRIC,
     RunMeasures,
 )
-from .run_conditions import describe_bad_sight
+from .run_conditions import describe_unreliable_monitoring
 
 _CRITERION_PATTERN = re.compile(
     r"(?P<metric>[a-z_]+)\s*(?P<op><=|>=|<|>|=)\s*(?P<value>[0-9.]+|[A-Za-z0-9.]+)\s*(?P<unit>%|ms|s)?"
@@ -39,8 +39,8 @@ TOOL_WAS_DOWN = "the load tool was down"
 
 def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Incident], level: str) -> Sample:
     """Take a sample of the cluster's current metrics."""
-    stores = measures.measure_cluster("stores", cluster)
-    members = measures.measure_cluster("members", cluster)
+    stores = measure_cluster("stores", cluster)
+    members = measure_cluster("members", cluster)
     deviating: set[str] = set()
     for incident in incidents:
         if incident.ended is None:
@@ -48,20 +48,20 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
     return Sample(
         t=t,
         phase=phase,
-        ops=measures.measure_cluster("throughput", cluster),
-        latency_ms=measures.measure_cluster("latency", cluster),
-        errors_percent=measures.measure_cluster("errors", cluster),
-        coverage_percent=measures.measure_cluster("coverage", cluster),
+        ops=measure_cluster("throughput", cluster),
+        latency_ms=measure_cluster("latency", cluster),
+        errors_percent=measure_cluster("errors", cluster),
+        coverage_percent=measure_cluster("coverage", cluster),
         stores=None if stores is None else int(stores),
         members=None if members is None else int(members),
         level=level,
         deviating=tuple(sorted(deviating)),
-        rebalance_percent=measures.measure_cluster("rebalance", cluster),
-        moving_s=measures.measure_cluster("moving", cluster),
-        cpu_percent=measures.measure_cluster("cpu", cluster),
+        rebalance_percent=measure_cluster("rebalance", cluster),
+        moving_s=measure_cluster("moving", cluster),
+        cpu_percent=measure_cluster("cpu", cluster),
         placement=hash_placement(cluster),
-        outdated_percent=measures.measure_outdated_coverage(cluster),
-        bad_sight=describe_bad_sight(cluster),
+        outdated_percent=measure_outdated_coverage(cluster),
+        bad_sight=describe_unreliable_monitoring(cluster),
         counted_by=cluster.workload.counted_by,
         is_tool_down=cluster.is_tool_down,
     )
@@ -72,7 +72,7 @@ def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> lis
 
     A metric with no values counts as a reason, because an experiment needs a baseline.
     """
-    messages = [measure.describe_deviation(samples, limits) for measure in measures.SAMPLED_MEASURES]
+    messages = [measure.describe_deviation(samples, limits) for measure in SAMPLED_MEASURES]
     deviations = [message for message in messages if message]
     if samples and samples[-1].deviating:
         components = sorted(set(samples[-1].deviating))
@@ -97,36 +97,50 @@ class Criterion(Struct, frozen=True):
     def evaluate(self, measures: RunMeasures) -> CriterionVerdict:
         """Return the verdict: passed, failed, or not measured."""
         metric = CRITERION_METRICS[self.metric]
-        stalled_s = _find_deciding_stall(measures)
-        if metric.read_stall is not None and stalled_s:
-            value = metric.read_stall(stalled_s)
-            explanation = f"{metric.help}; read probes stalled for {stalled_s:.0f}s"
-            passed = _compare(value, self.op, self.value)
-            return CriterionVerdict(str(self), _format_value(value, metric.unit), passed, explanation)
+        stall_verdict = self._evaluate_probe_stall(measures)
+        if stall_verdict is not None:
+            return stall_verdict
 
         actual = metric.read_value(measures)
         meaning = metric.explain(measures) if metric.explain else metric.help
-        if actual is not None and not _compare(actual, self.op, self.value):
-            return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed=False, meaning=meaning)
+        if actual is None:
+            return self._build_unmeasured(TOOL_WAS_DOWN if metric.was_load_tool_down(measures) else meaning)
 
         # A failure always counts, but a pass counts only if the measurement is reliable.
-        if metric.lacks_load is not None and metric.lacks_load(measures):
-            return self._build_unmeasured(TOOL_WAS_DOWN)
-        if actual is None:
-            return self._build_unmeasured(meaning)
-        if metric.read_stall is not None and not is_counted_by_client(measures.samples):
-            return self._build_unmeasured(_NO_CLIENT)
-        if doubt := self._find_noise_reason(measures):
-            return self._build_unmeasured(doubt)
-        return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed=True, meaning=meaning)
+        passed = _compare(actual, self.op, self.value)
+        if passed and (reason := self._find_unreliable_reason(measures)):
+            return self._build_unmeasured(reason)
+        return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, meaning)
+
+    def _evaluate_probe_stall(self, measures: RunMeasures) -> CriterionVerdict | None:
+        """Judge a worst-case client metric by a read probe stall. Return None for other metrics or without a stall."""
+        metric = CRITERION_METRICS[self.metric]
+        stalled_s = _find_longest_probe_stall(measures)
+        if metric.read_stall is None or not stalled_s:
+            return None
+        value = metric.read_stall(stalled_s)
+        explanation = f"{metric.help}; read probes stalled for {stalled_s:.0f}s"
+        passed = _compare(value, self.op, self.value)
+        return CriterionVerdict(str(self), _format_value(value, metric.unit), passed, explanation)
 
     def _build_unmeasured(self, reason: str) -> CriterionVerdict:
         return CriterionVerdict(str(self), "not measured", None, reason)
 
-    def _find_noise_reason(self, measures: RunMeasures) -> str:
+    def _find_unreliable_reason(self, measures: RunMeasures) -> str:
+        """Return why a passing value cannot be trusted, or an empty string."""
+        metric = CRITERION_METRICS[self.metric]
+        if metric.was_load_tool_down(measures):
+            return TOOL_WAS_DOWN
+        if metric.is_worst_case and not is_counted_by_client(measures.samples):
+            return _NO_CLIENT
+        return self._find_stale_coverage_reason(measures)
+
+    def _find_stale_coverage_reason(self, measures: RunMeasures) -> str:
         """Return why a passing coverage value may be based on stale PD data, or an empty string if it is reliable."""
         list_decisive = CRITERION_METRICS[self.metric].list_decisive
-        if list_decisive is None or self.op in ("<", "<="):  # Stale leaders can only make coverage too high.
+        if list_decisive is None:  # Only coverage metrics have it.
+            return ""
+        if self.op in ("<", "<="):  # Stale leaders can only make coverage too high.
             return ""
         election_s = (measures.raft or RaftSettings()).max_election_s  # A new leader reports to PD immediately.
         if measures.store_fault_s is not None and measures.store_fault_s < election_s:
@@ -147,7 +161,7 @@ def is_counted_by_client(samples: Sequence[Sample]) -> bool:
     return all(sample.counted_by != Source.STORES for sample in samples if sample.ops is not None)
 
 
-def _find_deciding_stall(measures: RunMeasures) -> float | None:
+def _find_longest_probe_stall(measures: RunMeasures) -> float | None:
     """Return the duration of the longest read probe stall, or None if there was none.
 
     Read probe stalls are recorded only if client traffic was not measured or could have missed them.

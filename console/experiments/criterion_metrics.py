@@ -56,6 +56,15 @@ class CriterionMetric(Struct, frozen=True):
     # For client metrics: returns whether the load tool was down for too long for a criterion to pass.
     lacks_load: Callable[[RunMeasures], bool] | None = None
 
+    @property
+    def is_worst_case(self) -> bool:
+        """Whether this is a worst-case client metric, which store metrics cannot measure."""
+        return self.read_stall is not None
+
+    def was_load_tool_down(self, run: RunMeasures) -> bool:
+        """Return whether this metric needs client load, and the load tool was down for too long."""
+        return self.lacks_load is not None and self.lacks_load(run)
+
 
 def _list_phase_samples(run: RunMeasures, phase: str) -> list[Sample]:
     return [sample for sample in run.samples if sample.phase == phase]

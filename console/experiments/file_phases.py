@@ -14,8 +14,8 @@ from console.model.run_values import RunEvent
 from .run_state import RunContext, RunInterruptedError, RunState
 from .runtime_block import get_pauses
 
-BEFORE_METHOD = 0
-AFTER_METHOD = 1
+BEFORE_METHOD = "before"
+AFTER_METHOD = "after"
 MarkListener = Callable[[str, str], None]
 
 
@@ -31,7 +31,7 @@ class FileHypothesis:
 
     async def evaluate_before(self) -> list[str]:
         """Return why the hypothesis fails before the method. Empty if it holds, is absent or is skipped."""
-        self._state.hypothesis_due = True
+        self._state.has_reached_hypothesis = True
         return await self._evaluate_once(BEFORE_METHOD) if self._runtime.asks_before else []
 
     async def evaluate_repeatedly(self) -> None:
@@ -41,15 +41,15 @@ class FileHypothesis:
             try:
                 result = await self._context.evaluate_hypothesis(state.samples[-1], "during")
             except RuntimeError as error:
-                state.interrupted = str(error) if isinstance(error, RunInterruptedError) else ""
-                state.broken = state.broken or f"failed to test the hypothesis: {error}"
+                state.interrupt_reason = str(error) if isinstance(error, RunInterruptedError) else ""
+                state.failure_reason = state.failure_reason or f"failed to test the hypothesis: {error}"
                 self._stop()
                 return
             if result is None:  # The file has no hypothesis.
                 return
-            state.during.append(result)
+            state.hypothesis_during.append(result)
             if not result.met and self._runtime.fail_fast:
-                state.failed_fast = result.why or "the hypothesis did not hold"
+                state.fail_fast_reason = result.why or "the hypothesis did not hold"
                 self._stop()
                 return
             await self._context.sleep(self._runtime.frequency_s)
@@ -61,36 +61,38 @@ class FileHypothesis:
         `evaluate_again`, which gives the cluster time to recover.
         """
         state = self._state
-        is_due = self._runtime.asks_after and state.hypothesis_due and state.steady_before is True
-        was_stopped = state.aborted or state.interrupted or state.broken
+        is_due = self._runtime.asks_after and state.has_reached_hypothesis and state.steady_before is True
+        was_stopped = state.abort_reason or state.interrupt_reason or state.failure_reason
         if not is_due or was_stopped or state.refusal is not None:
             return
         has_reverted_fault = self._injects and state.began is not None
         if has_reverted_fault and not state.experiment.rollbacks:
             return
-        state.deviated = "; ".join(await self._evaluate_once(AFTER_METHOD))
+        state.deviation_reason = "; ".join(await self._evaluate_once(AFTER_METHOD))
 
     async def evaluate_again(self) -> list[str]:
         """Return why the hypothesis fails after the revert. Empty once it holds, or if it is skipped."""
         if not self._runtime.asks_after or not self._injects:
             return []
-        last_result = self._state.hypothesis[AFTER_METHOD]
+        last_result = self._state.hypothesis_after
         if last_result is not None and last_result.met:
             return []
         reasons = await self._evaluate_once(AFTER_METHOD)
-        self._state.deviated = "; ".join(reasons)
+        self._state.deviation_reason = "; ".join(reasons)
         return reasons
 
-    async def _evaluate_once(self, when: int) -> list[str]:
-        phase = "before" if when == BEFORE_METHOD else "after"
+    async def _evaluate_once(self, phase: str) -> list[str]:
         try:
             result = await self._context.evaluate_hypothesis(self._state.samples[-1], phase)
         except RunInterruptedError as error:
-            self._state.interrupted = str(error)
+            self._state.interrupt_reason = str(error)
             return [f"interrupted: {error}"]
         except RuntimeError as error:
             return [f"failed to test the hypothesis: {error}"]
-        self._state.hypothesis[when] = result
+        if phase == BEFORE_METHOD:
+            self._state.hypothesis_before = result
+        else:
+            self._state.hypothesis_after = result
         if result is None or result.met:
             return []
         return [result.why or "out of tolerance"]
@@ -123,9 +125,9 @@ class FileRollbacks:
         strategy = state.experiment.runtime.rollbacks
         steps = state.experiment.rollbacks
         is_untouched = state.refusal is not None and state.began is None
-        if not state.hypothesis_due or is_untouched:
+        if not state.has_reached_hypothesis or is_untouched:
             return
-        if not must_play(strategy, state.toolkit_status, bool(state.deviated)):
+        if not must_play(strategy, state.toolkit_status, bool(state.deviation_reason)):
             if steps or strategy != "default":
                 self._mark(RunEvent.ROLLBACKS, self._describe_skip(strategy))
             return
@@ -136,7 +138,7 @@ class FileRollbacks:
 
     def _describe_skip(self, strategy: str) -> str:
         message = f"skipped the file's rollbacks: strategy {strategy}, {self._state.toolkit_status}"
-        if not self._state.deviated:
+        if not self._state.deviation_reason:
             message += ", not deviated"
         if self._state.injections:
             message += "; injected faults are always reverted"
@@ -151,7 +153,7 @@ class FileRollbacks:
     async def _play_step(self, step: Step) -> Revert:
         before_s, after_s = get_pauses(step, self._state.experiment.runtime.dry)
         await self._context.sleep(before_s)
-        number = next(self._state.numbers)
+        number = next(self._state.activity_numbers)
         began = self._context.now()
         try:
             result = await self._context.perform_activity(step)
@@ -160,7 +162,7 @@ class FileRollbacks:
             result = str(error)
             outcome = Outcome.FAILED
         complete = outcome is Outcome.COMPLETE
-        self._state.played[number] = PlayedActivity(
+        self._state.activities[number] = PlayedActivity(
             "rollbacks", activity=step.raw, succeeded=complete, message=result, began=began, ended=self._context.now()
         )
         await self._context.sleep(after_s)

@@ -122,8 +122,8 @@ def _evaluate_data(state: RunState, run_ending: RunEnding | None) -> _GateVerdic
 def _evaluate_canary(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
     if not state.experiment.canary:
         return True, "not checked: canary records are disabled by the file or `--no-canary`"
-    if state.unchecked:
-        return True, f"not checked: {state.unchecked}"
+    if state.canary_skip_reason:
+        return True, f"not checked: {state.canary_skip_reason}"
     if run_ending is not None:
         return state.canary if state.began is not None else (True, "nothing was injected")
     passed, message = state.canary

@@ -64,8 +64,8 @@ def list_advice(
     by_metric = _ADVICE_BY_METRIC | dict.fromkeys(_ELECTION_METRICS, stall_advice)
     failed_metrics = [verdict.criterion.split()[0] for verdict in verdicts if verdict.passed is False]
     recommendations += [by_metric[metric] for metric in failed_metrics if metric in by_metric]
-    if state.deviated:
-        recommendations.append(f"investigate why the hypothesis failed after the method: {state.deviated}")
+    if state.deviation_reason:
+        recommendations.append(f"investigate why the hypothesis failed after the method: {state.deviation_reason}")
     recommendations += advise_on_leases(elections)
     recommendations += _advise_on_run_outage(state, recommendations, elections)
     if find_outage(impact) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
@@ -75,7 +75,7 @@ def list_advice(
     if state.began is not None and not state.incidents:
         recommendations.append("the fault went undetected: add monitoring for it before the next run")
     if state.began is not None and state.steady_after is False:
-        recommendations.append(f"investigate the incomplete recovery: {'; '.join(state.unsteady_after)}")
+        recommendations.append(f"investigate the incomplete recovery: {'; '.join(state.unsteady_after_reasons)}")
     return tuple(dict.fromkeys(recommendations))
 
 
@@ -142,15 +142,15 @@ def _advise_on_crashes(state: RunState) -> list[str]:
 def _advise_on_stop(state: RunState) -> list[str]:
     """Return advice for a run that stopped early."""
     if state.steady_before is False:
-        return [f"restore steady state, then rerun: {'; '.join(state.unsteady)}"]
+        return [f"restore steady state, then rerun: {'; '.join(state.unsteady_before_reasons)}"]
     if state.refusal is not None:
         return [f"nothing was tested: fix the cause of the refusal ({state.refusal.code}) and rerun"]
-    if state.limit:
-        return [f"a limit was reached ({state.aborted}): fix the weakness before injecting this fault again"]
-    if state.failed_fast:
-        return [f"investigate why the hypothesis failed during the method: {state.failed_fast}"]
-    if state.aborted:
-        return [f"the run was aborted ({state.aborted}): investigate, then rerun with a shorter duration"]
-    if state.broken:
-        return [f"fix the failed activity and rerun: {state.broken}"]
+    if state.has_hit_limit:
+        return [f"a limit was reached ({state.abort_reason}): fix the weakness before injecting this fault again"]
+    if state.fail_fast_reason:
+        return [f"investigate why the hypothesis failed during the method: {state.fail_fast_reason}"]
+    if state.abort_reason:
+        return [f"the run was aborted ({state.abort_reason}): investigate, then rerun with a shorter duration"]
+    if state.failure_reason:
+        return [f"fix the failed activity and rerun: {state.failure_reason}"]
     return []

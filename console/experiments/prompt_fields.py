@@ -45,8 +45,8 @@ class PromptField:
 class PromptFields:
     """Parses a request into its title and fields.
 
-    Each line belongs to the current heading, and also to the current label if one is open. Lookups mark the fields
-    that they match as used, so that `list_unused` can return the rest.
+    Each line belongs to the current heading, and also to the current label if one is open. The `consume_*` methods
+    mark the fields that they match as used, so that `list_unused` can return the rest. A field can be consumed again.
     """
 
     def __init__(self, text: str) -> None:
@@ -123,29 +123,33 @@ class PromptFields:
                 self._label = label
                 self._label_depth = depth
 
-    def _find_fields(self, pattern: str, keep: bool = False) -> list[PromptField]:
+    def _find_fields(self, pattern: str) -> list[PromptField]:
         """Return the fields whose full name matches the pattern, ignoring case."""
         matching_fields = []
         for prompt_field in self._fields:
             name = re.sub("[_-]", " ", prompt_field.name.lower())
             if prompt_field.lines and re.fullmatch(pattern, name):
                 matching_fields.append(prompt_field)
-                if not keep:
-                    prompt_field.used = True
         return matching_fields
 
-    def find_text(self, pattern: str, *, keep: bool = False) -> str:
-        """Return the text of the fields whose name matches the pattern.
+    def _consume_fields(self, pattern: str) -> list[PromptField]:
+        matching_fields = self._find_fields(pattern)
+        for prompt_field in matching_fields:
+            prompt_field.used = True
+        return matching_fields
 
-        Args:
-            keep: Leave the fields marked as unused, because the caller needs only part of the text.
-        """
-        return " ".join(f.text for f in self._find_fields(pattern, keep))
+    def consume_text(self, pattern: str) -> str:
+        """Return the text of the fields whose name matches the pattern."""
+        return " ".join(prompt_field.text for prompt_field in self._consume_fields(pattern))
 
-    def list_entries(self, pattern: str) -> list[str]:
+    def peek_text(self, pattern: str) -> str:
+        """Like `consume_text`, but leave the fields unused, for callers that represent only part of the text."""
+        return " ".join(prompt_field.text for prompt_field in self._find_fields(pattern))
+
+    def consume_entries(self, pattern: str) -> list[str]:
         """Return the list items of the matching fields. A field without a list is split at semicolons."""
         entries = []
-        for prompt_field in self._find_fields(pattern):
+        for prompt_field in self._consume_fields(pattern):
             for raw_entry in prompt_field.items or prompt_field.text.split(";"):
                 entry = clean_line(raw_entry, 300).strip(" .")
                 if entry:

@@ -9,7 +9,7 @@ from console.model.run_values import RunEvent
 from .criteria import list_deviations
 from .file_phases import FileHypothesis, MarkListener
 from .run_conditions import list_lost_majorities
-from .run_state import POLL_S, RunContext, RunState
+from .run_state import POLL_S, CanaryResult, RunContext, RunState
 
 CALM_SAMPLES = 3  # Consecutive steady samples required for recovery.
 
@@ -33,13 +33,13 @@ class RecoveryPhase:
         await self._wait_for_steady_state(stop)
 
         state.steady_after = state.recovered is not None
-        if state.unsteady_after:
-            state.unsteady_after += self._describe_open_incidents()
+        if state.unsteady_after_reasons:
+            state.unsteady_after_reasons += self._describe_open_incidents()
         event = RunEvent.RECOVERED if state.steady_after else RunEvent.NOT_RECOVERED
-        self._mark(event, "; ".join(state.unsteady_after) or "steady state restored")
+        self._mark(event, "; ".join(state.unsteady_after_reasons) or "steady state restored")
 
-        if state.experiment.canary and state.experiment.breaks and not state.unchecked:
-            state.canary = await self._context.read_canary()
+        if state.experiment.canary and state.experiment.breaks and not state.canary_skip_reason:
+            state.canary = CanaryResult(*await self._context.read_canary())
 
     async def _wait_for_steady_state(self, stop: asyncio.Event) -> None:
         """Wait until the steady state holds for `CALM_SAMPLES` consecutive samples, and set `state.recovered`.
@@ -54,11 +54,11 @@ class RecoveryPhase:
             await self._context.sleep(POLL_S)
             samples = [sample for sample in state.samples[first_index:] if sample.phase == "recovery"]
             recent = samples[-CALM_SAMPLES:]
-            state.unsteady_after = list_deviations(recent, state.experiment.limits)
-            state.unsteady_after += list_lost_majorities(recent, baseline)
-            if len(recent) == CALM_SAMPLES and not state.unsteady_after:
-                state.unsteady_after = await self._hypothesis.evaluate_again()
-                if not state.unsteady_after:
+            state.unsteady_after_reasons = list_deviations(recent, state.experiment.limits)
+            state.unsteady_after_reasons += list_lost_majorities(recent, baseline)
+            if len(recent) == CALM_SAMPLES and not state.unsteady_after_reasons:
+                state.unsteady_after_reasons = await self._hypothesis.evaluate_again()
+                if not state.unsteady_after_reasons:
                     state.recovered = recent[0].t
                     return
             if stop.is_set() or self._context.now() > deadline:
@@ -72,6 +72,5 @@ class RecoveryPhase:
                 continue
             diagnosis = self._context.find_diagnosis(incident.id)
             if diagnosis is not None:
-                fault, component, _ = diagnosis
-                descriptions.append(f"the diagnosis is {fault} of {component}")
+                descriptions.append(f"the diagnosis is {diagnosis.fault} of {diagnosis.component}")
         return descriptions

@@ -58,7 +58,7 @@ def _find_baseline_rate(load: Workload) -> float | None:
     return counters.count / counters.takes_s if counters.count and counters.takes_s else None
 
 
-def describe_bad_sight(cluster: Cluster) -> str:
+def describe_unreliable_monitoring(cluster: Cluster) -> str:
     """Return why the console's view of the cluster is currently unreliable, or an empty string."""
     if is_console_starved(cluster):
         return describe_console_delay(cluster)

@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import itertools
 import math
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.impact.attribution import ImpactSummary
 from console.model.application import DataStatus, Verification
-from console.model.cluster import ClientErrorBurst, Cluster, Store
-from console.model.component import Role
+from console.model.cluster import Cluster
 from console.model.consistency import CheckState
 from console.model.crash import Crash
 from console.model.election_settings import RaftSettings
 from console.model.experiment import (
-    ConnectionErrors,
     Experiment,
     HypothesisState,
     MeasuredLoad,
@@ -27,129 +24,36 @@ from console.model.experiment import (
     RunMark,
     Sample,
     Step,
-    StoreEffect,
-    StoreUse,
 )
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
-from console.model.health.component_health import Condition, evaluate_components
-from console.model.health.health_problems import find_health_problems, is_leaving
 from console.model.incident import Incident
-from console.model.measures import measure_store_cpu
+from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
 from console.model.scratch import ServerSetting
-from console.model.vocabulary import ClientErrorKind
-from console.util.quantity import parse_size
 from console.util.structs import replace
+
+from .effect_watch import EffectWatch
 
 POLL_S = 1.0  # The interval between the samples of a run.
 
 
-class EffectWatch:
-    """Tracks a fault's effects on stores and client connections.
+class DiagnosisSummary(NamedTuple):
+    """The console's diagnosis of one incident."""
 
-    It compares three cluster snapshots: the last before the injection, the last before the revert, and the latest.
-    """
-
-    def __init__(self) -> None:
-        self._cluster_before = self._cluster_under_fault = self._latest_cluster = Cluster()
-        # A snapshot holds only the latest error burst, so earlier bursts are kept here, keyed by start time.
-        self._bursts = defaultdict[tuple[str, ClientErrorKind], dict[float, ClientErrorBurst]](dict)
-
-    def add_cluster(self, cluster: Cluster, *, injected: bool, reverted: bool) -> None:
-        """Record the cluster snapshot for one sample."""
-        self._latest_cluster = cluster
-        if not injected:
-            self._cluster_before = cluster
-            return
-        if not reverted:
-            self._cluster_under_fault = cluster
-        for key, burst in cluster.workload.complaints.items():
-            if burst.at > self._cluster_before.t:
-                self._bursts[key][burst.first] = burst
-
-    def summarize_effects(self, began: float) -> RunEffects:
-        """Return the effects so far.
-
-        Args:
-            began: The time of the first injection.
-        """
-        load = self._latest_cluster.workload
-        secret_lines = None
-        if load.last_line is not None and load.last_line > self._cluster_before.t:  # The client log is being read.
-            secret_lines = load.secret_lines - self._cluster_before.workload.secret_lines
-
-        # A region can appear in both PD lists, so the counts must not be added up.
-        counts = self._latest_cluster.regions.counts
-        short_counts = [counts[check] for check in ("miss-peer", "down-peer") if check in counts]
-        return RunEffects(
-            stores=_compare_stores(self._cluster_before, self._cluster_under_fault),
-            connections=self._summarize_connection_errors(began),
-            secret_lines=secret_lines,
-            short_regions=max(short_counts, default=None),
-            lost_replicas=_count_lost_replicas(self._cluster_before, self._cluster_under_fault),
-        )
-
-    def _summarize_connection_errors(self, began: float) -> tuple[ConnectionErrors, ...]:
-        summaries = []
-        for key, burst_by_start in self._bursts.items():
-            last_burst = burst_by_start[max(burst_by_start)]
-            summary = ConnectionErrors(
-                *key,
-                lines=sum(burst.count for burst in burst_by_start.values()),
-                first_s=max(0.0, min(burst_by_start) - began),
-                last_s=max(0.0, last_burst.at - began),
-            )
-            summaries.append(summary)
-        return tuple(sorted(summaries, key=lambda errors: errors.first_s))
+    fault: str
+    component: str
+    confidence: float
 
 
-def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[StoreEffect, ...]:
-    with_problems = {problem.component for problem in find_health_problems(cluster_under_fault)}
-    effects = []
-    for health in evaluate_components(cluster_under_fault, Role.STORE):
-        store = cluster_under_fault.stores.get(health.name)
-        pd = store.pd if store is not None else None
-        has_room = False
-        if pd is not None and not is_leaving(pd):
-            # A store never holds two replicas of one region.
-            has_room = (pd.regions or 0) < (cluster_under_fault.regions.total or 0)
-        effects.append(
-            StoreEffect(
-                store=health.name,
-                before=_measure_use(cluster_before.stores.get(health.name)),
-                under_fault=_measure_use(None if health.condition is Condition.LOST else store),  # Stale if lost.
-                condition=health.condition.value,
-                spare=health.well and has_room and health.name not in with_problems,
-            )
-        )
-    return tuple(effects)
+class CanaryResult(NamedTuple):
+    """The result of verifying the canary records."""
+
+    is_intact: bool | None  # None if they were not checked.
+    message: str
 
 
-def _count_lost_replicas(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[int, int] | None:
-    """Return the replicas on lost stores before and at the end of the fault, or None if none is lost or known."""
-    lost_stores = {
-        h.name for h in evaluate_components(cluster_under_fault, Role.STORE) if h.condition is Condition.LOST
-    }
-    counts_before = _list_region_counts(cluster_before, lost_stores)
-    counts_under_fault = _list_region_counts(cluster_under_fault, lost_stores)
-    if not lost_stores or len(counts_under_fault) != len(lost_stores):
-        return None
-    return sum(counts_before), sum(counts_under_fault)
-
-
-def _list_region_counts(cluster: Cluster, names: set[str]) -> list[int]:
-    """Return the region count of each of these stores that PD reports on."""
-    return [store.pd.regions or 0 for store in cluster.stores.values() if store.name in names and store.pd]
-
-
-def _measure_use(store: Store | None) -> StoreUse:
-    if store is None or store.pd is None:
-        return StoreUse()
-    free = parse_size(store.pd.available)
-    size = parse_size(store.pd.capacity)
-    disk = 100 * (1 - free / size) if free is not None and size else None
-    return StoreUse(store.pd.leaders, measure_store_cpu(store), disk)
+_NO_CANARY = CanaryResult(None, "no canary was written")
 
 
 class RunInterruptedError(RuntimeError):
@@ -165,11 +69,11 @@ class RunContext(Protocol):
 
     def list_incidents(self) -> Sequence[Incident]: ...
 
-    async def list_crashes(self, ordered: Sequence[OrderedEnd], *, allows_kills: bool) -> tuple[Crash, ...]:
-        """Return the server crashes since the run began."""
+    async def list_crashes(self, expected_exits: Sequence[OrderedEnd], *, allows_kills: bool) -> tuple[Crash, ...]:
+        """Return the server crashes since the run began, other than the exits that its faults explain."""
 
-    def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        """Return an incident's current diagnosis as (fault, component, confidence), or None."""
+    def find_diagnosis(self, incident: str) -> DiagnosisSummary | None:
+        """Return an incident's current diagnosis, or None."""
 
     def level(self) -> str: ...
 
@@ -238,62 +142,89 @@ class RunContext(Protocol):
 
 @dataclass
 class RunState:
-    """The record of a run in progress. `Execution` updates it, and `evaluate_run` turns it into the result."""
+    """The record of a run in progress. `Execution` updates it, and `evaluate_run` turns it into the result.
+
+    Times are session seconds. A `*_reason` field is empty unless the event that it explains has happened.
+    """
 
     experiment: Experiment
+
+    # Updated throughout the run
+    phase: str = "baseline"  # Then "fault", then "recovery".
     samples: list[Sample] = field(default_factory=list)
-    marks: list[RunMark] = field(default_factory=list)
+    marks: list[RunMark] = field(default_factory=list)  # The run's timeline.
     loads: list[MeasuredLoad] = field(default_factory=list)
-    played: dict[int, PlayedActivity] = field(default_factory=dict)  # Keyed by start order.
-    numbers: Iterator[int] = field(default_factory=itertools.count)
-    injections: list[Injection] = field(default_factory=list)
-    stores: frozenset[str] = frozenset()  # Store names at the start of the method.
-    incidents: dict[str, Incident] = field(default_factory=dict)
-    explanations: list[tuple[str, str, float]] = field(default_factory=list)  # Diagnoses just before the revert.
-    hypothesis: list[HypothesisState | None] = field(default_factory=lambda: [None, None])  # Before and after.
-    during: list[HypothesisState] = field(default_factory=list)  # Hypothesis results during the method.
-    hypothesis_due: bool = False  # Whether the run has reached the first hypothesis check.
-    deviated: str = ""  # Why the file's hypothesis failed after the method.
-    failed_fast: str = ""  # Why the hypothesis failed during the method, if `fail_fast` is set.
-    interrupted: str = ""  # Why a control or a process exit interrupted the run.
-    # Non-fatal failures, such as failed probes in the method.
-    minor_failures: list[str] = field(default_factory=list)
-    reverts: tuple[Revert, ...] = ()
-    reverted_at: dict[str, float] = field(default_factory=dict)  # By injection ID, for reverts by a method step.
-    phase: str = "baseline"
-    refusal: Refusal | None = None
-    unsteady: list[str] = field(default_factory=list)
-    unsteady_after: list[str] = field(default_factory=list)
-    aborted: str = ""
-    limit: bool = False  # Whether the abort came from a cluster metric, not an operator or stale monitoring.
-    broken: str = ""  # The activity that failed, and why.
-    steady_before: bool | None = None
-    steady_after: bool | None = None
-    began: float | None = None  # Time of the first injection.
-    revert_began: float | None = None
-    recovered: float | None = None
-    canary: tuple[bool | None, str] = (None, "no canary was written")
-    unchecked: str = ""  # Why the optional canary was not written.
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
     check: CheckState | None = None  # This run's consistency check.
+    minor_failures: list[str] = field(default_factory=list)  # Non-fatal, such as failed probes in the method.
+
+    # Baseline
+    steady_before: bool | None = None  # None until evaluated.
+    unsteady_before_reasons: list[str] = field(default_factory=list)
+    canary_skip_reason: str = ""  # Why the optional canary records were not written.
+
+    # Method
+    began: float | None = None  # Time of the first injection or custom action.
+    stores: frozenset[str] = frozenset()  # Store names at the start of the method.
+    injections: list[Injection] = field(default_factory=list)
+    # Finished method steps and rollbacks, keyed by the number that each drew when it started. Background steps can
+    # finish out of order.
+    activities: dict[int, PlayedActivity] = field(default_factory=dict)
+    activity_numbers: Iterator[int] = field(default_factory=itertools.count)
+    incidents: dict[str, Incident] = field(default_factory=dict)
     raft: RaftSettings | None = None  # From the store with the longest election timeout. None if not read.
     impact: ImpactSummary | None = None  # Client impact since the first injection.
     application_lag_s: float | None = None  # The longest so far. None unless both app and cluster are measured.
-    verification: Verification | None = None  # The app's data check after recovery. None without an app.
-    crashes: tuple[Crash, ...] = ()  # Set at the end of the run.
 
-    def list_ordered_ends(self) -> list[OrderedEnd]:
+    # The file's own steady-state hypothesis. A result is None if there is no hypothesis or it was not evaluated.
+    has_reached_hypothesis: bool = False  # Whether the run got as far as the first evaluation.
+    hypothesis_before: HypothesisState | None = None
+    hypothesis_during: list[HypothesisState] = field(default_factory=list)
+    hypothesis_after: HypothesisState | None = None
+    deviation_reason: str = ""  # Why the hypothesis failed after the method.
+
+    # Why the run stopped early. Several can be set at once.
+    refusal: Refusal | None = None  # The guard or a precondition refused a step.
+    failure_reason: str = ""  # The activity that failed, and why.
+    fail_fast_reason: str = ""  # Why the hypothesis failed during the method, if `fail_fast` is set.
+    interrupt_reason: str = ""  # Why a control or a process exit interrupted the run.
+    abort_reason: str = ""  # The abort condition that tripped, or why the session halted the run.
+    has_hit_limit: bool = False  # Whether the abort came from a cluster metric, not an operator or stale monitoring.
+
+    # Revert and recovery
+    diagnoses: list[DiagnosisSummary] = field(default_factory=list)  # As of just before the revert.
+    revert_began: float | None = None
+    reverts: tuple[Revert, ...] = ()
+    reverted_at: dict[str, float] = field(default_factory=dict)  # By injection ID, for reverts by a method step.
+    recovered: float | None = None  # The time at which the steady state returned.
+    steady_after: bool | None = None  # None until evaluated.
+    unsteady_after_reasons: list[str] = field(default_factory=list)
+    canary: CanaryResult = _NO_CANARY
+    verification: Verification | None = None  # The app's data check after recovery. None without an app.
+    crashes: tuple[Crash, ...] = ()
+
+    @property
+    def has_injected(self) -> bool:
+        """Whether a fault was injected. A custom action counts, because it may itself be the fault."""
+        return self.began is not None
+
+    @property
+    def is_partly_applied(self) -> bool:
+        """Whether an injection failed midway, so that it may have taken effect."""
+        return self.refusal is not None and self.refusal.code == RefusalCode.NOT_APPLIED
+
+    def list_expected_exits(self) -> list[OrderedEnd]:
         """Return the periods in which process exits are expected: from each injection until its revert is verified."""
         revert_ends = [mark.t for mark in self.marks if mark.what == RunEvent.REVERT_FINISHED]
         revert_ended = revert_ends[0] if revert_ends else math.inf
-        ordered_ends = []
+        expected_exits = []
         for injection in self.injections:
             called_at = injection.called or self.began or 0.0
             until = self.reverted_at.get(injection.id, revert_ended)
-            ordered_ends += list_ordered_ends(injection, called_at, until)
+            expected_exits += list_ordered_ends(injection, called_at, until)
         if self.revert_began is None:
-            return ordered_ends
-        return [end._replace(revert_began=self.revert_began) for end in ordered_ends]
+            return expected_exits
+        return [period._replace(revert_began=self.revert_began) for period in expected_exits]
 
     @property
     def has_destroyed_lab(self) -> bool:
@@ -333,24 +264,24 @@ class RunState:
     @property
     def toolkit_status(self) -> str:
         """The run's Chaos Toolkit status: completed, failed, aborted or interrupted."""
-        if self.interrupted:
+        if self.interrupt_reason:
             return "interrupted"
-        if self.aborted or self.refusal is not None:
+        if self.abort_reason or self.refusal is not None:
             return "aborted"
-        steady_state = self.hypothesis[1] or self.hypothesis[0]
-        if steady_state is not None and steady_state.failed:
+        last_hypothesis = self.hypothesis_after or self.hypothesis_before
+        if last_hypothesis is not None and last_hypothesis.failed:
             return "failed"
-        return "failed" if self.failed_fast and not self.deviated else "completed"
+        return "failed" if self.fail_fast_reason and not self.deviation_reason else "completed"
 
     def describe_end(self) -> str:
         """Return a one-line reason for reverting this run's faults."""
-        if self.interrupted:
-            return f"the run was interrupted: {self.interrupted}"
+        if self.interrupt_reason:
+            return f"the run was interrupted: {self.interrupt_reason}"
         if self.refusal is not None:
             return f"a step was refused: {self.refusal.reason}"
-        if failure := self.broken or self.failed_fast:
+        if failure := self.failure_reason or self.fail_fast_reason:
             return f"the run failed: {failure}"
-        return self.aborted or DURATION_OVER
+        return self.abort_reason or DURATION_OVER
 
     @property
     def rollback(self) -> Outcome:

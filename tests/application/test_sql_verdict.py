@@ -8,7 +8,8 @@ import pytest
 
 from console.cluster.fold import fold_all
 from console.experiments.application_advice import list_advice
-from console.experiments.application_verdict import APPLICATION_FAULTS, FaultTrial, Survival, evaluate_trial
+from console.experiments.application_faults import APPLICATION_FAULTS
+from console.experiments.application_verdict import FaultTrial, Survival, evaluate_trial
 from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, Period, ProbeErrorKind
 from console.model.cluster import SQL_METRICS_KIND, Cluster, SqlServer
 from console.model.observation import Observation

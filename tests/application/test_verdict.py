@@ -9,8 +9,8 @@ import pytest
 
 from console.cluster.fold import fold, fold_all
 from console.experiments.application_advice import list_advice
+from console.experiments.application_faults import APPLICATION_FAULTS
 from console.experiments.application_verdict import (
-    APPLICATION_FAULTS,
     FaultTrial,
     ProbeBaseline,
     Survival,

@@ -13,7 +13,7 @@ from console.experiments import library
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
-from console.experiments.run_state import RunState
+from console.experiments.run_state import DiagnosisSummary, RunState
 from console.experiments.validation import check_experiment
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
@@ -95,8 +95,8 @@ class FakeWorld:
     async def list_crashes(self, ordered: object, *, allows_kills: bool) -> tuple[()]:
         return ()
 
-    def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        return ("kill", "tikv1", 0.97) if incident == "i1" else None
+    def find_diagnosis(self, incident: str) -> DiagnosisSummary | None:
+        return DiagnosisSummary("kill", "tikv1", 0.97) if incident == "i1" else None
 
     def level(self) -> str:
         return "YELLOW" if self.hurt else "GREEN"

@@ -168,7 +168,7 @@ async def test_failed_background_action_stops_the_method() -> None:
     world = Performing()
     world.broken = ("swap",)
     course = await Execution(experiment, world, lambda what, said: None).run()
-    assert (course.broken, "file-exists" in world.calls) == ("swap: it broke", False)
+    assert (course.failure_reason, "file-exists" in world.calls) == ("swap: it broke", False)
 
 
 async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> None:

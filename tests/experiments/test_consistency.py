@@ -160,9 +160,11 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     """
 
     def run(worlds: Any, *options: str) -> dict[str, Any]:
-        async def play(harness: RunHarness, experiment: Any, emit: Any, run_id: str, seen: Any, **more: Any) -> Run:
+        async def play(
+            harness: RunHarness, experiment: Any, emit: Any, run_id: str, on_sample: Any, **more: Any
+        ) -> Run:
             (harness.home / "experiments" / run_id).mkdir(parents=True)
-            seen(RunState(experiment))
+            on_sample(RunState(experiment))
             return await run_experiment(worlds(experiment) if callable(worlds) else worlds.pop(0), experiment)
 
         relax_deadlines(monkeypatch.setattr)

@@ -7,7 +7,7 @@ import pytest
 from console.cluster import fold
 from console.experiments.criteria import parse_criterion
 from console.experiments.criterion_metrics import RunMeasures
-from console.experiments.run_state import EffectWatch
+from console.experiments.effect_watch import EffectWatch
 from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.reports.run_report import build_connections_section, build_stores_section

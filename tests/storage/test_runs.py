@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from console.experiments import library
-from console.experiments.application_verdict import APPLICATION_FAULTS
+from console.experiments.application_faults import APPLICATION_FAULTS
 from console.experiments.parser import ExperimentDocument, read_document
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment

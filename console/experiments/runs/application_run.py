@@ -7,7 +7,8 @@ import time
 from collections.abc import Callable, Sequence
 
 from console.experiments.application_advice import list_advice
-from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival
+from console.experiments.application_faults import ApplicationFault
+from console.experiments.application_verdict import FaultTrial, Survival
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import Criterion, evaluate_verification, take_sample
 from console.experiments.criterion_metrics import CRITERION_METRICS, LAG_METRIC

@@ -5,9 +5,10 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 
+from msgspec import Struct
+
+from console.experiments.application_faults import BUSIEST_STORE, ApplicationFault
 from console.experiments.application_verdict import (
-    BUSIEST_STORE,
-    ApplicationFault,
     FaultTrial,
     Survival,
     add_verification,
@@ -15,9 +16,7 @@ from console.experiments.application_verdict import (
     withhold_untested_pass,
 )
 from console.faults.revert_procedure import find_worst_outcome
-from console.impact.lag import (
-    is_serving,
-)
+from console.impact.lag import is_serving
 from console.model.application import DataStatus, Period, ProbeErrorKind
 from console.model.component import Role
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
@@ -43,8 +42,22 @@ MAX_REPEATS = 2  # A proxy can route every probe away from a hung TiDB server by
 FAULT_DURATION_S = 600.0  # A backstop. The test reverts each fault much earlier.
 
 
+class _HoldResult(Struct, frozen=True, kw_only=True):
+    """What was known just before a fault was reverted."""
+
+    injected: Period  # From the injection request until the revert.
+    applied: Period  # From when the fault had taken effect until the revert.
+    doubt: str  # Why the app cannot be judged, or an empty string.
+    probe_error: str  # The latest probe error.
+    probe_error_kind: ProbeErrorKind
+
+
 class ApplicationTest:
-    """Tests the session's app against a series of faults. Call `prepare`, then iterate over `play_faults`.
+    """Tests the session's app against a series of faults. Call `prepare`, then iterate over `run_faults`.
+
+    Any step that finds that later verdicts would be meaningless sets `_stop_reason`: the cluster is unsteady or was not
+    reverted, the probe does not use the cluster, the app stays down, or its data cannot be verified. The current trial
+    still finishes, and the remaining faults are reported as skipped with that reason.
 
     Args:
         report: Called with each step and its detail.
@@ -122,7 +135,7 @@ class ApplicationTest:
         if not application.sql_probe.endpoint:
             self._progress.report("warning", "without --sql HOST:PORT, a proxy's failover time counts against the app")
 
-    async def play_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> AsyncIterator[FaultTrial]:
+    async def run_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> AsyncIterator[FaultTrial]:
         """Run the faults and yield each result. Raises StorageError or OSError.
 
         Args:
@@ -137,21 +150,21 @@ class ApplicationTest:
             elif self._sql is not None and not self._sql.tables:
                 trial = FaultTrial(fault.name, Survival.NOT_JUDGED, self._sql.describe(), probe_uses_cluster=False)
                 self._stop_reason = "the probe touches no table"
-            elif requirement := await self._find_requirement(fault):
+            elif requirement := await self._find_unmet_requirement(fault):
                 trial = FaultTrial(fault.name, Survival.NOT_PLAYED, requirement, refused=RefusalCode.UNAVAILABLE)
             else:
                 progress = self._progress.report_periodically(
                     self._watch.describe_state, reports_restarts=fault.kind is FaultWord.ROLLING_RESTART
                 )
                 async with run_meanwhile("progress", progress), self._session.application.control_verification():
-                    trial = await self._play_until_noticed(fault)
+                    trial = await self._test_until_app_is_hit(fault)
             if trial.refused == RefusalCode.UNAVAILABLE and not is_chosen:
                 trial = replace(trial, refused="")
             yield trial
 
-    async def _find_requirement(self, fault: ApplicationFault) -> str:
+    async def _find_unmet_requirement(self, fault: ApplicationFault) -> str:
         """Describe an unmet requirement for a fault, or return an empty string."""
-        if fault.needs_scratch and await self._harness.find_scratch() is None:
+        if fault.stops_cluster and await self._harness.find_scratch() is None:
             return "requires a scratch lab"
         if not fault.needs_sql:
             return ""
@@ -164,17 +177,17 @@ class ApplicationTest:
     def _count_sql_servers(self) -> int:
         return sum(instance.role is Role.TIDB for instance in self._session.cluster.instances.values())
 
-    async def _play_until_noticed(self, fault: ApplicationFault) -> FaultTrial:
+    async def _test_until_app_is_hit(self, fault: ApplicationFault) -> FaultTrial:
         """Run a fault, and repeat it if it missed the app."""
-        trial = await self._play_fault(fault)
+        trial = await self._test_fault(fault)
         for _ in range(MAX_REPEATS):
             if not trial.has_missed_app or trial.verdict.is_blame or self._stop_reason:
                 break
             self._progress.report("repeating", fault.name)
-            trial = await self._play_fault(fault)
+            trial = await self._test_fault(fault)
         return trial
 
-    async def _play_fault(self, fault: ApplicationFault) -> FaultTrial:
+    async def _test_fault(self, fault: ApplicationFault) -> FaultTrial:
         if fault.selector == BUSIEST_STORE:
             problem = await self._spreader.spread_leaders()
             if problem:
@@ -195,64 +208,49 @@ class ApplicationTest:
         hang_watch = self._session.application.watch_hangs() if fault.needs_sql else contextlib.nullcontext()
         with use_correlation_id(record.run_id):
             async with run_meanwhile("samples", record.keep_sampling()), hang_watch:
-                trial = await self._run_trial(fault, selector, record)
+                trial = await self._inject_and_judge(fault, selector, record)
             if trial.verdict is Survival.NOT_PLAYED:
                 return trial
-            trial = self._check_probe(fault, trial)
+            trial = self._apply_probe_evidence(fault, trial)
             trial = await self._run_control(trial)
             trial = await self._verify_data(trial, record)
             return await store_trial(record, trial)
 
-    async def _run_trial(self, fault: ApplicationFault, selector: str, record: TrialRecord) -> FaultTrial:
+    async def _inject_and_judge(self, fault: ApplicationFault, selector: str, record: TrialRecord) -> FaultTrial:
         """Inject the fault, hold it, revert it, wait for the recovery, and judge the app."""
         session = self._session
-        # `hold` sets these just before the revert. `injected` starts when the injection was requested, and `held` when
-        # it had been applied.
-        doubt = ""
-        held_error = ""
-        held_error_kind = ProbeErrorKind.OTHER
-        injected = held = Period(session.now(), session.now())
+        held: _HoldResult | None = None
 
         async def hold(injections: Sequence[Injection]) -> None:
-            nonlocal doubt, injected, held, held_error, held_error_kind
-            applied_at = session.now()
-            call_times = [applied_at if injection.called is None else injection.called for injection in injections]
-            began = min(call_times)
-            record.begin_fault(began, injections)
-            try:
-                await self._hold_fault(fault, injections, record)
-            except UnsteadyError as error:
-                doubt = str(error)
-            injected = Period(began, session.now())
-            held = Period(applied_at, session.now())
-            held_error = session.application.last_probe_error
-            held_error_kind = self._watch.application.error_kind
-            record.begin_revert()
+            nonlocal held
+            held = await self._hold_and_record(fault, injections, record)
 
         cycle = await self._harness.run_fault(self._build_request(fault, selector), hold, "test finished")
         if isinstance(cycle, Refusal):
-            return await self._refuse(fault, cycle)
+            return await self._handle_refusal(fault, cycle)
+        assert held is not None, "`run_fault` calls `hold` unless the fault is refused"
 
         record.end_revert(cycle.reverts)
         rollback = find_worst_outcome(cycle.reverts)
-        if rollback is not Outcome.COMPLETE:
-            self._stop_reason = f"{fault.name} revert status: {rollback.value}"
-            doubt = doubt or self._stop_reason
-        elif not await self._watch.watch_recovery(lambda: False):
-            doubt = doubt or f"cluster recovery was not observed after the revert{self._watch.describe_sql_error()}"
-
-        cluster_down = held if fault.needs_scratch else None
+        recovery_doubt = await self._await_recovery(fault, rollback)
         trial = evaluate_trial(
-            fault, session.cluster, injected, doubt, baseline=self._watch.baseline, cluster_down=cluster_down
+            fault,
+            session.cluster,
+            held.injected,
+            doubt=held.doubt or recovery_doubt,
+            baseline=self._watch.baseline,
+            cluster_down=held.applied if fault.stops_cluster else None,
         )
-        error = session.application.last_probe_error
-        error_kind = trial.error_kind
+
         if trial.verdict is Survival.AFTER_REVERT:  # Later errors come from the backlog, and do not explain the outage.
-            error = held_error
-            error_kind = held_error_kind
+            error = held.probe_error
+            error_kind = held.probe_error_kind
+        else:
+            error = session.application.last_probe_error
+            error_kind = trial.error_kind
         is_down = trial.verdict is Survival.CRASHED or trial.application_back_s is None
         targets = ",".join(injection.component for injection in cycle.injections)
-        began_wall = self._harness.clock.wall() - (session.now() - injected.began)
+        began_wall = self._harness.clock.wall() - (session.now() - held.injected.began)
         return replace(
             trial,
             target=targets,
@@ -263,6 +261,37 @@ class ApplicationTest:
             rollback=rollback,
             driver=None if self._sql is None else self._sql.driver,
         )
+
+    async def _hold_and_record(
+        self, fault: ApplicationFault, injections: Sequence[Injection], record: TrialRecord
+    ) -> _HoldResult:
+        session = self._session
+        applied_at = session.now()
+        requested_at = min(applied_at if injection.called is None else injection.called for injection in injections)
+        record.begin_fault(requested_at, injections)
+        doubt = ""
+        try:
+            await self._hold_fault(fault, injections, record)
+        except UnsteadyError as error:
+            doubt = str(error)
+        result = _HoldResult(
+            injected=Period(requested_at, session.now()),
+            applied=Period(applied_at, session.now()),
+            doubt=doubt,
+            probe_error=session.application.last_probe_error,
+            probe_error_kind=self._watch.application.error_kind,
+        )
+        record.begin_revert()
+        return result
+
+    async def _await_recovery(self, fault: ApplicationFault, rollback: Outcome) -> str:
+        """Wait for the recovery after a revert. Return why the app cannot be judged, or an empty string."""
+        if rollback is not Outcome.COMPLETE:
+            self._stop_reason = f"{fault.name} revert status: {rollback.value}"
+            return self._stop_reason
+        if not await self._watch.watch_recovery(lambda: False):
+            return f"cluster recovery was not observed after the revert{self._watch.describe_sql_error()}"
+        return ""
 
     async def _find_target(self, fault: ApplicationFault) -> str:
         """Return the target selector that makes the fault affect the app. Raises PlatformError."""
@@ -277,8 +306,8 @@ class ApplicationTest:
             fault.kind,
             selector,
             duration_s=FAULT_DURATION_S,
-            allow_quorum_loss=fault.needs_scratch,
-            whole_cluster=fault.needs_scratch,
+            allow_quorum_loss=fault.stops_cluster,
+            whole_cluster=fault.stops_cluster,
         )
 
     def _find_busiest_store(self) -> str:
@@ -286,7 +315,7 @@ class ApplicationTest:
         rates = {store.name: store.metrics.rates.get("grpc_n", 0.0) for store in stores if store.metrics is not None}
         return max(sorted(rates), key=lambda name: rates[name], default="store-with-most-leaders")
 
-    async def _refuse(self, fault: ApplicationFault, refusal: Refusal) -> FaultTrial:
+    async def _handle_refusal(self, fault: ApplicationFault, refusal: Refusal) -> FaultTrial:
         """Return the result of a fault that was not injected. A partly applied fault is reverted."""
         if refusal.code != RefusalCode.NOT_APPLIED:
             return FaultTrial(fault.name, Survival.NOT_PLAYED, refusal.reason, refused=refusal.code)
@@ -311,13 +340,16 @@ class ApplicationTest:
             raise UnsteadyError(f"cluster recovery was not observed during the fault{self._watch.describe_sql_error()}")
         record.add_mark(RunEvent.FAILED_OVER, self._watch.describe_state())
 
-    def _check_probe(self, fault: ApplicationFault, trial: FaultTrial) -> FaultTrial:
+    def _apply_probe_evidence(self, fault: ApplicationFault, trial: FaultTrial) -> FaultTrial:
         """Record whether the probe depends on the cluster. If it does not, change a pass to inconclusive."""
-        uses_cluster = trial.probe_uses_cluster
-        if uses_cluster and self._sql is not None and not fault.targets_storage:
-            uses_cluster = None  # Stopping a TiDB server also interrupts `SELECT 1`.
-        if self.probe_uses_cluster is not False and uses_cluster is not None:
-            self.probe_uses_cluster = uses_cluster
+        evidence = trial.probe_uses_cluster  # None if this trial shows nothing either way.
+        if evidence is True and self._sql is not None and not fault.targets_storage:
+            evidence = None  # Stopping a TiDB server also interrupts `SELECT 1`.
+        was_disproved = self.probe_uses_cluster is False  # Later evidence cannot change that.
+        if evidence is not None and not was_disproved:
+            self.probe_uses_cluster = evidence
+
+        # Without a verify command either, further faults would test nothing.
         if self.probe_uses_cluster is False and self._session.application.verifier is None:
             self._stop_reason = self._stop_reason or "the probe does not depend on the cluster"
         # A real app cannot reach the simulator's stores.
@@ -332,7 +364,8 @@ class ApplicationTest:
         application = self._session.application
         if self._stop_reason:
             return trial
-        if is_serving(self._watch.application) and trial.verdict is not Survival.NEVER:
+        has_recovered = is_serving(self._watch.application) and trial.verdict is not Survival.NEVER
+        if has_recovered:
             return trial
         if not application.can_restart:
             self._stop_reason = "the app is stuck, and the console can only restart a command given after `--`"

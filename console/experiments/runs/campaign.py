@@ -238,7 +238,7 @@ class CampaignRunner:
                 experiment,
                 emit=self.listener.on_step,
                 run_id=run_id,
-                seen=keep_state,
+                on_sample=keep_state,
             )
             await campaigns.note_spent(self.harness.db, self.id, item, self._calculate_spending())
         finally:

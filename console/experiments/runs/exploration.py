@@ -45,12 +45,20 @@ PD_SHARE = 0.2  # Chance of targeting PD when a fault can target either PD or a 
 BACKGROUND_SHARE = 0.5  # Chance that a round includes each background fault.
 CALM_TIMEOUT_S = 120.0  # Time for one run's incidents to end before the next run.
 MAX_UNTESTED_ROUNDS = 3  # Consecutive inconclusive rounds.
-FOUND_CODES = (ExitCode.CHECK_FAILED, ExitCode.ROLLBACK)
+FINDING_EXIT_CODES = (ExitCode.CHECK_FAILED, ExitCode.ROLLBACK)  # A round with one of these is a finding.
 Schedule = list[InjectionRequest]
 
 
 class _StoppedError(Exception):
     """The exploration cannot start another run. The message gives the reason."""
+
+
+@dataclass
+class _Draw:
+    """The faults drawn for one round."""
+
+    schedule: Schedule = field(default_factory=list)
+    last_refusal: Refusal | None = None  # Explains an empty schedule, unless the time ran out.
 
 
 class ExplorationPlan(Struct, frozen=True):
@@ -69,31 +77,31 @@ class ExplorationResult:
     """The results of an exploration so far."""
 
     rounds: list[Run] = field(default_factory=list)
-    tries: list[Run] = field(default_factory=list)  # Shrinking attempts on the failed round.
+    shrink_attempts: list[Run] = field(default_factory=list)  # Reruns of subsets of the failed round's faults.
     finding: Run | None = None  # The failed run with the fewest faults.
     finding_schedule: Schedule = field(default_factory=list)
     spent: CampaignSpending = field(default_factory=CampaignSpending)
-    ended: str = ""  # Why no further round started.
-    shrinking_ended: str = ""  # Why shrinking may be incomplete.
+    stop_reason: str = ""  # Why no further round started.
+    shrink_stop_reason: str = ""  # Why shrinking may be incomplete.
     refusal: Refusal | None = None  # The guard's last refusal, if it allowed no fault.
 
     @property
     def exit_code(self) -> ExitCode:
         """The exit code: 0 if a round passed and the budget ran out, otherwise the code for why it stopped."""
-        if any(run.exit_code == ExitCode.ROLLBACK for run in self.tries):
+        if any(run.exit_code == ExitCode.ROLLBACK for run in self.shrink_attempts):
             return ExitCode.ROLLBACK
         if self.refusal is not None:
             return ExitCode.REFUSED
         if not self.rounds:
             return ExitCode.NOT_RUN
         is_confirmed = any(run.exit_code == ExitCode.OK for run in self.rounds)
-        return ExitCode.OK if is_confirmed and not self.find_end() else self.rounds[-1].exit_code
+        return ExitCode.OK if is_confirmed and not self.find_stop_reason() else self.rounds[-1].exit_code
 
-    def find_end(self) -> str:
+    def find_stop_reason(self) -> str:
         """Return why the rounds so far should end the exploration, or an empty string to continue."""
         last = self.rounds[-1]
         recent = self.rounds[-MAX_UNTESTED_ROUNDS:]
-        if last.exit_code in FOUND_CODES or last.refused == RefusalCode.NO_CHECK:
+        if last.exit_code in FINDING_EXIT_CODES or last.refused == RefusalCode.NO_CHECK:
             return f"round {len(self.rounds)}: {last.why}"
         if len(recent) == MAX_UNTESTED_ROUNDS and all(run.exit_code != ExitCode.OK for run in recent):
             return f"{MAX_UNTESTED_ROUNDS} consecutive rounds were inconclusive: {last.why}"
@@ -128,7 +136,7 @@ class Exploration:
         self._began = harness.clock.now()
         self._watched_since = self._began  # A crash between two runs counts for the second.
 
-    async def play(self) -> ExplorationResult:
+    async def run(self) -> ExplorationResult:
         """Run rounds until one fails or the budget is spent, then shrink any failure.
 
         Raises StorageError or OSError.
@@ -139,38 +147,43 @@ class Exploration:
             "explore", seed=plan.seed, kinds=list(plan.kinds), budget=to_builtins(plan.budget)
         )
         try:
-            while not result.ended:
-                await self._play_round()
+            while True:
+                await self._run_round()
         except _StoppedError as stop:
-            result.ended = str(stop)
+            result.stop_reason = str(stop)
         if plan.shrinks and result.finding is not None and result.finding.exit_code == ExitCode.CHECK_FAILED:
             try:
-                await shrink(result.finding_schedule, self._try_part)
+                await shrink(result.finding_schedule, self._run_shrink_attempt)
             except _StoppedError as stop:
-                result.shrinking_ended = str(stop)
-        run_ids = [run.id for run in (*result.rounds, *result.tries)]
-        await self._actor.record_action("explore-ended", seed=plan.seed, runs=run_ids, why=result.ended)
+                result.shrink_stop_reason = str(stop)
+        run_ids = [run.id for run in (*result.rounds, *result.shrink_attempts)]
+        await self._actor.record_action("explore-ended", seed=plan.seed, runs=run_ids, why=result.stop_reason)
         return result
 
-    async def _play_round(self) -> None:
+    async def _run_round(self) -> None:
+        """Draw and run one round. Raises _StoppedError if it cannot start or must be the last."""
         result = self._result
         number = len(result.rounds) + 1
         if result.rounds:
             await self._wait_until_calm()
-        schedule = await self._draw_schedule(Random(f"{self._plan.seed}.{number}"))
-        if not schedule:
-            refusal = result.refusal
+        draw = await self._draw_schedule(Random(f"{self._plan.seed}.{number}"))
+        if not draw.schedule:
+            refusal = draw.last_refusal
+            result.refusal = refusal
             raise _StoppedError(f"{refusal.code}: {refusal.reason}" if refusal else "time limit reached")
-        run = await self._run_schedule(f"round {number}", str(number), schedule, self._plan.budget)
+
+        run = await self._run_schedule(f"round {number}", str(number), draw.schedule, self._plan.budget)
         result.rounds.append(run)
-        if run.exit_code in FOUND_CODES:
+        if run.exit_code in FINDING_EXIT_CODES:
             result.finding = run
-            result.finding_schedule = schedule
+            result.finding_schedule = draw.schedule
         elif self._actor.disarmed:
             result.refusal = Refusal(RefusalCode.DISARMED, describe_disarmed(self._actor.disarmed))
-        result.ended = result.refusal.reason if result.refusal else result.find_end()
+            raise _StoppedError(result.refusal.reason)
+        if reason := result.find_stop_reason():
+            raise _StoppedError(reason)
 
-    async def _try_part(self, schedule: Schedule) -> bool:
+    async def _run_shrink_attempt(self, schedule: Schedule) -> bool:
         """Run a subset of the failed schedule and return whether it fails in the same way.
 
         The time budget does not apply to these runs.
@@ -179,25 +192,25 @@ class Exploration:
         assert result.finding is not None
         if self._actor.disarmed:
             raise _StoppedError(describe_disarmed(self._actor.disarmed))
-        previous_run = result.tries[-1] if result.tries else result.rounds[-1]
-        await self._start_crashed(previous_run)
+        previous_run = result.shrink_attempts[-1] if result.shrink_attempts else result.rounds[-1]
+        await self._restart_crashed_servers(previous_run)
         await self._wait_until_calm()
         self._watched_since = self._session.now()
         unlimited_budget = replace(self._plan.budget, time_s=None)
-        number = len(result.tries) + 1
+        number = len(result.shrink_attempts) + 1
         run = await self._run_schedule(f"try {number}", f"try-{number}", schedule, unlimited_budget)
-        result.tries.append(run)
+        result.shrink_attempts.append(run)
         if run.exit_code in (ExitCode.ROLLBACK, ExitCode.REFUSED):
-            raise _StoppedError(f"try {len(result.tries)}: {run.why}")
+            raise _StoppedError(f"try {number}: {run.why}")
         if run.exit_code == ExitCode.NOT_RUN:
-            result.shrinking_ended = f"try {len(result.tries)} was inconclusive: {run.why}"
+            result.shrink_stop_reason = f"try {number} was inconclusive: {run.why}"
         if run.exit_code != ExitCode.CHECK_FAILED or name_failure(run) != name_failure(result.finding):
             return False
         result.finding = run
         result.finding_schedule = schedule
         return True
 
-    async def _start_crashed(self, run: Run) -> None:
+    async def _restart_crashed_servers(self, run: Run) -> None:
         """Restart the servers that crashed in a run. Their logs are already in the run's archive."""
         lab = self._actor.lab
         crashed_components = {crash.component for crash in run.crashes}
@@ -233,20 +246,26 @@ class Exploration:
         if reason := find_budget_excess(budget, result.spent, experiment):
             raise _StoppedError(reason)
         self._emit(name, describe_schedule(schedule))
-        states: list[RunState] = []  # Every entry is the same object, which the run keeps updating.
+        run_state: RunState | None = None
+
+        def keep_state(state: RunState) -> None:
+            nonlocal run_state
+            run_state = state
+
         run = await run_experiment(
             self._harness,
             experiment,
             emit=self._emit,
             run_id=run_id,
-            seen=states.append,
+            on_sample=keep_state,
             watched_since=self._watched_since,
         )
+        assert run_state is not None, "`run_experiment` reports its state when it starts"
         if run.marks:
             self._watched_since = run.marks[-1].t
         await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
         since = self._began + result.spent.time_s
-        result.spent += calculate_spending(states[0], since, session.now(), budget.slo, self._harness.clock.speed)
+        result.spent += calculate_spending(run_state, since, session.now(), budget.slo, self._harness.clock.speed)
         self._emit_run(run)
         return run
 
@@ -256,41 +275,36 @@ class Exploration:
         has_tidb = any(instance.role is Role.TIDB for instance in self._session.view().cluster.instances.values())
         return [oracle for oracle in Oracle if not (has_tidb and oracle.needs_raw_keys)]
 
-    async def _draw_schedule(self, random: Random) -> Schedule:
-        """Return a random schedule of faults that fit the remaining time and that the guard currently allows."""
+    async def _draw_schedule(self, random: Random) -> _Draw:
+        """Draw random faults that fit the remaining time and that the guard currently allows."""
+        draw = _Draw()
         remaining_s = (self._plan.budget.time_s or 0.0) - self._result.spent.time_s - BASELINE_S
         if remaining_s < MIN_FAULT_S:
-            return []
-        kinds = [kind for kind in self._plan.kinds if kind not in BACKGROUND_KINDS]
-        schedule = await self._draw_background_faults(random, selects_all=not kinds)
-        if schedule:
+            return draw
+        foreground_kinds = [kind for kind in self._plan.kinds if kind not in BACKGROUND_KINDS]
+        await self._add_background_faults(draw, random, selects_all=not foreground_kinds)
+        if not foreground_kinds:
+            return draw
+        if draw.schedule:
             remaining_s -= REST_S
 
-        limit = len(schedule) + FAULTS_PER_ROUND
-        draws = MAX_DRAWS if kinds else 0
-        for _ in range(draws):
-            if len(schedule) == limit or remaining_s < MIN_FAULT_S:
+        max_faults = len(draw.schedule) + FAULTS_PER_ROUND
+        for _ in range(MAX_DRAWS):
+            if len(draw.schedule) == max_faults or remaining_s < MIN_FAULT_S:
                 break
             seconds = min(random.randint(MIN_FAULT_S, MAX_FAULT_S), int(remaining_s))
-            request = self._draw_request(random, random.choice(kinds), seconds)
-            if await self._is_allowed(request):
-                schedule.append(request)
+            request = self._draw_request(random, random.choice(foreground_kinds), seconds)
+            if await self._add_if_allowed(draw, request):
                 remaining_s -= seconds + TYPICAL_REVERT_S + REST_S
-        if schedule:
-            self._result.refusal = None
-        return schedule
+        return draw
 
-    async def _draw_background_faults(self, random: Random, *, selects_all: bool) -> Schedule:
-        """Return a random selection of the background faults that the guard allows."""
-        schedule: Schedule = []
+    async def _add_background_faults(self, draw: _Draw, random: Random, *, selects_all: bool) -> None:
+        """Add a random selection of the background faults that the guard allows."""
         for kind in self._plan.kinds:
             if kind not in BACKGROUND_KINDS:
                 continue
-            request = InjectionRequest(kind, "pd-leader")
-            is_selected = selects_all or random.random() < BACKGROUND_SHARE
-            if is_selected and await self._is_allowed(request):
-                schedule.append(request)
-        return schedule
+            if selects_all or random.random() < BACKGROUND_SHARE:
+                await self._add_if_allowed(draw, InjectionRequest(kind, "pd-leader"))
 
     def _draw_request(self, random: Random, kind: str, seconds: int) -> InjectionRequest:
         roles = FAULTS[kind].targets
@@ -302,8 +316,11 @@ class Exploration:
         stores = sorted(self._session.view().cluster.stores) or ["store-with-most-leaders"]
         return InjectionRequest(kind, random.choice(stores), {}, seconds)
 
-    async def _is_allowed(self, request: InjectionRequest) -> bool:
-        """Return whether the guard allows a fault. Its refusal is kept in the result, to explain an empty round."""
+    async def _add_if_allowed(self, draw: _Draw, request: InjectionRequest) -> bool:
+        """Add a fault to the draw, or else the guard's refusal. Return whether the fault was added."""
         preview = await self._session.operations.preview(request)
-        self._result.refusal = preview.refusal
-        return preview.refusal is None
+        if preview.refusal is not None:
+            draw.last_refusal = preview.refusal
+            return False
+        draw.schedule.append(request)
+        return True

@@ -106,7 +106,7 @@ class LibraryExperiments:
                 self.run = replace(self.run, steps=(*self.run.steps, step))
 
         try:
-            run = await run_experiment(harness, experiment, add_step, seen=self._update_status)
+            run = await run_experiment(harness, experiment, add_step, on_sample=self._update_status)
         except (StorageError, OSError) as error:
             reason = f"failed to save the run: {error}"
             if self.run is not None:

@@ -70,9 +70,9 @@ class CampaignSession:
     def report_action(self, text: str) -> None:
         self.notes.append(text)
 
-    async def execute(self, harness: RunHarness, e: Experiment, emit: Any, run_id: str, seen: Any) -> Run:
+    async def execute(self, harness: RunHarness, e: Experiment, emit: Any, run_id: str, on_sample: Any) -> Run:
         course = RunState(e)
-        seen(course)
+        on_sample(course)
         self.ran.append(e.name)
         if e.name == self.hang:
             await asyncio.sleep(60)

@@ -81,11 +81,11 @@ class Execution:
     asked: list[str] = field(default_factory=list)
     approved: list[str] = field(default_factory=list)
 
-    async def __call__(self, harness: Any, e: Experiment, emit: Any, *, seen: Callable[[RunState], None]) -> Run:
+    async def __call__(self, harness: Any, e: Experiment, emit: Any, *, on_sample: Callable[[RunState], None]) -> Run:
         self.asked.append(e.name)
         self.approved.append(e.approved_by)
         emit("injected", "kill on \x1b[31mtikv1")
-        seen(RunState(e, samples=[Sample(6.0, "baseline", ops=100.0)], phase="fault"))
+        on_sample(RunState(e, samples=[Sample(6.0, "baseline", ops=100.0)], phase="fault"))
         self.while_running()
         if self.hold is not None:
             await self.hold.wait()

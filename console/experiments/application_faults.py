@@ -1,0 +1,61 @@
+"""The faults that `app test` runs against an application. See docs/applications.md."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from console.model.vocabulary import FaultWord
+
+BUSIEST_STORE = ""  # Placeholder for the store with the most requests, which leads the app's regions.
+APP_SQL_SERVER = "app-sql-server"  # Placeholder for the TiDB server with the app's active connections.
+
+
+class ApplicationFault(Struct, frozen=True):
+    """A fault that `app test` runs against the application."""
+
+    name: str
+    title: str  # Identifies stored runs. model/experiment_titles.py maps former titles.
+    kind: FaultWord
+    selector: str
+    fails_over: bool = True  # The cluster resumes serving while the fault is still active.
+    stops_cluster: bool = False  # The fault stops every server, so it requires a scratch lab.
+
+    @property
+    def needs_sql(self) -> bool:
+        """Whether the fault applies only to SQL apps."""
+        return self.selector == APP_SQL_SERVER
+
+    @property
+    def hangs_connections(self) -> bool:
+        """Whether the app's connections to the target stay open without a response, which no app can fail to notice."""
+        return self.needs_sql and self.kind in (FaultWord.PAUSE, FaultWord.PARTITION)
+
+    @property
+    def targets_storage(self) -> bool:
+        """Whether the fault leaves every TiDB server running, so that it affects only probes that access data."""
+        return self.fails_over and not self.needs_sql
+
+
+APPLICATION_FAULTS = (
+    # Runs first because it shows whether the probe depends on the cluster, which all other verdicts assume.
+    ApplicationFault(
+        "cluster-restart",
+        title="cluster restart",
+        kind=FaultWord.STOP,
+        selector="all",
+        fails_over=False,
+        stops_cluster=True,
+    ),
+    ApplicationFault("tidb-kill", "TiDB kill", FaultWord.KILL, APP_SQL_SERVER),
+    ApplicationFault("tidb-pause", "TiDB pause", FaultWord.PAUSE, APP_SQL_SERVER),
+    ApplicationFault("tidb-partition", "TiDB partition", FaultWord.PARTITION, APP_SQL_SERVER),
+    ApplicationFault("tidb-restart", "TiDB restart", FaultWord.RESTART, APP_SQL_SERVER, fails_over=False),
+    ApplicationFault("store-kill", "store kill", FaultWord.KILL, BUSIEST_STORE),
+    ApplicationFault("store-pause", "store pause", FaultWord.PAUSE, BUSIEST_STORE),
+    ApplicationFault("store-partition", "store partition", FaultWord.PARTITION, BUSIEST_STORE),
+    ApplicationFault("pd-leader-kill", "PD leader kill", FaultWord.KILL, "pd-leader"),
+    ApplicationFault("pd-leader-pause", "PD leader pause", FaultWord.PAUSE, "pd-leader"),
+    ApplicationFault("pd-leader-partition", "PD leader partition", FaultWord.PARTITION, "pd-leader"),
+    ApplicationFault("pd-leader-transfer", "PD leader transfer", FaultWord.LEADER_TRANSFER, "pd-leader"),
+    ApplicationFault("rolling-restart", "rolling restart", FaultWord.ROLLING_RESTART, "all", fails_over=False),
+)
