@@ -14,7 +14,7 @@ import sys
 from collections.abc import Callable
 
 from console.cli.main import run
-from console.extras.drills import drill_score as task_watch
+from console.extras.drills import task_watch
 from console.faults import guard
 from console.model.health import cluster_level
 from console.observe import pd, tikv

@@ -22,7 +22,7 @@ from console.util.structs import replace
 
 from . import recorded, rule_answer
 from .fact import AdviceRequest, FactSources
-from .file_facts import LOG_MODE, UnreadableFileError, decode_material, read_attachment
+from .file_facts import LOG_MODE, UnreadableFileError, decode_documents, read_attached_file
 from .model_answer import FactsBySection, ModelAuthor
 from .prompts import DEFAULT_MODE, DOCUMENT_QUESTION, AdviceMode, AnswerSection, load_modes
 from .topic_choice import choose_topic, describe_unknown_command
@@ -177,7 +177,7 @@ class Advisor:
 
         if material is not None and mode.name != LOG_MODE:
             try:
-                decode_material(material)
+                decode_documents(material)
             except UnreadableFileError as error:
                 raise QuestionError(str(error)) from error
 
@@ -261,7 +261,7 @@ async def _read_file(name: str, mode: str) -> AttachedFile:
         if path.exists() and not path.is_file():  # reading a pipe or device could block forever
             raise QuestionError(f"{clean_line(name, 200)} is not a regular file")
         with path.open("rb") as stream:
-            return await read_attachment(stream, name, mode)
+            return await read_attached_file(stream, name, mode)
     except (OSError, ValueError) as error:
         raise QuestionError(f"{clean_line(name, 200)}: {getattr(error, 'strerror', None) or error}") from error
 

@@ -43,7 +43,7 @@ from console.settings import get_state_dir
 from console.storage import StorageError
 from console.storage.database import open_database
 
-from .file_facts import read_attachment
+from .file_facts import read_attached_file
 from .manual_facts import wrap_sections
 from .prompts import DEFAULT_MODE, load_modes, translate_question
 from .service import build_offline_advisor
@@ -170,7 +170,7 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
 
 async def _read_standard_input(mode: str) -> AttachedFile:
     try:
-        return await read_attachment(sys.stdin.buffer, "standard input", mode)
+        return await read_attached_file(sys.stdin.buffer, "standard input", mode)
     except (OSError, ValueError) as error:
         raise CommandError(f"standard input: {error}", ExitCode.USAGE) from error
 

@@ -14,16 +14,15 @@ from functools import cache
 from itertools import combinations, pairwise
 from math import exp, fsum, log, sqrt
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 
 from console.boundary import caps, toml_text
 
 from .manual_pages import read_whole_sections
-from .wording import IDLE_WORDS, load_word_groups
+from .wording import STOP_WORDS, load_word_groups
 
-Label = tuple[str, str]  # (topic, detail)
 _Neighbor = tuple[float, int]  # (similarity, example index); a plain tuple, because ranking creates thousands
 UNSEEN_COUNT = 0.02  # additive smoothing, so that a missing feature does not rule out a label
 LIKELIHOOD_POWER = 0.3  # weight of the naive Bayes term; 0 uses only the nearest examples
@@ -38,7 +37,25 @@ CHANCE_SHARE = 1e-5  # smoothing: the fraction of a topic's examples assumed to 
 _ENDINGS = ("s", "es", "d", "ed", "ing", "ly")  # suffixes stripped to find a known word
 _WORD_PATTERN = re.compile(r"[a-z][\w+]*")
 _COMPONENT_PATTERN = re.compile(r"\b(?:(tikv)|(pd))-?\d+\b")
+_DERIVED_MARK = "="  # starts every feature that is not a plain word
 _TICKET_PATTERN = re.compile(r"\bt\d+\b")
+
+
+class Label(NamedTuple):
+    """A class that questions are sorted into.
+
+    Ranking has two stages: first by `Example.topic_label`, and then within a topic by `Example.detail_label`.
+    """
+
+    topic: str
+    detail: str
+
+
+class UnknownWords(NamedTuple):
+    """The words of a question that are in no example or synonym group."""
+
+    words: list[str]
+    share: float  # their fraction of the question's words, ignoring stop words
 
 
 class FeatureCounts:
@@ -55,19 +72,22 @@ class FeatureCounts:
         self._totals = {label: counts.total() + unseen for label, counts in self._by_label.items()}
 
     def reweigh_scores(
-        self, scores: Mapping[Label, float], features: set[str], without: int
+        self, scores: Mapping[Label, float], features: set[str], excluded_index: int | None
     ) -> list[tuple[Label, float]]:
         """Reweight the scores by the likelihood of the features, and return the labels best first.
 
         Scores are scaled so that the best label keeps its original score.
 
         Args:
-            without: The index of an example to exclude for leave-one-out testing, or -1.
+            excluded_index: An example to ignore, for leave-one-out testing.
         """
-        own_label = self._labels[without] if without >= 0 else None
-        excluded_count = 0 if own_label is None else 1  # the excluded example has each feature once
+        excluded_label = None if excluded_index is None else self._labels[excluded_index]
+        excluded_count = 0 if excluded_label is None else 1  # the excluded example has each feature once
         known_features = [f for f in features if self._overall[f] > excluded_count]
-        factors = {label: self._weigh_label(label, known_features, left_out=label == own_label) for label in scores}
+        factors = {
+            label: self._weigh_label(label, known_features, has_excluded_example=label == excluded_label)
+            for label in scores
+        }
         ranked_labels = sorted(scores, key=lambda label: (-scores[label] * factors[label], label))
         return [(label, scores[label] * factors[label] / factors[ranked_labels[0]]) for label in ranked_labels]
 
@@ -75,10 +95,10 @@ class FeatureCounts:
         """Return whether any example of a label has a feature."""
         return self._by_label[label][feature] > 0
 
-    def _weigh_label(self, label: Label, features: Sequence[str], *, left_out: bool) -> float:
+    def _weigh_label(self, label: Label, features: Sequence[str], *, has_excluded_example: bool) -> float:
         counts = self._by_label[label]
         total = self._totals[label]
-        excluded_count = 1 if left_out else 0
+        excluded_count = 1 if has_excluded_example else 0
         log_likelihoods = (log((max(0, counts[f] - excluded_count) + UNSEEN_COUNT) / total) for f in features)
         return exp(LIKELIHOOD_POWER * fsum(log_likelihoods) / max(1, len(features)))
 
@@ -91,10 +111,14 @@ class Example(Struct, frozen=True):
     detail: str = ""  # the subtopic, if any
 
     @property
-    def answer(self) -> tuple[str, str]:
-        """The classification label: the topic, plus the section for the manual topic."""
-        section = self.detail if self.topic == MANUAL_TOPIC else ""
-        return self.topic, section
+    def topic_label(self) -> Label:
+        """The label for ranking topics. It has no detail, except that each manual section competes as a topic."""
+        return Label(self.topic, self.detail if self.topic == MANUAL_TOPIC else "")
+
+    @property
+    def detail_label(self) -> Label:
+        """The label for ranking the subtopics of one topic."""
+        return Label(self.topic, self.detail)
 
 
 class Match(Struct, frozen=True):
@@ -117,9 +141,11 @@ class ExampleIndex:
             self._vocabulary.update(split_words(example.text))
 
         features = [self._list_features(e.text) for e in examples]
-        self._weights = _weigh_features(features, [e.answer for e in examples])
-        self._answer_counts = FeatureCounts(features, [e.answer for e in examples])
-        self._detail_counts = FeatureCounts(features, [(e.topic, e.detail) for e in examples])
+        self._topic_labels = [example.topic_label for example in examples]
+        self._detail_labels = [example.detail_label for example in examples]
+        self._weights = _weigh_features(features, self._topic_labels)
+        self._topic_counts = FeatureCounts(features, self._topic_labels)
+        self._detail_counts = FeatureCounts(features, self._detail_labels)
         self._unknown_weight = max(self._weights.values(), default=1.0)
 
         # The inverted index: each feature's examples, as (example index, feature weight in that example).
@@ -128,57 +154,60 @@ class ExampleIndex:
             for feature, weight in self._normalize(example_features).items():
                 self._postings[feature].append((index, weight))
 
-    def rank_topics(self, text: str, without: int = -1) -> list[Match]:
+    def rank_topics(self, text: str, excluded_index: int | None = None) -> list[Match]:
         """Return the topics that share any feature with the question, most similar first.
 
         Args:
-            without: The index of an example to exclude.
+            excluded_index: An example to ignore, for leave-one-out testing.
         """
         features = self._list_features(text)
         similarities = defaultdict[int, float](float)  # cosine similarity by example index
         for feature, weight in self._normalize(features).items():
             for index, example_weight in self._postings.get(feature, ()):
                 similarities[index] += weight * example_weight
-        similarities.pop(without, None)
+        if excluded_index is not None:
+            similarities.pop(excluded_index, None)
 
         neighbors_by_label = defaultdict[Label, list[_Neighbor]](list)
         for index, similarity in similarities.items():
-            neighbors_by_label[self.examples[index].answer].append((similarity, index))
+            neighbors_by_label[self._topic_labels[index]].append((similarity, index))
         scores = {label: _sum_nearest(neighbors) for label, neighbors in neighbors_by_label.items()}
 
         matches = []
-        for label, score in self._answer_counts.reweigh_scores(scores, features, without):
-            topic, _ = label
+        for label, score in self._topic_counts.reweigh_scores(scores, features, excluded_index):
             neighbors = neighbors_by_label[label]
             _, nearest_index = max(neighbors)
             nearest = self.examples[nearest_index]
-            matches.append(Match(topic, self._rank_details(neighbors, features, without), score, nearest.text))
+            details = self._rank_details(neighbors, features, excluded_index)
+            matches.append(Match(label.topic, details, score, nearest.text))
         return matches
 
-    def _rank_details(self, neighbors: Sequence[_Neighbor], features: set[str], without: int) -> tuple[str, ...]:
+    def _rank_details(
+        self, neighbors: Sequence[_Neighbor], features: set[str], excluded_index: int | None
+    ) -> tuple[str, ...]:
         """Rank the subtopics of one topic's neighbors, best first."""
         neighbors_by_label = defaultdict[Label, list[_Neighbor]](list)
         for similarity, index in neighbors:
-            example = self.examples[index]
-            neighbors_by_label[example.topic, example.detail].append((similarity, index))
+            neighbors_by_label[self._detail_labels[index]].append((similarity, index))
         scores = {label: _sum_nearest(group) for label, group in neighbors_by_label.items()}
-        return tuple(detail for (_, detail), _ in self._detail_counts.reweigh_scores(scores, features, without))
+        ranking = self._detail_counts.reweigh_scores(scores, features, excluded_index)
+        return tuple(label.detail for label, _ in ranking)
 
-    def find_strange_words(self, text: str) -> tuple[list[str], float]:
-        """Return the question's unknown words, and their fraction of all its words. Stop words are ignored."""
-        words = [w for w in split_words(text) if len(w) > 1 and w not in IDLE_WORDS]
+    def find_unknown_words(self, text: str) -> UnknownWords:
+        """Return the question's words that stay unknown after spelling correction."""
+        words = [w for w in split_words(text) if len(w) > 1 and w not in STOP_WORDS]
         unknown_words = [w for w in words if self._correct_spelling(w) not in self._vocabulary]
-        return unknown_words, len(unknown_words) / max(1, len(words))
+        return UnknownWords(unknown_words, len(unknown_words) / max(1, len(words)))
 
     def find_unexplained_words(self, text: str, match: Match) -> list[str]:
         """Return the question's words that appear in none of the matched topic's examples, even as a synonym."""
-        label = Example(match.example, match.topic, match.details[0]).answer
+        label = Example(match.example, match.topic, match.details[0]).topic_label
 
         def is_explained(word: str) -> bool:
-            features = [word, *(f"={group}" for group in self._groups.get(word, ()))]
-            return any(self._answer_counts.has_feature(label, feature) for feature in features)
+            features = [word, *map(_build_group_feature, self._groups.get(word, ()))]
+            return any(self._topic_counts.has_feature(label, feature) for feature in features)
 
-        words = [word for word in split_words(text) if len(word) > 1 and word not in IDLE_WORDS]
+        words = [word for word in split_words(text) if len(word) > 1 and word not in STOP_WORDS]
         return [word for word in words if not is_explained(self._correct_spelling(word))]
 
     def _list_features(self, text: str) -> set[str]:
@@ -192,12 +221,12 @@ class ExampleIndex:
             group_names.update(self._groups.get(word, ()))
         groups = sorted(group_names)
 
-        pairs = [*pairwise(words), *combinations(groups, 2)]
+        features = {*words, *map(_build_group_feature, groups)}
+        for first, second in (*pairwise(words), *combinations(groups, 2)):
+            features.add(_build_pair_feature(first, second))
         if words:
-            pairs += [(f"^{words[0]}", group) for group in groups]
-
-        # A leading `=` marks every feature that is not a plain word.
-        return {*words, *(f"={group}" for group in groups), *(f"={first}={second}" for first, second in pairs)}
+            features.update(_build_opening_feature(words[0], group) for group in groups)
+        return features
 
     def _correct_spelling(self, word: str) -> str:
         """Return the known word that this is an inflection or misspelling of, or else the word itself."""
@@ -224,10 +253,22 @@ class ExampleIndex:
         """Return the feature weights as a unit vector. Unknown words get the maximum weight."""
         weights = {}
         for feature in features:
-            default = 0.0 if feature.startswith("=") else self._unknown_weight
+            default = 0.0 if feature.startswith(_DERIVED_MARK) else self._unknown_weight
             weights[feature] = self._weights.get(feature, default)
         length = sqrt(sum(w * w for w in weights.values())) or 1.0
         return {f: w / length for f, w in weights.items()}
+
+
+def _build_group_feature(group: str) -> str:
+    return f"{_DERIVED_MARK}{group}"
+
+
+def _build_pair_feature(first: str, second: str) -> str:
+    return f"{_DERIVED_MARK}{first}={second}"
+
+
+def _build_opening_feature(first_word: str, group: str) -> str:
+    return _build_pair_feature(f"^{first_word}", group)
 
 
 def _sum_nearest(neighbors: Iterable[_Neighbor]) -> float:
@@ -242,18 +283,18 @@ def split_words(text: str) -> list[str]:
     return _WORD_PATTERN.findall(_TICKET_PATTERN.sub("ticket", text))
 
 
-def _weigh_features(features: Sequence[set[str]], answers: Sequence[tuple[str, str]]) -> dict[str, float]:
+def _weigh_features(features: Sequence[set[str]], labels: Sequence[Label]) -> dict[str, float]:
     """Return each feature's weight: its information gain about the topic, in nats."""
-    sizes = Counter(answers)
-    counts_by_feature = defaultdict[str, Counter[tuple[str, str]]](Counter)
-    for example_features, answer in zip(features, answers, strict=True):
+    sizes = Counter(labels)
+    counts_by_feature = defaultdict[str, Counter[Label]](Counter)
+    for example_features, label in zip(features, labels, strict=True):
         for feature in example_features:
-            counts_by_feature[feature][answer] += 1
+            counts_by_feature[feature][label] += 1
 
     weights = {}
     for feature, counts in counts_by_feature.items():
         # Each label's share is the fraction of its examples with the feature, or `CHANCE_SHARE` if none has it.
-        shares = [count / sizes[answer] + CHANCE_SHARE for answer, count in counts.items()]
+        shares = [count / sizes[label] + CHANCE_SHARE for label, count in counts.items()]
         absent_count = len(sizes) - len(counts)
         total_share = sum(shares) + absent_count * CHANCE_SHARE
         present_entropy = -sum(share * log(share / total_share) for share in shares)

@@ -1,4 +1,4 @@
-"""Facts about an attached file. Detects the file type and runs the matching checks."""
+"""Facts about an attached file (`request.material`). Detects the file type and runs the matching checks."""
 
 from __future__ import annotations
 
@@ -6,10 +6,9 @@ import asyncio
 import re
 import stat
 from collections.abc import Mapping
-from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NamedTuple
 
 from console.boundary import caps, json_text, text_file, toml_text, yaml_text
 from console.boundary.log_stream import LogStream
@@ -36,14 +35,16 @@ from .fact import AdviceRequest, Fact
 LOG_MODE = "logs"
 MAX_BEGINNING_BYTES = 100_000  # more than is sent to a model
 MAX_CONTAINERS = 20  # maximum containers to inspect
+MAX_COMPOSE_FILES = 20
 KNOWN_KINDS = "a diff, a Compose file, an experiment, settings, a post-mortem"
 _FORMAT_BY_SUFFIX = {".yml": "yaml", ".yaml": "yaml", ".json": "yaml", ".toml": "toml"}
+# A line that is typical of a Compose or experiment file, or of the config file.
 _FORMAT_START = re.compile(r"^(?:(?P<yaml>(?:services|method):)|(?P<toml>\[(?:safety|diagnose|observe|tls)\]))", re.M)
 _SETTINGS_TABLES = {"observe", "safety", "diagnose", "alerts", "tls", "map", "screen", "record", "advisor"}
 
 
-async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFile:
-    """Read an attachment. In log mode, summarize the whole stream and keep only its start.
+async def read_attached_file(stream: BinaryIO, name: str, mode: str) -> AttachedFile:
+    """Read an attached file. In log mode, summarize the whole stream and keep only its start.
 
     Raises `OSError` on a read error, and `ValueError` if the content is invalid.
     """
@@ -69,25 +70,33 @@ class UnreadableFileError(ValueError):
     """A file has a syntax error. The message gives the location and reason."""
 
 
+class UnsupportedFileError(Exception):
+    """A file is of no type that can be reviewed."""
+
+
 def check_file(request: AdviceRequest) -> list[Fact]:
     """Check the attached file and list its issues, most severe first."""
-    if request.material is None:
+    file = request.material
+    if file is None:
         return [Fact("No file specified.", "the question")]
-    if not request.material.text.strip():
-        return [Fact("The input is empty, so nothing was checked.", clean_line(request.material.name, 120))]
-    name = clean_line(request.material.name, 120)
+    name = clean_line(file.name, 120)
+    if not file.text.strip():
+        return [Fact("The input is empty, so nothing was checked.", name)]
     try:
-        kind, weaknesses, checked = check_material(request.material)
+        review = review_file(file)
     except UnreadableFileError as error:
         return [Fact(f"Nothing was checked: {error}.", name)]
-    if kind:
-        return [Fact(format_weaknesses(weaknesses, checked), f"{name}, checked as {kind}")]
+    except UnsupportedFileError as error:
+        return [Fact(_describe_unsupported(file, error), name)]
+    return [Fact(format_weaknesses(review.weaknesses, review.checked_points), f"{name}, checked as {review.kind}")]
 
-    text = f"Nothing was checked: {checked} is not a supported type ({KNOWN_KINDS})."
-    summary = LogSummary.from_text(request.material.text)
+
+def _describe_unsupported(file: AttachedFile, error: UnsupportedFileError) -> str:
+    text = f"Nothing was checked: {error}."
+    summary = LogSummary.from_text(file.text)
     if summary.is_log:
         text += f"\n\nRead as a log: {summary.format()}"
-    return [Fact(text, name)]
+    return text
 
 
 def summarize_log_file(request: AdviceRequest) -> list[Fact]:
@@ -116,66 +125,95 @@ class FileKind(StrEnum):
     SETTINGS = "settings"
 
 
-def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
-    """Detect the file type from its content, and return (type, issues, description of what was checked).
+class FileReview(NamedTuple):
+    """The result of checking a file."""
 
-    For unsupported content, the type is empty and the last item describes the content. Raises `UnreadableFileError` on
-    a syntax error.
+    kind: FileKind
+    weaknesses: list[Weakness]
+    checked_points: str  # what the checks for this type cover, as display text
+
+
+def review_file(file: AttachedFile) -> FileReview:
+    """Detect the file type from its content, and run the checks for that type.
+
+    Raises `UnreadableFileError` on a syntax error, and `UnsupportedFileError` for any other type of content.
     """
-    text = material.text
+    text = file.text
     if diff_file.is_diff(text):
-        return FileKind.DIFF, [*diff_file.find_weaknesses(text), *diff_file.list_unread(text)], diff_file.CHECKED_POINTS
+        weaknesses = [*diff_file.find_weaknesses(text), *diff_file.list_unread(text)]
+        return FileReview(FileKind.DIFF, weaknesses, diff_file.CHECKED_POINTS)
 
-    documents = decode_material(material)
+    documents = decode_documents(file)
     data = documents[0] if documents else {}
     if any(map(compose_file.is_compose, documents)):
         weaknesses = []
         for document in documents:
             weaknesses += compose_file.find_weaknesses(document)
-        return FileKind.COMPOSE, weaknesses, compose_file.CHECKED_POINTS
+        return FileReview(FileKind.COMPOSE, weaknesses, compose_file.CHECKED_POINTS)
     if postmortem_text.is_postmortem(text):
-        return FileKind.POSTMORTEM, postmortem_text.find_weaknesses(text), postmortem_text.CHECKED_POINTS
+        return FileReview(FileKind.POSTMORTEM, postmortem_text.find_weaknesses(text), postmortem_text.CHECKED_POINTS)
     if "method" in data or "steady-state-hypothesis" in data:
-        return FileKind.EXPERIMENT, experiment_file.find_weaknesses(text, material.name), experiment_file.CHECKED_POINTS
+        weaknesses = experiment_file.find_weaknesses(text, file.name)
+        return FileReview(FileKind.EXPERIMENT, weaknesses, experiment_file.CHECKED_POINTS)
     if data.keys() & _SETTINGS_TABLES:
-        return FileKind.SETTINGS, settings_file.find_weaknesses(data), settings_file.CHECKED_POINTS
+        return FileReview(FileKind.SETTINGS, settings_file.find_weaknesses(data), settings_file.CHECKED_POINTS)
 
-    kinds = ", ".join(dict.fromkeys(str(d["kind"]) for d in documents if "kind" in d))
-    description = f"a Kubernetes object ({clean_line(kinds, 100)})" if kinds else "this file"
-    return "", [], description
+    kubernetes_kinds = ", ".join(dict.fromkeys(str(document["kind"]) for document in documents if "kind" in document))
+    subject = f"a Kubernetes object ({clean_line(kubernetes_kinds, 100)})" if kubernetes_kinds else "this file"
+    raise UnsupportedFileError(f"{subject} is not a supported type ({KNOWN_KINDS})")
 
 
-def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
+def decode_documents(file: AttachedFile) -> list[Mapping[str, Any]]:
     """Decode a YAML, JSON or TOML file into its mappings, or return an empty list for other text.
 
     Raises `UnreadableFileError` if the file name or content indicates one of these formats but parsing fails.
     """
-    text = material.text
     errors_by_format = {}
+    for format_name, decode in (("yaml", _decode_yaml), ("json", _decode_json), ("toml", _decode_toml)):
+        try:
+            documents = decode(file.text)
+        except ValueError as error:
+            errors_by_format[format_name] = str(error)
+            continue
+        if documents:
+            return documents
+
+    expected_format = _guess_format(file)
+    if expected_format in errors_by_format:
+        raise UnreadableFileError(clean_line(f"{file.name}: {errors_by_format[expected_format]}", 400))
+    return []
+
+
+def _decode_yaml(text: str) -> list[Mapping[str, Any]]:
+    """Return the documents that are mappings. Prose is often valid YAML, but has none."""
     try:
         documents = yaml_text.decode_yaml_documents(text, caps.EXPERIMENT_FILE, as_compose=True)
-        if mappings := [data for data, _ in documents if isinstance(data, Mapping)]:
-            return mappings
+        return [data for data, _ in documents if isinstance(data, Mapping)]
     except ValueError as error:
-        subject = f"line {error.line} " if isinstance(error, yaml_text.YamlError) else "it "
-        errors_by_format["yaml"] = f"{subject}cannot be read as YAML or JSON: {error}"
-    with suppress(ValueError):  # tab-indented JSON is not valid YAML
-        return [read_mapping(json_text.decode_json(text, caps.EXPERIMENT_FILE))]
-    try:
-        return [toml_text.decode_toml(text.encode(errors="replace"), caps.EXPERIMENT_FILE)]
-    except ValueError as error:
-        errors_by_format["toml"] = str(error)
-    if diff_file.is_diff(text):
-        return []
+        subject = f"line {error.line}" if isinstance(error, yaml_text.YamlError) else "it"
+        raise ValueError(f"{subject} cannot be read as YAML or JSON: {error}") from error
 
-    expected_format = _FORMAT_BY_SUFFIX.get(Path(material.name).suffix.lower())
-    if expected_format is None:
-        marker = _FORMAT_START.search(text)
-        if marker and not postmortem_text.is_postmortem(text):  # a post-mortem may quote a config file
-            expected_format = marker.lastgroup
-    if expected_format in errors_by_format:
-        raise UnreadableFileError(clean_line(f"{material.name}: {errors_by_format[expected_format]}", 400))
-    return []
+
+def _decode_json(text: str) -> list[Mapping[str, Any]]:
+    """Decode JSON that is not valid YAML, such as JSON indented with tabs."""
+    return [read_mapping(json_text.decode_json(text, caps.EXPERIMENT_FILE))]
+
+
+def _decode_toml(text: str) -> list[Mapping[str, Any]]:
+    return [toml_text.decode_toml(text.encode(errors="replace"), caps.EXPERIMENT_FILE)]
+
+
+def _guess_format(file: AttachedFile) -> str | None:
+    """Return "yaml" (which includes JSON) or "toml" if the name or content indicates that format, or else None."""
+    if diff_file.is_diff(file.text):
+        return None
+    suffix = Path(file.name).suffix.lower()
+    if suffix in _FORMAT_BY_SUFFIX:
+        return _FORMAT_BY_SUFFIX[suffix]
+    marker = _FORMAT_START.search(file.text)
+    if marker is None or postmortem_text.is_postmortem(file.text):  # a post-mortem may quote a config file
+        return None
+    return "yaml" if marker["yaml"] else "toml"
 
 
 async def describe_exposure(request: AdviceRequest) -> list[Fact]:
@@ -208,13 +246,13 @@ def check_compose_file(request: AdviceRequest) -> list[Fact]:
     if not paths:
         return [Fact("The cluster's Compose file is unknown; specify one.", "labels")]
     facts = []
-    for path in paths.split(",")[:MAX_CONTAINERS]:
+    for path in paths.split(",")[:MAX_COMPOSE_FILES]:
         try:
-            material = AttachedFile(path, text_file.read_text_file(Path(path), caps.EXPERIMENT_FILE))
+            file = AttachedFile(path, text_file.read_text_file(Path(path), caps.EXPERIMENT_FILE))
         except (OSError, ValueError):
             facts.append(Fact(f"Failed to read the Compose file {clean_line(path, 200)}; specify one.", "labels"))
         else:
-            facts += check_file(replace(request, material=material))
+            facts += check_file(replace(request, material=file))
     return facts
 
 

@@ -1,4 +1,12 @@
-"""Ranked full-text search of the manual, using SQLite FTS5 with BM25 and the Porter stemmer."""
+"""Ranked full-text search of the manual, using SQLite FTS5 with BM25 and the Porter stemmer.
+
+A question becomes a list of clauses, whose scores add up. A clause holds alternative phrases, such as a word and its
+synonyms, and only its best match counts.
+
+A term is what a list item or table row defines, such as a key or glossary entry. FTS5 ignores case and punctuation, so
+it cannot tell `k` from `K`. To match exactly, the index and the query both contain such names as a single token, made
+by `_encode_exact_name`.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +28,7 @@ from console.boundary import caps, toml_text
 
 from .key_names import KEYS_PAGE, find_named_keys
 from .manual_pages import ManualSection, load_pages, split_lines, split_sections
-from .wording import IDLE_WORDS, Question, load_word_groups
+from .wording import STOP_WORDS, Question, load_word_groups
 
 MANUAL_WORDS_FILE = Path(__file__).with_name("manual_words.toml")
 MAX_SECTIONS = 3
@@ -44,17 +52,20 @@ MIN_SECTION_SHARE = 0.55  # other sections must reach this fraction of the best 
 MIN_SPELLED_LENGTH = 5  # shorter words are not spell-corrected
 MIN_SPELLING_SIMILARITY = 0.85
 _WORD_PATTERN = re.compile(r"[^\W_]+")
+_WORD_ENDINGS = ("s", "d", "ed", "led", "ing", "ly")
+# The term at the start of a line, in bold, as code or plain, followed by a colon.
 _TERM_PATTERN = re.compile(r"(?:\*\*(.+?)\*\*|`([^`]+)`|(\w[\w -]{0,30})):")
+# An entry in the table of contents: `[name](path.md)` and its description.
 _PAGE_LINK = re.compile(r"\[([^\]]+)\]\(([\w/-]+\.md)\)([^\[\n]*)")
 _COMPONENT_PATTERN = re.compile(r"\b(tikv|pd)-?\d+\b")
-_FILLER_WORDS = IDLE_WORDS | {"between", "difference", "meaning", "define", "let", "tool", "exactly", "actually"}
+_FILLER_WORDS = STOP_WORDS | {"between", "difference", "meaning", "define", "let", "tool", "exactly", "actually"}
 _PLAIN_WORDS = frozenset((
     "make", "run", "put", "find", "see", "use", "give", "take", "work", "look", "know", "keep", "come", "try", "call",
     "say", "ask", "new", "old", "own", "next", "good", "bad", "same", "other", "all", "each", "people", "someone",
     "program", "system", "whether", "while", "after", "before", "without", "instead", "might", "must", "only", "two",
 ))  # fmt: skip
 
-Term = Mapping[str, float]  # equivalent phrases and their weights
+Clause = Mapping[str, float]  # equivalent phrases and their weights
 
 
 class _IndexedSection(NamedTuple):
@@ -109,7 +120,9 @@ class ManualIndex:
         for section, lines in self._sections:
             page = f"{section.page_title} {descriptions.get(section.page, '')}"
             section_rows.append((page, section.heading, "", "\n".join(lines)))
-            line_rows += [(section.page_title, section.heading, _find_term(section, line), line) for line in lines]
+            line_rows += [
+                (section.page_title, section.heading, _build_term_column(section, line), line) for line in lines
+            ]
 
         for table, rows in (("sections", section_rows), ("lines", line_rows)):
             self._db.execute(f"CREATE VIRTUAL TABLE {table} USING fts5({', '.join(COLUMN_WEIGHTS)}, tokenize=porter)")
@@ -120,9 +133,9 @@ class ManualIndex:
         if self._is_off_topic(question):
             return []
 
-        terms = self._list_terms(question)
-        scores = self._score_sections(terms)
-        line_scores = self._score_rows("lines", terms, EXCERPT_WEIGHTS)
+        clauses = self._build_clauses(question)
+        scores = self._score_sections(clauses)
+        line_scores = self._score_rows("lines", clauses, EXCERPT_WEIGHTS)
         min_score = MIN_SECTION_SHARE * max(scores.values(), default=0.0)
 
         results = []
@@ -139,24 +152,24 @@ class ManualIndex:
         """Return a word's inverse document frequency, treating each line as a document."""
         return self._measure_rarity(len(self._match_phrase("lines", word)))
 
-    def _score_sections(self, terms: Sequence[Term]) -> dict[int, float]:
+    def _score_sections(self, clauses: Sequence[Clause]) -> dict[int, float]:
         """Return the score of each matching section, by section index."""
-        text_scores = self._score_rows("sections", terms, COLUMN_WEIGHTS)
+        text_scores = self._score_rows("sections", clauses, COLUMN_WEIGHTS)
         best_line_scores = defaultdict[int, float](float)
-        for row, score in self._score_rows("lines", terms, COLUMN_WEIGHTS).items():
+        for row, score in self._score_rows("lines", clauses, COLUMN_WEIGHTS).items():
             number = self._section_of_line[row]
             best_line_scores[number] = max(best_line_scores[number], score)
 
         asked_words = set[str]()
-        for term in terms:
-            asked_words.update(map(_normalize_term, term))
+        for clause in clauses:
+            asked_words.update(map(_normalize_phrase, clause))
 
         scores = {}
         for number in sorted({*text_scores, *best_line_scores}):
             section = self._sections[number].section
             match_score = text_scores.get(number, 0.0) + LINE_WEIGHT * best_line_scores[number]
             page_weight = self._page_weights.get(section.page, 1.0)
-            heading_factor = 1 + HEADING_BONUS * _measure_share(section.heading, asked_words) ** 2
+            heading_factor = 1 + HEADING_BONUS * _measure_heading_overlap(section.heading, asked_words) ** 2
             scores[number] = match_score * page_weight * heading_factor
         return scores
 
@@ -170,50 +183,54 @@ class ManualIndex:
                 unknown += 1
         return unknown > known
 
-    def _list_terms(self, question: Question) -> list[Term]:
-        """Return the search terms: words with their synonyms, adjacent word pairs, and named faults and keys."""
+    def _build_clauses(self, question: Question) -> list[Clause]:
+        """Return the clauses: words with their synonyms, adjacent word pairs, and named faults and keys."""
         words = [self._correct_spelling(word) for word in _split_question(question)]
         keywords = [word for word in dict.fromkeys(words) if word not in _FILLER_WORDS]
 
-        terms: list[Term] = []
+        clauses: list[Clause] = []
         for word in keywords:
             if word in _PLAIN_WORDS:
-                terms.append({word: PLAIN_WEIGHT})
+                clauses.append({word: PLAIN_WEIGHT})
             else:
-                terms.append({**self._weigh_synonyms(word), word: 1.0})
+                clauses.append({**self._weigh_synonyms(word), word: 1.0})
         if not any(self._match_phrase("sections", word) for word in keywords):  # fall back to the filler words
-            terms += [{word: 1.0} for word in dict.fromkeys(words) if word in _FILLER_WORDS]
+            clauses += [{word: 1.0} for word in dict.fromkeys(words) if word in _FILLER_WORDS]
 
         for first, second in dict.fromkeys(pairwise(words)):
             if first in keywords and second in keywords:
-                terms.append({f"{first} {second}": PHRASE_WEIGHT})
+                clauses.append({f"{first} {second}": PHRASE_WEIGHT})
 
-        names = [*question.faults, *find_named_keys(question.text)[:1]]
-        if len(keywords) <= MAX_TERM_QUESTION_WORDS:
-            names += [_normalize_term(term) for term in (*keywords, " ".join(keywords)) if len(term) > 1]
-        terms += [{_encode_name(name): NAME_WEIGHT} for name in dict.fromkeys(names)]
-        return terms
+        clauses += [{_encode_exact_name(name): NAME_WEIGHT} for name in _list_exact_names(question, keywords)]
+        return clauses
 
     def _weigh_synonyms(self, word: str) -> dict[str, float]:
-        """Return a word's synonyms with their search weights.
-
-        A rare synonym gets a lower weight, so that it scores no higher than its synonym group would as a single word.
-        """
+        """Return a word's synonyms with their search weights."""
+        word_forms = {word, *(word.removesuffix(ending) for ending in _WORD_ENDINGS)}
         weights: dict[str, float] = {}
-        forms = {word, *(word.removesuffix(ending) for ending in ("s", "d", "ed", "led", "ing", "ly"))}
         for group in load_word_groups().values():
-            if not forms.intersection(group):
-                continue
-            rows_by_synonym = {synonym: self._find_line_rows(synonym) for synonym in group}
-            group_rarity = self._measure_rarity(len(set[int]().union(*rows_by_synonym.values())))
-            for synonym, rows in rows_by_synonym.items():
-                if rows:
-                    weight = SYNONYM_WEIGHT * group_rarity / self._measure_rarity(len(rows))
+            if word_forms.intersection(group):
+                for synonym, weight in self._weigh_group(group).items():
                     weights[synonym] = max(weights.get(synonym, 0.0), weight)
 
-        for form in forms:
-            for manual_term in _load_manual_words().get(form, ()):
-                weights[manual_term] = SYNONYM_WEIGHT
+        for form in word_forms:
+            for manual_word in _load_manual_words().get(form, ()):
+                weights[manual_word] = SYNONYM_WEIGHT
+        return weights
+
+    def _weigh_group(self, group: Iterable[str]) -> dict[str, float]:
+        """Return the weight of each synonym in a group that occurs in the manual.
+
+        BM25 favors rare words, so a rare synonym gets a lower weight. It then scores no higher than the whole group
+        would as a single word.
+        """
+        rows_by_synonym = {synonym: self._find_line_rows(synonym) for synonym in group}
+        group_rows = set[int]().union(*rows_by_synonym.values())
+        group_rarity = self._measure_rarity(len(group_rows))
+        weights = {}
+        for synonym, rows in rows_by_synonym.items():
+            if rows:
+                weights[synonym] = SYNONYM_WEIGHT * group_rarity / self._measure_rarity(len(rows))
         return weights
 
     def _find_line_rows(self, phrase: str) -> set[int]:
@@ -239,12 +256,12 @@ class ManualIndex:
                 return word[:length]
         return word
 
-    def _score_rows(self, table: str, terms: Iterable[Term], columns: Mapping[str, float]) -> dict[int, float]:
-        """Sum the term scores for each row, counting only the best phrase of each term."""
+    def _score_rows(self, table: str, clauses: Iterable[Clause], columns: Mapping[str, float]) -> dict[int, float]:
+        """Sum the clause scores for each row, counting only the best phrase of each clause."""
         totals = defaultdict[int, float](float)
-        for term in terms:
+        for clause in clauses:
             best = defaultdict[int, float](float)
-            for phrase, weight in term.items():
+            for phrase, weight in clause.items():
                 for row, score in self._match_phrase(table, phrase, columns):
                     best[row] = max(best[row], weight * score)
             for row, score in best.items():
@@ -273,7 +290,7 @@ def load_manual_index() -> ManualIndex:
 
 @cache
 def _load_manual_words() -> dict[str, list[str]]:
-    """Return a mapping from everyday words to the terms that the manual uses."""
+    """Return a mapping from everyday words to the words that the manual uses."""
     names_by_word = defaultdict[str, list[str]](list)
     for name, words in toml_text.decode_toml(MANUAL_WORDS_FILE.read_bytes(), caps.SETTINGS_FILE).items():
         for word in words.split():
@@ -299,6 +316,15 @@ def _split_question(question: Question) -> list[str]:
     return _WORD_PATTERN.findall(_COMPONENT_PATTERN.sub(r"\1", text))[:MAX_WORDS]
 
 
+def _list_exact_names(question: Question, keywords: Sequence[str]) -> list[str]:
+    """Return the faults and the first key that a question names. A short question may also be a glossary term."""
+    names = [*question.faults, *find_named_keys(question.text)[:1]]
+    if len(keywords) <= MAX_TERM_QUESTION_WORDS:
+        possible_terms = (*keywords, " ".join(keywords))
+        names += [_normalize_phrase(term) for term in possible_terms if len(term) > 1]
+    return list(dict.fromkeys(names))
+
+
 def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
     """Return each page's weight and description from the table of contents."""
     weights = {}
@@ -310,7 +336,7 @@ def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
     return weights, descriptions
 
 
-def _find_term(section: ManualSection, line: str) -> str:
+def _build_term_column(section: ManualSection, line: str) -> str:
     """Return the search text for the term that a line defines.
 
     For faults, keys and glossary terms, it includes a token that matches only the exact name.
@@ -322,24 +348,24 @@ def _find_term(section: ManualSection, line: str) -> str:
         term = bold or code or plain
 
     if section.page == KEYS_PAGE:
-        return " ".join(_encode_name(key) for key in {term, *term.split("/")} if key)
+        return " ".join(_encode_exact_name(key) for key in {term, *term.split("/")} if key)
     if section.page == GLOSSARY_PAGE:
-        return " ".join([term, *(_encode_name(_normalize_term(name)) for name in term.split(", "))])
+        return " ".join([term, *(_encode_exact_name(_normalize_phrase(name)) for name in term.split(", "))])
     if section.page == FAULTS_PAGE and not term:
-        return _encode_name(section.heading)
+        return _encode_exact_name(section.heading)
     return term
 
 
-def _measure_share(heading: str, asked_words: set[str]) -> float:
+def _measure_heading_overlap(heading: str, asked_words: set[str]) -> float:
     """Return the fraction of a heading's words in the question. A one-word heading counts as half a match."""
-    words = {_normalize_term(w) for w in _WORD_PATTERN.findall(heading.lower()) if w not in _FILLER_WORDS}
+    words = {_normalize_phrase(w) for w in _WORD_PATTERN.findall(heading.lower()) if w not in _FILLER_WORDS}
     return len(words & asked_words) / max(2, len(words))
 
 
-def _normalize_term(term: str) -> str:
-    return " ".join(word.removesuffix("s") for word in _WORD_PATTERN.findall(term.lower()))
+def _normalize_phrase(phrase: str) -> str:
+    return " ".join(word.removesuffix("s") for word in _WORD_PATTERN.findall(phrase.lower()))
 
 
-def _encode_name(name: str) -> str:
+def _encode_exact_name(name: str) -> str:
     """Encode a name as a single token, because FTS5 drops punctuation and ignores case."""
     return f"name{name.encode(errors='replace').hex()}x"

@@ -1,4 +1,7 @@
-"""Facts about the console's design trade-offs (tensions), with each claim backed by a local measurement."""
+"""Facts about the console's design trade-offs, with each claim backed by a local measurement.
+
+The advisor's `tension` topic shows them.
+"""
 
 from __future__ import annotations
 
@@ -26,21 +29,21 @@ from console.util.formatting import pluralize
 
 from .fact import AdviceRequest, Fact
 
-TENSION_FILE = Path(__file__).with_name("tensions.toml")
+TRADE_OFFS_FILE = Path(__file__).with_name("tensions.toml")
 SLOW_INJECTION_S = 5.0
-SLOW_ANSWER_MS = 1000.0
+SLOW_ROUND_TRIP_MS = 1000.0
 NOT_MEASURED = "not measured yet"
-_FIGURE_PATTERN = re.compile(r"\{(\w+)\}")
-FigureReader = Callable[[AdviceRequest], Awaitable[str]]
+_PLACEHOLDER = re.compile(r"\{(\w+)\}")
+MeasurementFormatter = Callable[[AdviceRequest], Awaitable[str]]
 
 
 class TradeOff(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A design trade-off, as defined in `tensions.toml`."""
 
-    title: str
-    pulls: str
-    decided: str
-    claims: list[str]
+    title: str  # names the two sides, as in "Speed and security"
+    conflict: str  # a sentence on why the two sides compete
+    decided: str  # how the console resolves the conflict
+    claims: list[str]  # templates with `{name}` placeholders, each a key of `MEASUREMENT_FORMATTERS`
 
 
 class _RoundTrip(NamedTuple):
@@ -49,51 +52,47 @@ class _RoundTrip(NamedTuple):
 
 
 @cache
-def load_tensions() -> dict[str, TradeOff]:
-    """Return all tensions by name."""
-    tables = toml_text.decode_toml(text_file.read_file(TENSION_FILE, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
+def load_trade_offs() -> dict[str, TradeOff]:
+    """Return all trade-offs by name."""
+    tables = toml_text.decode_toml(text_file.read_file(TRADE_OFFS_FILE, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
     return msgspec.convert(tables, dict[str, TradeOff])
 
 
-async def describe_tension(request: AdviceRequest) -> list[Fact]:
+async def describe_trade_off(request: AdviceRequest) -> list[Fact]:
     """Describe the named trade-off with current measurements, or list all trade-offs if none is named."""
-    named_tension = _find_tension(request.question.text)
-    if named_tension is None:
-        lines = [
-            f"- `{name}`: {known_tension.title}. {known_tension.pulls}"
-            for name, known_tension in load_tensions().items()
-        ]
+    trade_off = _find_trade_off(request.question.text)
+    if trade_off is None:
+        lines = [f"- `{name}`: {each.title}. {each.conflict}" for name, each in load_trade_offs().items()]
         return [Fact("\n".join(lines), "console/extras/advisor/tensions.toml")]
-    tension = load_tensions()[named_tension]
-    lines = [f"{tension.title}. {tension.pulls}", "", f"Decided: {tension.decided}", ""]
-    for claim in tension.claims:
-        figures = {name: await _read_figure(name, request) for name in _FIGURE_PATTERN.findall(claim)}
-        lines.append(f"- {claim.format(**figures)}")
+    lines = [f"{trade_off.title}. {trade_off.conflict}", "", f"Decided: {trade_off.decided}", ""]
+    for claim in trade_off.claims:
+        measurements = {name: await _format_measurement(name, request) for name in _PLACEHOLDER.findall(claim)}
+        lines.append(f"- {claim.format(**measurements)}")
     return [Fact("\n".join(lines), "local records")]
 
 
-def _find_tension(text: str) -> str | None:
+def _find_trade_off(text: str) -> TradeOff | None:
     """Find the trade-off that the text mentions, by name or by either side of its title."""
     words = set(re.findall(r"[a-z]+", text.lower()))
-    tensions = load_tensions()
-    for name in tensions:
+    trade_offs = load_trade_offs()
+    for name, trade_off in trade_offs.items():
         if name in words:
-            return name
-    for name, tension in tensions.items():
-        sides = tension.title.lower().split(" and ")
+            return trade_off
+    for trade_off in trade_offs.values():
+        sides = trade_off.title.lower().split(" and ")
         if words.intersection(sides):
-            return name
+            return trade_off
     return None
 
 
-async def _read_figure(name: str, request: AdviceRequest) -> str:
+async def _format_measurement(name: str, request: AdviceRequest) -> str:
     try:
-        return await FIGURE_READERS[name](request)
+        return await MEASUREMENT_FORMATTERS[name](request)
     except StorageError:
         return "the database cannot be read"
 
 
-async def _measure_data_folder(request: AdviceRequest) -> str:
+async def _format_data_directory(request: AdviceRequest) -> str:
     del request
     folder = get_state_dir()
     size = await asyncio.to_thread(_sum_file_sizes, folder)
@@ -104,32 +103,32 @@ def _sum_file_sizes(folder: Path) -> int:
     return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
 
 
-async def _count_model_requests(request: AdviceRequest) -> str:
+async def _format_model_request_count(request: AdviceRequest) -> str:
     db = request.sources.db
     return "0" if db is None else f"{await count_model_answers(db):,}"
 
 
-async def _count_routes(request: AdviceRequest) -> str:
+async def _format_route_count(request: AdviceRequest) -> str:
     del request
     settings = load_settings()
     chats = [bool(settings.discord.application), bool(settings.slack.secret)]
     return str(len(settings.alerts) + sum(chats))
 
 
-async def _list_times(request: AdviceRequest) -> list[StepTimes]:
+async def _load_step_times(request: AdviceRequest) -> list[StepTimes]:
     return [] if request.sources.db is None else await list_step_times(request.sources.db)
 
 
-async def _measure_injections(request: AdviceRequest) -> str:
-    return _summarize_seconds([t.injected_s for t in await _list_times(request)])
+async def _format_injection_time(request: AdviceRequest) -> str:
+    return _summarize_seconds([t.injected_s for t in await _load_step_times(request)])
 
 
-async def _measure_reverts(request: AdviceRequest) -> str:
-    return _summarize_seconds([t.reverted_s for t in await _list_times(request)])
+async def _format_revert_time(request: AdviceRequest) -> str:
+    return _summarize_seconds([t.reverted_s for t in await _load_step_times(request)])
 
 
-async def _count_slow_injections(request: AdviceRequest) -> str:
-    times = [t.injected_s for t in await _list_times(request) if t.injected_s is not None]
+async def _format_slow_injections(request: AdviceRequest) -> str:
+    times = [t.injected_s for t in await _load_step_times(request) if t.injected_s is not None]
     return _format_slow_count(times, SLOW_INJECTION_S)
 
 
@@ -150,7 +149,7 @@ def _summarize_seconds(values: Sequence[float | None]) -> str:
     )
 
 
-async def _count_available_kinds(request: AdviceRequest) -> str:
+async def _format_available_fault_types(request: AdviceRequest) -> str:
     view = request.cluster_view
     if view is None or not all(e.availability.known for e in view.faults):
         return f"{len(FAULTS)}; `chaos-console faults` checks which work here"
@@ -158,37 +157,39 @@ async def _count_available_kinds(request: AdviceRequest) -> str:
     return f"{len(view.faults)}, of which {available_count} work here"
 
 
-async def _count_open_folders(request: AdviceRequest) -> str:
+async def _format_exposed_directories(request: AdviceRequest) -> str:
+    """Format how many data directories other users can access. There is only one such directory."""
     del request
     folder = get_state_dir()
     is_open_to_others = folder.exists() and folder.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
     return "1 of 1" if is_open_to_others else "0 of 1"
 
 
-async def _count_refusals(request: AdviceRequest) -> str:
+async def _format_refusal_count(request: AdviceRequest) -> str:
     counts = [] if request.sources.db is None else await list_counts(request.sources.db, 0, math.inf)
     refusal_count = sum(count.number for count in counts if count.name == "refused")
     return f"{refusal_count:,}"
 
 
-async def _count_costly_days(request: AdviceRequest) -> str:
+async def _format_days_over_budget(request: AdviceRequest) -> str:
     db = request.sources.db
     return "0" if db is None else str(await count_days_above(db, load_settings().advisor.budget))
 
 
-async def _count_used_kinds(request: AdviceRequest) -> str:
+async def _format_used_fault_types(request: AdviceRequest) -> str:
     db = request.sources.db
     return "0" if db is None else str(await count_used_kinds(db))
 
 
-async def _read_model_cost(request: AdviceRequest) -> str:
+async def _format_model_cost(request: AdviceRequest) -> str:
     db = request.sources.db
     budget = load_settings().advisor.budget
     spent = 0.0 if db is None else await read_cost_today(db, time.time())
     return f"{spent:.2f} of at most {budget:g} USD"
 
 
-async def _list_hosts(request: AdviceRequest) -> str:
+async def _format_hosts(request: AdviceRequest) -> str:
+    """Format the number of hosts, with their names. A cluster that names none runs on a single host."""
     view = request.cluster_view
     if view is None:
         return "1"
@@ -196,7 +197,7 @@ async def _list_hosts(request: AdviceRequest) -> str:
     return f"{pluralize(len(hosts), 'host')}: {', '.join(hosts)}" if hosts else "1"
 
 
-def _list_answer_times(request: AdviceRequest) -> list[_RoundTrip]:
+def _list_round_trips(request: AdviceRequest) -> list[_RoundTrip]:
     """Return the latest round-trip time of each probed port."""
     view = request.cluster_view
     if view is None:
@@ -207,30 +208,30 @@ def _list_answer_times(request: AdviceRequest) -> list[_RoundTrip]:
     return [_RoundTrip(probe.rtt_ms, name) for name, probe in probes if probe.rtt_ms is not None]
 
 
-async def _measure_slowest_answer(request: AdviceRequest) -> str:
-    slowest = max(_list_answer_times(request), default=None)
+async def _format_slowest_round_trip(request: AdviceRequest) -> str:
+    slowest = max(_list_round_trips(request), default=None)
     return NOT_MEASURED if slowest is None else f"{slowest.rtt_ms:.1f}ms ({slowest.component})"
 
 
-async def _count_slow_answers(request: AdviceRequest) -> str:
-    times = [round_trip.rtt_ms for round_trip in _list_answer_times(request)]
-    return _format_slow_count(times, SLOW_ANSWER_MS)
+async def _format_slow_round_trips(request: AdviceRequest) -> str:
+    times = [round_trip.rtt_ms for round_trip in _list_round_trips(request)]
+    return _format_slow_count(times, SLOW_ROUND_TRIP_MS)
 
 
-FIGURE_READERS: dict[str, FigureReader] = {
-    "data_folder": _measure_data_folder,
-    "model_requests": _count_model_requests,
-    "routes": _count_routes,
-    "injection_time": _measure_injections,
-    "revert_time": _measure_reverts,
-    "slow_injections": _count_slow_injections,
-    "available_kinds": _count_available_kinds,
-    "used_kinds": _count_used_kinds,
-    "model_cost": _read_model_cost,
-    "open_folders": _count_open_folders,
-    "refusals": _count_refusals,
-    "costly_days": _count_costly_days,
-    "slow_answers": _count_slow_answers,
-    "hosts": _list_hosts,
-    "slowest_answer": _measure_slowest_answer,
+MEASUREMENT_FORMATTERS: dict[str, MeasurementFormatter] = {
+    "data_folder": _format_data_directory,
+    "model_requests": _format_model_request_count,
+    "routes": _format_route_count,
+    "injection_time": _format_injection_time,
+    "revert_time": _format_revert_time,
+    "slow_injections": _format_slow_injections,
+    "available_kinds": _format_available_fault_types,
+    "used_kinds": _format_used_fault_types,
+    "model_cost": _format_model_cost,
+    "open_folders": _format_exposed_directories,
+    "refusals": _format_refusal_count,
+    "costly_days": _format_days_over_budget,
+    "slow_answers": _format_slow_round_trips,
+    "hosts": _format_hosts,
+    "slowest_answer": _format_slowest_round_trip,
 }

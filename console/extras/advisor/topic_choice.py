@@ -14,7 +14,7 @@ from console.util.structs import replace
 from .example_index import MANUAL_TOPIC, Match, load_index, split_words
 from .fact import AdviceRequest
 from .prompts import DOCUMENT_QUESTION, RESOLVE_PREFIX, list_commands
-from .tension_facts import load_tensions
+from .tension_facts import load_trade_offs
 from .topics import CODE_TOPIC, DOCUMENT_TOPIC, QUESTION_TOPICS, Topic
 from .wording import Question
 
@@ -52,7 +52,7 @@ def describe_unknown_command(question: str, extra_commands: Iterable[str] = ()) 
     if not _COMMAND_PATTERN.fullmatch(first):
         return ""
 
-    names = (*list_commands(), *(f"{RESOLVE_PREFIX}{name}" for name in load_tensions()))
+    names = (*list_commands(), *(f"{RESOLVE_PREFIX}{name}" for name in load_trade_offs()))
     commands = sorted({*(f"/{name}" for name in names), *extra_commands})
     if first in commands:
         return ""
@@ -114,7 +114,7 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
 
 def _find_best_match(question: Question, view: View | None) -> tuple[Match | None, float]:
     """Return the best topic other than the manual, or None if it scores too low, and the manual's score."""
-    _, unknown_share = load_index().find_strange_words(question.text)
+    unknown_share = load_index().find_unknown_words(question.text).share
     matches = _rank_matches(question.text, view)
     manual_matches = [match for match in matches if match.topic == MANUAL_TOPIC]
     topic_matches = [match for match in matches if match.topic != MANUAL_TOPIC]

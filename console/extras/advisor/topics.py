@@ -127,5 +127,5 @@ _OFFLINE_SECTIONS: dict[str, FactGatherer] = {
 SECTION_TOPICS = {
     **{name: Topic(name, gather, needs_cluster=True) for name, gather in _LIVE_SECTIONS.items()},
     **{name: Topic(name, gather) for name, gather in _OFFLINE_SECTIONS.items()},
-    "tension": Topic("tension", tension_facts.describe_tension, prefers_cluster=True),
+    "tension": Topic("tension", tension_facts.describe_trade_off, prefers_cluster=True),
 }

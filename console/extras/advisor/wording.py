@@ -19,7 +19,7 @@ WORD_GROUPS_FILE = Path(__file__).parent / "word_groups.toml"
 _WORD_PATTERN = re.compile(r"[\w-]+")
 _TICKET_PATTERN = re.compile(r"\bT\d+\b")
 # Stop words, which do not indicate a topic.
-IDLE_WORDS = frozenset((
+STOP_WORDS = frozenset((
     "a", "an", "and", "any", "are", "as", "at", "be", "been", "by", "can", "could", "did", "do", "does", "for",
     "from", "get", "has", "have", "how", "i", "if", "in", "into", "is", "it", "its", "me", "my", "no", "not",
     "of", "on", "one", "or", "our", "please", "should", "show", "so", "tell", "than", "that", "the", "their",
@@ -68,7 +68,7 @@ def parse_question(text: str, view: View | None) -> Question:
     known_components = _list_components(view) if view is not None else ()
     return Question(
         text,
-        tuple(dict.fromkeys(w for w in all_words if w not in IDLE_WORDS)),
+        tuple(dict.fromkeys(w for w in all_words if w not in STOP_WORDS)),
         tuple(n for n in known_components if n.lower() in all_words),
         _find_faults(all_words),
         tuple(dict.fromkeys(_TICKET_PATTERN.findall(text))),

@@ -1,4 +1,7 @@
-"""Converts Chaos Mesh faults, schedules and workflows (docs/facts/other-tools.md 1)."""
+"""Converts Chaos Mesh faults, schedules and workflows (docs/facts/other-tools.md 1).
+
+Every `consume_*` call marks its fields as handled. Fields that stay unhandled are reported as differences.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +17,13 @@ from console.util.structs import replace
 
 from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault, can_repeat_kill
 from .foreign_fields import CHOOSE_NAMESPACE, IN_TURN, RUNS_ONCE, FieldLedger, ForeignFields
-from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targets
+from .target_choice import ALL_PODS, POD_NAME_KEY, PodCondition, TargetChoice, choose_targets
 
 _SELECTOR_MODES = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
 DISK_FULL_ERROR = 28  # ENOSPC
 _DIRECTIONS = ("from", "to", "both")  # the index is the value of the console's `direction` parameter
-_CUT_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
+# The fault type for each (role that gets the fault, role that it is partitioned from).
+_PARTITION_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
     (Role.STORE, Role.STORE): FaultWord.ISOLATE_PEERS,
     (Role.PD, Role.PD): FaultWord.ISOLATE_PEERS,
     (Role.STORE, Role.PD): FaultWord.ISOLATE_PD,
@@ -37,22 +41,22 @@ _LEFT_OUT = {
 }
 
 
-def read_choice(spec: ForeignFields) -> TargetChoice:
+def consume_choice(spec: ForeignFields) -> TargetChoice:
     """Convert `selector`, `mode` and `value` to a target choice."""
     conditions = _list_conditions(spec.open_fields("selector"))
     containers = [str(name) for name in read_list(spec.data.get("containerNames"))]
     if containers in (["tikv"], ["pd"], ["tidb"]):
-        spec.get_value("containerNames")  # mark it as converted
+        spec.mark_handled("containerNames")
         conditions.append(PodCondition(spec, "containerNames", "container", containers))
     choice = choose_targets(conditions)
 
-    mode = spec.get_word("mode", _SELECTOR_MODES, "one")
+    mode = spec.consume_word("mode", _SELECTOR_MODES, "one")
     if mode == "one":
         return replace(choice, count=1)
     if mode == "all":
-        return replace(choice, count=0)
+        return replace(choice, count=ALL_PODS)
 
-    value = spec.get_number("value", "" if mode == "fixed" else "%", 1)
+    value = spec.consume_number("value", "" if mode == "fixed" else "%", 1)
     if value < 1:
         spec.report("value", f"{value:g} selects no pods; targeting one instead")
         return choice
@@ -62,6 +66,11 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
         mode_text = "is rounded up" if mode == "fixed-percent" else "caps a random percentage"
         spec.report("value", f"{value:g}% {mode_text} in Chaos Mesh; converted to a fixed percentage, rounded down")
     return replace(choice, percent=value)
+
+
+def _peek_choice(spec: ForeignFields) -> TargetChoice:
+    """Like `consume_choice`, but without marking or reporting any field."""
+    return consume_choice(ForeignFields(FieldLedger(), spec.place, spec.data))
 
 
 def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
@@ -76,12 +85,12 @@ def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
 
     conditions = []
     for labels in (selector.open_fields("labelSelectors"), selector.open_fields("fieldSelectors")):
-        conditions += [PodCondition(labels, key, str(key), [str(labels.get_value(key))]) for key in labels]
+        conditions += [PodCondition(labels, key, str(key), [str(labels.consume_value(key))]) for key in labels]
     for expression in selector.open_list("expressionSelectors"):
-        key = expression.get_text("key")
-        operator = expression.get_text("operator")
+        key = expression.consume_text("key")
+        operator = expression.consume_text("operator")
         if operator in ("In", "NotIn"):
-            values = [str(value) for value in read_list(expression.get_value("values"))]
+            values = [str(value) for value in read_list(expression.consume_value("values"))]
             conditions.append(PodCondition(expression, "", key, values, excludes=operator == "NotIn"))
         else:
             conditions.append(PodCondition(expression, "", f"{key} {operator}", ()))
@@ -102,7 +111,7 @@ def add_chaos(
         spec.leave_out(f"no equivalent fault for {kind}; {LIST_OF_FAULTS}")
         return 0.0
 
-    duration_s = None if every_s else spec.get_seconds("duration")
+    duration_s = None if every_s else spec.consume_seconds("duration")
     if deadline_s is not None and duration_s is not None and deadline_s < duration_s:
         spec.report("duration", f"a deadline ends the fault after {deadline_s:g}s, not {duration_s:g}s")
     duration_s = _find_shortest(deadline_s, duration_s)
@@ -111,7 +120,7 @@ def add_chaos(
         ForeignFault(
             conversion=conversion,
             fields=spec,
-            choice=read_choice(spec),
+            choice=consume_choice(spec),
             duration_s=duration_s,
             every_s=every_s,
             times=times,
@@ -127,21 +136,21 @@ def _find_shortest(*limits_s: float | None) -> float | None:
 
 def _convert_pod_chaos(fault: ForeignFault) -> None:
     spec = fault.fields
-    action = fault.fields.get_text("action", "pod-kill")
+    action = fault.fields.consume_text("action", "pod-kill")
     if action == "pod-failure":
         fault.convert_to(FaultWord.KILL)
     elif action == "container-kill":
         fault.convert_kill(0)
     elif action == "pod-kill":
         spec.report("action", "the process is restarted; its pod is not deleted")
-        fault.convert_kill(spec.get_number("gracePeriod", "s", 0))
+        fault.convert_kill(spec.consume_number("gracePeriod", "s", 0))
     else:
         spec.leave_out(f"no equivalent fault for action {action}; {LIST_OF_FAULTS}")
 
 
 def _convert_network_chaos(fault: ForeignFault) -> None:
     spec = fault.fields
-    action = fault.fields.get_text("action", "delay")
+    action = fault.fields.consume_text("action", "delay")
     if action == "partition":
         _convert_partition(fault)
         return
@@ -161,26 +170,26 @@ def _convert_network_chaos(fault: ForeignFault) -> None:
 
 
 def _convert_delay(fault: ForeignFault, part: ForeignFields) -> None:
-    delay = part.get_number("latency", "ms", 50)
+    delay = part.consume_number("latency", "ms", 50)
     reorder = part.open_fields("reorder")
     if reorder.data:
-        percent = reorder.get_number("reorder", "%", 25)
+        percent = reorder.consume_number("reorder", "%", 25)
         fault.convert_to(FaultWord.REORDER, part, percent=percent, delay=delay)
     else:
-        fault.convert_to(FaultWord.LATENCY, part, delay=delay, jitter=part.get_number("jitter", "ms", 0))
+        fault.convert_to(FaultWord.LATENCY, part, delay=delay, jitter=part.consume_number("jitter", "ms", 0))
 
 
 def _convert_loss(fault: ForeignFault, part: ForeignFields) -> None:
-    direction = _DIRECTIONS.index(fault.fields.get_word("direction", _DIRECTIONS, "to"))
-    fault.convert_to(FaultWord.LOSS, part, percent=part.get_number("loss", "%", 30), direction=direction)
+    direction = _DIRECTIONS.index(fault.fields.consume_word("direction", _DIRECTIONS, "to"))
+    fault.convert_to(FaultWord.LOSS, part, percent=part.consume_number("loss", "%", 30), direction=direction)
 
 
 def _convert_share(kind: FaultWord, fault: ForeignFault, part: ForeignFields) -> None:
-    fault.convert_to(kind, part, percent=part.get_number(str(kind), "%", 20))
+    fault.convert_to(kind, part, percent=part.consume_number(str(kind), "%", 20))
 
 
 def _convert_bandwidth(fault: ForeignFault, part: ForeignFields) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, part, rate=part.get_rate("rate"))
+    fault.convert_to(FaultWord.BANDWIDTH, part, rate=part.consume_rate("rate"))
 
 
 _NETWORK_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = {
@@ -196,24 +205,26 @@ _NETWORK_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = 
 def _convert_partition(fault: ForeignFault) -> None:
     """Convert a partition, choosing the fault type from the roles of its two sides."""
     spec = fault.fields
-    own_choice = fault.choice
-    direction = spec.get_word("direction", _DIRECTIONS, "to")
+    selector_choice = fault.choice
+    direction = spec.consume_word("direction", _DIRECTIONS, "to")
     target = spec.open_fields("target")
-    # Read the target without marking its fields as converted, because it may end up unused.
-    other_choice = read_choice(ForeignFields(FieldLedger(), target.place, target.data))
-    is_reversed = _is_partition_reversed(own_choice, other_choice)
+    target_choice = _peek_choice(target)  # the target is consumed only if a fault type can express it
+    is_reversed = _is_partition_reversed(selector_choice, target_choice)
     if is_reversed:
-        kind = _CUT_BY_ROLES.get((other_choice.role, own_choice.role))
+        kind = _PARTITION_BY_ROLES.get((target_choice.role, selector_choice.role))
     else:
-        kind = _CUT_BY_ROLES.get((own_choice.role, other_choice.role))
+        kind = _PARTITION_BY_ROLES.get((selector_choice.role, target_choice.role))
 
     if kind is None:
         for name in filter(spec.has_value, ("target", "externalTargets")):
             spec.report_value(name, "the target is fully partitioned")
-    elif is_reversed:
-        fault = replace(fault, choice=read_choice(target))
-    elif not _selects_whole_role(read_choice(target)):
-        spec.report_value("target", "the target is partitioned from that entire role, regardless of `mode` and names")
+    else:
+        consume_choice(target)
+        if is_reversed:
+            fault = replace(fault, choice=target_choice)
+        elif not _selects_whole_role(target_choice):
+            message = "the target is partitioned from that entire role, regardless of `mode` and names"
+            spec.report_value("target", message)
 
     if kind is FaultWord.ISOLATE_PEERS and direction != "both":
         fault.convert_to(FaultWord.ONE_WAY, direction=_DIRECTIONS.index(direction))
@@ -223,15 +234,17 @@ def _convert_partition(fault: ForeignFault) -> None:
     fault.convert_to(kind or FaultWord.PARTITION)
 
 
-def _is_partition_reversed(own_choice: TargetChoice, other_choice: TargetChoice) -> bool:
+def _is_partition_reversed(selector_choice: TargetChoice, target_choice: TargetChoice) -> bool:
     """Return whether the fault belongs on the partition's `target` side instead of its `selector` side."""
-    if own_choice.role is Role.TIDB and _selects_whole_role(other_choice):
+    if selector_choice.role is Role.TIDB and _selects_whole_role(target_choice):
         return False  # TiDB loses access to the entire other role, so TiDB is the target.
-    return (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and _selects_whole_role(own_choice)
+    return (selector_choice.role, target_choice.role) not in _PARTITION_BY_ROLES and _selects_whole_role(
+        selector_choice
+    )
 
 
 def _selects_whole_role(choice: TargetChoice) -> bool:
-    return choice.count == 0 and not choice.pods
+    return choice.count == ALL_PODS and not choice.pods
 
 
 def _convert_stress_chaos(fault: ForeignFault) -> None:
@@ -241,7 +254,7 @@ def _convert_stress_chaos(fault: ForeignFault) -> None:
     if cpu.data and memory.data:
         stressors.report("", f"concurrent cpu and memory: {IN_TURN}")
     if cpu.data:
-        fault.convert_to(FaultWord.CPU_STRESS, cpu, workers=cpu.get_number("workers", "", 1))
+        fault.convert_to(FaultWord.CPU_STRESS, cpu, workers=cpu.consume_number("workers", "", 1))
     if memory.data:
         fault.convert_to(FaultWord.MEMORY, memory)
         memory.report("", "lowers the container memory limit instead of allocating memory")
@@ -249,13 +262,13 @@ def _convert_stress_chaos(fault: ForeignFault) -> None:
 
 def _convert_io_chaos(fault: ForeignFault) -> None:
     spec = fault.fields
-    action = fault.fields.get_text("action", "latency")
+    action = fault.fields.consume_text("action", "latency")
     if action == "latency":
-        delay_ms = spec.get_number("delay", "ms", 100)
+        delay_ms = spec.consume_number("delay", "ms", 100)
         fault.convert_to(FaultWord.DISK_SLOW, kilobytes=round(DISK_RATE_TIMES_DELAY / max(1.0, delay_ms)))
         spec.report("delay", f"throttles writes instead of delaying each call by {delay_ms:g}ms")
     elif action == "fault":
-        errno = spec.get_number("errno", "", DISK_FULL_ERROR)
+        errno = spec.consume_number("errno", "", DISK_FULL_ERROR)
         if errno != DISK_FULL_ERROR:
             spec.report("errno", f"fills the disk instead of failing calls with errno {errno:g}")
         fault.convert_to(FaultWord.DISK_FULL)
@@ -264,13 +277,13 @@ def _convert_io_chaos(fault: ForeignFault) -> None:
 
 
 def _convert_dns_chaos(fault: ForeignFault) -> None:
-    if fault.fields.get_word("action", ("error", "random"), "error") == "random":
+    if fault.fields.consume_word("action", ("error", "random"), "error") == "random":
         fault.fields.report("action", "DNS lookups fail instead of returning wrong addresses")
     fault.convert_to(FaultWord.DNS)
 
 
 def _convert_time_chaos(fault: ForeignFault) -> None:
-    fault.convert_to(FaultWord.CLOCK_SKEW, offset=fault.fields.get_number("timeOffset", "s", -600))
+    fault.convert_to(FaultWord.CLOCK_SKEW, offset=fault.fields.consume_number("timeOffset", "s", -600))
 
 
 _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
@@ -286,7 +299,7 @@ _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
 def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
     """Convert each Chaos Mesh object and add its faults to `conversion`."""
     for resource in objects:
-        kind = resource.get_text("kind")
+        kind = resource.consume_text("kind")
         spec = resource.open_fields("spec")
         faults_before = len(conversion.faults)
         if kind == "Schedule":
@@ -305,8 +318,8 @@ def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields])
 
 def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float | None = None) -> None:
     """Convert a schedule. Its fault runs once, except for frequent kills, which are repeated."""
-    kind = spec.get_text("type")
-    text = spec.get_text("schedule")
+    kind = spec.consume_text("type")
+    text = spec.consume_text("schedule")
     every_s = _parse_interval_s(text)
     embedded_spec = _open_embedded(spec, kind)
     is_kill = kind == "PodChaos" and embedded_spec.data.get("action") != "pod-failure"
@@ -350,22 +363,22 @@ class _Workflow:
         self._spec = spec
         self._templates = spec.open_list("templates")
         # Reversed, so that the first of several templates with the same name wins.
-        self._template_by_name = {template.get_text("name"): template for template in reversed(self._templates)}
+        self._template_by_name = {template.consume_text("name"): template for template in reversed(self._templates)}
         self._used_templates: list[ForeignFields] = []
 
     def add_faults(self, limit_s: float | None = None) -> None:
         """Add the faults reachable from the entry template, and report any unreachable templates."""
-        self._add_template(self._spec.get_text("entry"), self._spec, "entry", limit_s)
+        self._add_template(self._spec.consume_text("entry"), self._spec, "entry", limit_s)
         for template in self._templates:
             if template not in self._used_templates:
-                template.leave_out(f"{template.get_text('name')!r} is skipped: unreachable in the workflow")
+                template.leave_out(f"{template.consume_text('name')!r} is skipped: unreachable in the workflow")
 
     def _add_template(self, name: str, parent: ForeignFields, field: str, limit_s: float | None) -> float:
         """Add a template's faults and return its duration in seconds.
 
         Args:
             parent: The fields that refer to this template through `field`, used for reporting.
-            limit_s: The time remaining under the enclosing templates' deadlines.
+            limit_s: The time remaining under the enclosing templates' deadlines, or None if there are none.
         """
         template = self._template_by_name.get(name)
         if template is None or len(self._used_templates) >= MAX_TEMPLATES:  # templates can form a cycle
@@ -374,9 +387,9 @@ class _Workflow:
             return 0.0
         self._used_templates.append(template)
 
-        kind = template.get_text("templateType")
-        own_deadline_s = template.get_seconds("deadline")
-        deadline_s = _find_shortest(own_deadline_s, limit_s)
+        kind = template.consume_text("templateType")
+        own_deadline_s = template.consume_seconds("deadline")
+        deadline_s = _find_shortest(own_deadline_s, limit_s)  # the one that applies; None if there is neither
         if own_deadline_s is not None and deadline_s != own_deadline_s:
             template.report("deadline", f"an outer deadline ends it after {deadline_s:g}s, not {own_deadline_s:g}s")
 
@@ -386,25 +399,33 @@ class _Workflow:
             template.leave_out(f"{kind}: {_LEFT_OUT[kind]}")
             return 0.0
         if kind == "Suspend":
-            self._conversion.pause_s += deadline_s or 0.0
-        elif kind == "Schedule":
+            self._conversion.add_pause(deadline_s or 0.0)
+            return deadline_s or 0.0
+        if kind == "Schedule":
             _add_schedule(self._conversion, template.open_fields("schedule"), deadline_s)
-        else:
-            embedded_spec = _open_embedded(template, kind)
-            if own_deadline_s is None and str(embedded_spec.data.get("action")).endswith("-kill"):
-                deadline_s = None  # a kill without its own deadline ends immediately
-            duration_s = add_chaos(self._conversion, kind, embedded_spec, deadline_s) or 0.0
-            if own_deadline_s is None:
-                return duration_s
-            self._conversion.pause_s += (deadline_s or 0.0) - duration_s
-        return deadline_s or 0.0
+            return deadline_s or 0.0
+        spec = _open_embedded(template, kind)
+        if own_deadline_s is None or deadline_s is None:
+            return self._add_open_ended_chaos(kind, spec, deadline_s)
+        return self._add_timed_chaos(kind, spec, deadline_s)
+
+    def _add_open_ended_chaos(self, kind: str, spec: ForeignFields, limit_s: float | None) -> float:
+        """Add a template that has no deadline of its own, and so ends with its fault. Return its duration."""
+        is_kill = str(spec.data.get("action")).endswith("-kill")  # a kill ends immediately, whatever time remains
+        return add_chaos(self._conversion, kind, spec, None if is_kill else limit_s) or 0.0
+
+    def _add_timed_chaos(self, kind: str, spec: ForeignFields, deadline_s: float) -> float:
+        """Add a template that lasts until its deadline, even if its fault ends earlier. Return its duration."""
+        fault_s = add_chaos(self._conversion, kind, spec, deadline_s) or 0.0
+        self._conversion.add_pause(deadline_s - fault_s)
+        return deadline_s
 
     def _add_children(self, template: ForeignFields, deadline_s: float | None, *, is_serial: bool) -> float:
         """Add the faults of a template's children, and return their total duration in seconds."""
         children = read_list(template.data.get("children"))
         elapsed_s = 0.0
         if children:
-            template.get_value("children")  # mark it as converted
+            template.mark_handled("children")
         if not is_serial and len(children) > 1:
             template.report("templateType", f"Parallel: {IN_TURN}")
 

@@ -53,6 +53,10 @@ class Conversion(Struct):
         """The total duration of all faults and pauses."""
         return sum(f.duration_s + f.pause_s for f in self.faults) + self.pause_s
 
+    def add_pause(self, seconds: float) -> None:
+        """Wait at this point: after the faults added so far, and before the next one."""
+        self.pause_s += seconds
+
     def add_fault(
         self, fields: ForeignFields, kind: FaultWord, target: str, duration_s: float | None, params: Mapping[str, float]
     ) -> None:
@@ -139,7 +143,7 @@ def _clamp_duration(fields: ForeignFields, kind: FaultWord, duration_s: float | 
             fields.report("", f"the original fault has no time limit; reverting after {duration_s:g}s")
     elif duration_s > MAX_DURATION_S:
         message = f"a duration of {duration_s:g}s is too long; the fault is reverted after {MAX_DURATION_S:g}s"
-        fields.report(fields.find_name(duration_s), message)
+        fields.report(fields.find_source_field(duration_s), message)
     elif duration_s < 1:
         fields.report("", f"a duration of {duration_s:g}s is too short; using 1s")
     return max(1.0, min(MAX_DURATION_S, duration_s))
@@ -155,7 +159,7 @@ def _clamp_params(fields: ForeignFields, kind: FaultWord, params: Mapping[str, f
         nearest = min(parameter.high, max(parameter.low, value))
         clamped_params[parameter.name] = nearest
         if explanation := parameter.check(value):
-            fields.report(fields.find_name(value), f"{explanation}; using {nearest:g}")
+            fields.report(fields.find_source_field(value), f"{explanation}; using {nearest:g}")
     return clamped_params
 
 

@@ -1,4 +1,8 @@
-"""Reads another tool's file while tracking each field as converted, ignored or reported as a difference."""
+"""Reads another tool's file, and makes sure that no field is dropped silently.
+
+A field is handled once a converter has consumed it, ignored it or reported it. At the end, each unhandled field is
+reported as a difference between the original file and the converted experiment.
+"""
 
 from __future__ import annotations
 
@@ -16,36 +20,66 @@ IN_TURN = "the limit is one target at a time, so these run sequentially"
 RUNS_ONCE = "an experiment runs once; Schedules in docs/experiments.md shows how to repeat it"
 BY_ROLE = "targets are selected by role; set `target` to select one by name"
 CHOOSE_NAMESPACE = "choose the namespace with `--kube --namespace NAME` when you run the experiment"
-_FIELDS_BY_REASON = {
-    CHOOSE_NAMESPACE: "namespace namespaces appns",
-    BY_ROLE: "annotationSelectors podPhaseSelectors labelSelectors expressionSelectors fieldSelectors applabel names",
-    "to select by host, set `target: host:NAME`": "nodes nodeSelectors NODE_LABEL",
-    "choose the cluster with `--kube CONTEXT` when you run the experiment": "remoteCluster",
-    "packets are selected independently": "correlation gap CORRELATION",
-    "the fault affects all connections of its target": "device targetDevice externalTargets target NETWORK_INTERFACE "
-    "DESTINATION_IPS DESTINATION_HOSTS DESTINATION_PORTS SOURCE_PORTS POD_SELECTOR NAMESPACE_SELECTOR PORTS",
-    "the fault affects outbound traffic": "direction",
-    "packets are dropped in both directions": "POLICY_TYPES",
-    "the fault affects the TiKV or PD container": "containerNames TARGET_CONTAINER",
-    "every write to the data volume is affected": "path methods percent volumePath VOLUME_MOUNT_PATH",
-    "all DNS lookups fail": "patterns TARGET_HOSTNAMES",
-    "the token bucket is sized automatically": "limit buffer peakrate minburst BURST LIMIT MIN_BURST PEAK_RATE",
-    "each busy loop uses a whole core": "load CPU_LOAD",
-    "stress-ng is not used; the closest faults are `cpu-stress` and `memory`": "options stressngStressors",
-    "set the container's limit with `megabytes`": "size MEMORY_CONSUMPTION",
-    "only the wall clock is shifted": "clockIds",
-    "intervals are fixed": "RANDOMNESS",
-    "it happens once": "CHAOS_INTERVAL",
-    "the experiment injects its faults whenever it is run": "engineState experiment.chaos-mesh.org/pause",
-    "every connection is affected": "toxicity",
-    "the fault affects outbound traffic, not inbound": "stream",
+# Why a field has no equivalent. If it is still unhandled at the end, this is the message for its difference.
+_FIELDS_BY_REASON: dict[str, tuple[str, ...]] = {
+    CHOOSE_NAMESPACE: ("namespace", "namespaces", "appns"),
+    BY_ROLE: (
+        "annotationSelectors",
+        "podPhaseSelectors",
+        "labelSelectors",
+        "expressionSelectors",
+        "fieldSelectors",
+        "applabel",
+        "names",
+    ),
+    "to select by host, set `target: host:NAME`": ("nodes", "nodeSelectors", "NODE_LABEL"),
+    "choose the cluster with `--kube CONTEXT` when you run the experiment": ("remoteCluster",),
+    "packets are selected independently": ("correlation", "gap", "CORRELATION"),
+    "the fault affects all connections of its target": (
+        "device",
+        "targetDevice",
+        "externalTargets",
+        "target",
+        "NETWORK_INTERFACE",
+        "DESTINATION_IPS",
+        "DESTINATION_HOSTS",
+        "DESTINATION_PORTS",
+        "SOURCE_PORTS",
+        "POD_SELECTOR",
+        "NAMESPACE_SELECTOR",
+        "PORTS",
+    ),
+    "the fault affects outbound traffic": ("direction",),
+    "packets are dropped in both directions": ("POLICY_TYPES",),
+    "the fault affects the TiKV or PD container": ("containerNames", "TARGET_CONTAINER"),
+    "every write to the data volume is affected": ("path", "methods", "percent", "volumePath", "VOLUME_MOUNT_PATH"),
+    "all DNS lookups fail": ("patterns", "TARGET_HOSTNAMES"),
+    "the token bucket is sized automatically": (
+        "limit",
+        "buffer",
+        "peakrate",
+        "minburst",
+        "BURST",
+        "LIMIT",
+        "MIN_BURST",
+        "PEAK_RATE",
+    ),
+    "each busy loop uses a whole core": ("load", "CPU_LOAD"),
+    "stress-ng is not used; the closest faults are `cpu-stress` and `memory`": ("options", "stressngStressors"),
+    "set the container's limit with `megabytes`": ("size", "MEMORY_CONSUMPTION"),
+    "only the wall clock is shifted": ("clockIds",),
+    "intervals are fixed": ("RANDOMNESS",),
+    "it happens once": ("CHAOS_INTERVAL",),
+    "the experiment injects its faults whenever it is run": ("engineState", "experiment.chaos-mesh.org/pause"),
+    "every connection is affected": ("toxicity",),
+    "the fault affects outbound traffic, not inbound": ("stream",),
 }
 
 
 def _map_fields_to_reasons() -> dict[str, str]:
     reason_by_field = {}
     for reason, names in _FIELDS_BY_REASON.items():
-        for name in names.split():
+        for name in names:
             reason_by_field[name] = reason
     return reason_by_field
 
@@ -104,16 +138,16 @@ class FieldLedger:
         self.ignored_names: dict[str, None] = {}  # ordered set of fields that do not affect the faults
         self._lines: set[tuple[int, str]] = set()  # (line number, message)
         # Fields are keyed by (identity of the document, path).
-        self._settled_fields: set[tuple[int, str]] = set()
+        self._handled_fields: set[tuple[int, str]] = set()
         self._opened_fields: set[tuple[int, str]] = set()
 
     def mark_opened(self, place: FieldPlace) -> None:
         """Mark a mapping or list as opened, so that its children are tracked individually."""
         self._opened_fields.add((id(place.document), place.path))
 
-    def mark_settled(self, place: FieldPlace) -> None:
+    def mark_handled(self, place: FieldPlace) -> None:
         """Mark a field and all of its children as handled."""
-        self._settled_fields.add((id(place.document), place.path))
+        self._handled_fields.add((id(place.document), place.path))
 
     def add_difference(self, place: FieldPlace, label: str, message: str) -> None:
         """Record a difference at a field's line, prefixed with `label`."""
@@ -122,22 +156,27 @@ class FieldLedger:
         line_number = int(location.rpartition(":")[2])
         self._lines.add((line_number, line))
 
-    def report_unsettled(self, place: FieldPlace, value: Any, name: str = "", label: str = "") -> None:
-        """Record a difference for each field in `value` that no converter has handled."""
+    def report_unhandled(self, place: FieldPlace, value: Any, name: str = "", label: str = "") -> None:
+        """Record a difference for each field in `value` that no converter has handled.
+
+        Args:
+            name: The field's own name, which selects its neutral values and its reason.
+            label: What the message calls the field. Defaults to its path.
+        """
         key = (id(place.document), place.path)
-        if key in self._settled_fields or value in _EMPTY_VALUES:
+        if key in self._handled_fields or value in _EMPTY_VALUES:
             return
         if key in self._opened_fields and isinstance(value, (Mapping, list)):
             entries = value.items() if isinstance(value, Mapping) else enumerate(value)
             for inner_key, item in entries:
                 inner_place = FieldPlace(place.document, f"{place.path}/{inner_key}".lstrip("/"))
-                self.report_unsettled(inner_place, item, str(inner_key))
+                self.report_unhandled(inner_place, item, str(inner_key))
         elif str(value).lower() in NEUTRAL_VALUES.get(name, ()):
             self.ignored_names[name] = None
         else:
             reason = REASON_BY_FIELD.get(name, NO_COUNTERPART)
             self.add_difference(place, label or place.path, f"{_format_value(name, value)}: {reason}")
-        self.mark_settled(place)
+        self.mark_handled(place)
 
     def list_lines(self) -> list[str]:
         """Return the difference messages in file order."""
@@ -151,8 +190,8 @@ class FieldLedger:
 class ForeignFields:
     """Typed access to one mapping in another tool's file.
 
-    The `get_*` methods mark a field as converted, so call them only if the value is used. Use `data` to inspect a field
-    without marking it. Any field that is never read is later reported as a difference.
+    The `consume_*` methods return a field's value and mark the field as handled, so call them only if the value is
+    used. Use `data` to inspect a field without marking it.
 
     Args:
         places: The location of each field, if the mapping was built from a list of name-value entries.
@@ -165,7 +204,7 @@ class ForeignFields:
         self.place = place
         self.data = read_mapping(data)
         self._places = places or {}
-        self._name_by_number: dict[float, str] = {}
+        self._field_by_number: dict[float, str] = {}  # see `find_source_field`
         if isinstance(data, Mapping):
             ledger.mark_opened(place)
 
@@ -176,27 +215,31 @@ class ForeignFields:
         """Return whether a field is present and not empty."""
         return self.data.get(name) not in _EMPTY_VALUES
 
-    def get_value(self, name: str) -> Any:
+    def mark_handled(self, name: str) -> None:
+        """Mark a field as handled, so that it is not reported as a difference at the end."""
+        self.ledger.mark_handled(self.locate(name))
+
+    def consume_value(self, name: str) -> Any:
         """Return a field's raw value, or None if it is absent."""
-        self.ledger.mark_settled(self.locate(name))
+        self.mark_handled(name)
         return self.data.get(name)
 
-    def get_text(self, name: str, default: str = "") -> str:
+    def consume_text(self, name: str, default: str = "") -> str:
         """Return a field as a string, or `default` if it is absent or empty."""
-        value = self.get_value(name)
+        value = self.consume_value(name)
         return default if value in _EMPTY_VALUES else clean_line(value, 200).strip()
 
-    def get_word(self, name: str, words: Collection[str], default: str) -> str:
+    def consume_word(self, name: str, words: Collection[str], default: str) -> str:
         """Return a field's lowercase value if it is in `words`. Otherwise report it and return `default`."""
-        text = self.get_text(name, default)
+        text = self.consume_text(name, default)
         if text.lower() not in words:
             self.report(name, f"{text!r} is not one of {', '.join(words)}; using {default}")
             return default
         return text.lower()
 
-    def get_number(self, name: str, unit: str, default: float) -> float:
+    def consume_number(self, name: str, unit: str, default: float) -> float:
         """Return a field as a number in `unit`. An invalid value is reported and replaced by `default`."""
-        text = self.get_text(name)
+        text = self.consume_text(name)
         if not text:
             return default
         try:
@@ -205,23 +248,26 @@ class ForeignFields:
             expected = f"a number of {unit}" if unit else "a number"
             self.report(name, f"{text!r} is not {expected}; using {default:g}")
             return default
-        self._name_by_number[number] = name
+        self._field_by_number[number] = name
         return number
 
-    def find_name(self, number: float) -> str:
-        """Return the name of the field that a number was read from, or an empty string for a default."""
-        return self._name_by_number.get(number, "")
+    def find_source_field(self, number: float) -> str:
+        """Return the field that `consume_number` last read this number from, or an empty string if there is none.
 
-    def get_seconds(self, name: str) -> float | None:
+        Faults receive plain numbers. This lookup lets a later range check report the field that held the bad value.
+        """
+        return self._field_by_number.get(number, "")
+
+    def consume_seconds(self, name: str) -> float | None:
         """Return a positive duration in seconds, or None. Invalid values are reported."""
-        seconds = self.get_number(name, "s", 0)
+        seconds = self.consume_number(name, "s", 0)
         if seconds < 0:
             self.report(name, f"{seconds:g}s is not a valid duration and is ignored")
         return seconds if seconds > 0 else None
 
-    def get_rate(self, name: str, default: str = "") -> float:
+    def consume_rate(self, name: str, default: str = "") -> float:
         """Parse a tc rate into kbit/s. In tc, `bps` means bytes per second (docs/facts/other-tools.md 1.3)."""
-        text = self.get_text(name, default)
+        text = self.consume_text(name, default)
         match = _RATE_PATTERN.fullmatch(text.lower())
         if match is None:
             self.report(name, f"{text!r} is not a rate such as 10mbit; using {DEFAULT_KBIT:g} kbit/s")
@@ -254,7 +300,7 @@ class ForeignFields:
     def ignore(self, *names: str) -> None:
         """Mark fields as having no effect on the faults."""
         for name in filter(self.has_value, names):
-            self.get_value(name)
+            self.mark_handled(name)
             self.ledger.ignored_names[name] = None
 
     def report(self, name: str, message: str) -> None:
@@ -267,22 +313,22 @@ class ForeignFields:
         label = name if name in self._places else place.path  # the path of a name-value entry lacks its name
         self.ledger.add_difference(place, label, message)
         if name:
-            self.get_value(name)
+            self.mark_handled(name)
 
     def report_value(self, name: str, message: str) -> None:
-        """Report an unconverted field, including its value."""
+        """Report a difference for a field, and quote its value."""
         self.report(name, f"{_format_value(name, self.data.get(name))}: {message}")
 
     def leave_out(self, message: str) -> None:
         """Report why the whole mapping is skipped, and mark it as handled."""
         self.report("", message)
         for place in (self.place, *self._places.values()):
-            self.ledger.mark_settled(place)
+            self.ledger.mark_handled(place)
 
-    def report_unread_variables(self) -> None:
-        """Report each unread entry of a name-value list, such as `env`.
+    def report_unhandled_variables(self) -> None:
+        """Report each unhandled entry of a name-value list, such as `env`.
 
         The entry is labeled with its name, because its path contains only a list index.
         """
         for name, place in self._places.items():
-            self.ledger.report_unsettled(place, self.data[name], name, name)
+            self.ledger.report_unhandled(place, self.data[name], name, name)

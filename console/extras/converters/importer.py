@@ -49,7 +49,7 @@ def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[
     resources = _convert_faults(documents, conversion, ledger)
 
     for document in documents:
-        ledger.report_unsettled(FieldPlace(document, ""), document.data)
+        ledger.report_unhandled(FieldPlace(document, ""), document.data)
     if len(conversion.faults) > 1 and conversion.total_s > MAX_DURATION_S:
         message = (
             f"faults and pauses take {conversion.total_s:g}s; the maximum experiment duration is {MAX_DURATION_S:g}s"
@@ -89,7 +89,7 @@ def _convert_faults(
                 _ignore_bookkeeping(resource)
                 resources_by_tool[tool].append(resource)
             elif resource.data:
-                kind = resource.get_text("kind", "this document")
+                kind = resource.consume_text("kind", "this document")
                 resource.leave_out(f"{kind} is skipped: not from a supported chaos tool")
 
     convert_chaos_mesh(conversion, resources_by_tool[CHAOS_MESH])
@@ -98,7 +98,7 @@ def _convert_faults(
 
 
 def _build_title(resources: Sequence[ForeignFields]) -> str:
-    names = [resource.open_fields("metadata").get_text("name") for resource in resources]
+    names = [resource.open_fields("metadata").consume_text("name") for resource in resources]
     first_names = [name for name in names if name][:MAX_TITLE_NAMES]
     return ", ".join(dict.fromkeys(first_names))
 
@@ -117,10 +117,10 @@ def _open_items(ledger: FieldLedger, document: FileDocument, items: Sequence[tup
 
 def _ignore_bookkeeping(resource: ForeignFields) -> None:
     """Ignore standard Kubernetes metadata, except for the namespace and the pause annotation."""
-    resource.get_value("apiVersion")
+    resource.mark_handled("apiVersion")
     resource.ignore("status", "description")
     metadata = resource.open_fields("metadata")
-    metadata.get_value("name")
+    metadata.mark_handled("name")
     metadata.ignore(*(str(name) for name in metadata if name not in ("name", "namespace", "annotations")))
     annotations = metadata.open_fields("annotations")
     annotations.ignore(*(str(name) for name in annotations if name != _PAUSE_ANNOTATION))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from console.model.fault_catalogue.process import STOP_GRACE_S
 from console.model.vocabulary import FaultWord
@@ -12,10 +13,11 @@ from console.util.structs import replace
 
 from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault
 from .foreign_fields import RUNS_ONCE, FieldPlace, ForeignFields
-from .target_choice import POD_NAME_KEY, PodCondition, TargetChoice, choose_targets, parse_label_selector
+from .target_choice import ALL_PODS, POD_NAME_KEY, PodCondition, TargetChoice, choose_targets, parse_label_selector
 
 DEFAULT_INTERVAL_S = 10
 _DURATION_BY_EXPERIMENT = {"pod-delete": 30, "container-kill": 20, "pod-network-partition": 30}
+_OUTBOUND = 1  # a value of the `direction` fault parameter
 _TRUE_WORDS = ("true", "t", "1")
 _FALSE_WORDS = ("false", "f", "0")
 # These variables and fields only configure Litmus's own runner pods.
@@ -27,44 +29,67 @@ _RUNNER_FIELDS = ("chaosServiceAccount", "jobCleanUpPolicy", "monitoring", "comp
 _DEFINITION_FIELDS = ("scope", "permissions", "image", "imagePullPolicy", "command", "args", "labels")
 
 
+class _LitmusObjects(NamedTuple):
+    engines: list[ForeignFields]  # the spec of each ChaosEngine
+    definitions: dict[str, ForeignFields]  # the definition of each ChaosExperiment, by name
+
+
 def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> None:
     """Convert each ChaosEngine and add its faults to `conversion`.
 
     ChaosExperiments in the same file provide defaults. If there are no engines, they are converted directly.
     """
-    definitions: dict[str, ForeignFields] = {}
+    engines, definitions = _sort_objects(objects)
+    if not engines:
+        for name, definition in definitions.items():
+            _add_experiment(conversion, name, _read_variables(definition), engine=None)
+        return
+
+    used_names = set[str]()
+    for engine in engines:
+        used_names.update(_add_engine(conversion, engine, definitions))
+    for name, definition in definitions.items():
+        if name not in used_names:
+            definition.leave_out(f"{name} is skipped: no ChaosEngine in the file runs it")
+
+
+def _sort_objects(objects: Sequence[ForeignFields]) -> _LitmusObjects:
+    """Separate the engines from the experiment definitions, and report all other objects."""
     engines = []
-    for thing in objects:
-        kind = thing.get_text("kind")
-        spec = thing.open_fields("spec")
-        metadata = thing.open_fields("metadata")
+    definitions = {}
+    for resource in objects:
+        kind = resource.consume_text("kind")
+        spec = resource.open_fields("spec")
+        metadata = resource.open_fields("metadata")
         metadata.ignore("namespace")
         if kind == "ChaosExperiment":
-            definitions[metadata.get_text("name")] = definition = spec.open_fields("definition")
+            definition = spec.open_fields("definition")
             definition.ignore(*_DEFINITION_FIELDS)
+            definitions[metadata.consume_text("name")] = definition
         elif kind == "ChaosEngine":
             engines.append(spec)
         elif kind == "ChaosSchedule":
             spec.report_value("schedule", RUNS_ONCE)
             engines.append(spec.open_fields("engineTemplateSpec"))
         else:
-            thing.leave_out(f"{kind} is skipped: it describes no fault")
-    used_names = set()
-    for engine in engines:
-        engine.ignore(*_RUNNER_FIELDS)
-        for experiment in engine.open_list("experiments"):
-            name = experiment.get_text("name")
-            attributes = experiment.open_fields("spec")
-            used_names.add(name)
-            defaults = [definitions[name]] if name in definitions else []
-            _add_experiment(conversion, name, _read_variables(*defaults, attributes.open_fields("components")), engine)
-            for probe in attributes.open_list("probe"):
-                probe.leave_out(f"{probe.get_text('name')!r} is skipped; add it under `steady-state-hypothesis`")
-    for name, definition in definitions.items():
-        if not engines:
-            _add_experiment(conversion, name, _read_variables(definition), None)
-        elif name not in used_names:
-            definition.leave_out(f"{name} is skipped: no ChaosEngine in the file runs it")
+            resource.leave_out(f"{kind} is skipped: it describes no fault")
+    return _LitmusObjects(engines, definitions)
+
+
+def _add_engine(conversion: Conversion, engine: ForeignFields, definitions: dict[str, ForeignFields]) -> list[str]:
+    """Convert the experiments that an engine runs, and return their names."""
+    engine.ignore(*_RUNNER_FIELDS)
+    names = []
+    for experiment in engine.open_list("experiments"):
+        name = experiment.consume_text("name")
+        names.append(name)
+        spec = experiment.open_fields("spec")
+        defaults = [definitions[name]] if name in definitions else []
+        variables = _read_variables(*defaults, spec.open_fields("components"))
+        _add_experiment(conversion, name, variables, engine)
+        for probe in spec.open_list("probe"):
+            probe.leave_out(f"{probe.consume_text('name')!r} is skipped; add it under `steady-state-hypothesis`")
+    return names
 
 
 def _read_variables(*owners: ForeignFields) -> ForeignFields:
@@ -76,12 +101,12 @@ def _read_variables(*owners: ForeignFields) -> ForeignFields:
         for entry in owner.open_list("env"):
             if not entry.has_value("name"):
                 continue
-            name = entry.get_text("name")
+            name = entry.consume_text("name")
             field = "valueFrom" if entry.has_value("valueFrom") else "value"
             if not entry.has_value(field):
                 continue
             if name in places:  # an overridden value is not a difference
-                ledger.mark_settled(places[name])
+                ledger.mark_handled(places[name])
             values[name] = entry.data[field]
             places[name] = entry.locate(field)
     return ForeignFields(ledger, owners[-1].place, values, places)
@@ -98,15 +123,15 @@ def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields,
         instead = "a fault can target `host:NAME`" if name.startswith("node-") else LIST_OF_FAULTS
         variables.leave_out(f"no equivalent fault for {name}; {instead}")
         return
-    ramp_s = variables.get_seconds("RAMP_TIME") or 0.0
+    ramp_s = variables.consume_seconds("RAMP_TIME") or 0.0
     default_s = _DURATION_BY_EXPERIMENT.get(name, DEFAULT_DURATION_S)
     _report_assumed(variables, "TOTAL_CHAOS_DURATION", f"{default_s:g}s")
-    duration_s = variables.get_number("TOTAL_CHAOS_DURATION", "s", default_s)
-    conversion.pause_s += ramp_s
-    convert(ForeignFault(conversion, variables, _read_choice(variables, engine), duration_s))
-    conversion.pause_s += ramp_s
+    duration_s = variables.consume_number("TOTAL_CHAOS_DURATION", "s", default_s)
+    conversion.add_pause(ramp_s)  # Litmus waits both before and after the fault
+    convert(ForeignFault(conversion, variables, _consume_choice(variables, engine), duration_s))
+    conversion.add_pause(ramp_s)
     variables.ignore(*_RUNNER_VARIABLES)
-    variables.report_unread_variables()
+    variables.report_unhandled_variables()
 
 
 def _report_assumed(variables: ForeignFields, name: str, assumed_value: str) -> None:
@@ -114,9 +139,9 @@ def _report_assumed(variables: ForeignFields, name: str, assumed_value: str) -> 
         variables.report("", f"{name} comes from the in-cluster ChaosExperiment; assuming {assumed_value}")
 
 
-def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> TargetChoice:
+def _consume_choice(variables: ForeignFields, engine: ForeignFields | None) -> TargetChoice:
     """Return the pods selected by the variables and the engine. Litmus targets every pod that is named."""
-    conditions = _list_pod_names(variables, "TARGET_PODS")
+    conditions = _parse_name_conditions(variables, "TARGET_PODS")
     if engine is not None:
         selectors = engine.open_fields("selectors")
         pods = selectors.open_list("pods")
@@ -124,33 +149,34 @@ def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> Targ
         for other_choice in (*pods, *workloads)[1:]:
             other_choice.leave_out("only the first entry of `selectors` chooses the target")
         if pods:
-            conditions += _list_pod_names(pods[0], "names")
+            conditions += _parse_name_conditions(pods[0], "names")
         elif workloads:
-            conditions += _list_pod_names(workloads[0], "names", "workload")
+            conditions += _parse_name_conditions(workloads[0], "names", "workload")
             conditions += parse_label_selector(workloads[0], "labels")
         else:
             conditions += parse_label_selector(engine.open_fields("appinfo"), "applabel")
     if variables.data.get("TARGET_CONTAINER") in ("tikv", "pd"):
-        conditions += _list_pod_names(variables, "TARGET_CONTAINER", "container")
+        conditions += _parse_name_conditions(variables, "TARGET_CONTAINER", "container")
     choice = choose_targets(conditions)
     if choice.pods:
-        choice = replace(choice, count=0)
+        choice = replace(choice, count=ALL_PODS)
     else:
-        choice = replace(choice, percent=max(0.0, variables.get_number("PODS_AFFECTED_PERC", "%", 0)))
+        choice = replace(choice, percent=max(0.0, variables.consume_number("PODS_AFFECTED_PERC", "%", 0)))
     if not choice.percent and len(choice.pods) < 2:
         variables.ignore("SEQUENCE")
     return choice
 
 
-def _list_pod_names(fields: ForeignFields, name: str, key: str = POD_NAME_KEY) -> list[PodCondition]:
-    names = [part.strip() for part in str(fields.get_value(name) or "").split(",") if part.strip()]
+def _parse_name_conditions(fields: ForeignFields, name: str, key: str = POD_NAME_KEY) -> list[PodCondition]:
+    """Convert a field with comma-separated names to one condition on `key`, or to none if it is empty."""
+    names = [part.strip() for part in str(fields.consume_value(name) or "").split(",") if part.strip()]
     return [PodCondition(fields, name, key, names)] if names else []
 
 
 def _repeat_kill(fault: ForeignFault, grace_s: float) -> None:
     """Add a kill at the start of each `CHAOS_INTERVAL`."""
     _report_assumed(fault.fields, "CHAOS_INTERVAL", f"{DEFAULT_INTERVAL_S}s")
-    every_s = fault.fields.get_number("CHAOS_INTERVAL", "s", DEFAULT_INTERVAL_S)
+    every_s = fault.fields.consume_number("CHAOS_INTERVAL", "s", DEFAULT_INTERVAL_S)
     if every_s < 1:
         fault.fields.report("CHAOS_INTERVAL", f"{every_s:g}s is too short; using 1s")
         every_s = 1
@@ -159,32 +185,32 @@ def _repeat_kill(fault: ForeignFault, grace_s: float) -> None:
 
 def _convert_pod_delete(fault: ForeignFault) -> None:
     _report_assumed(fault.fields, "FORCE", "true")
-    is_forced = fault.fields.get_word("FORCE", (*_TRUE_WORDS, *_FALSE_WORDS), "true") in _TRUE_WORDS
+    is_forced = fault.fields.consume_word("FORCE", (*_TRUE_WORDS, *_FALSE_WORDS), "true") in _TRUE_WORDS
     fault.fields.report("", "the process is restarted; its pod is not deleted")
     _repeat_kill(fault, 0.0 if is_forced else STOP_GRACE_S)
 
 
 def _convert_container_kill(fault: ForeignFault) -> None:
-    signal = fault.fields.get_word("SIGNAL", ("sigkill", "sigterm"), "sigkill")
+    signal = fault.fields.consume_word("SIGNAL", ("sigkill", "sigterm"), "sigkill")
     _repeat_kill(fault, 0.0 if signal == "sigkill" else STOP_GRACE_S)
 
 
 def _convert_latency(fault: ForeignFault) -> None:
-    delay = fault.fields.get_number("NETWORK_LATENCY", "ms", 2000)
-    fault.convert_to(FaultWord.LATENCY, delay=delay, jitter=fault.fields.get_number("JITTER", "ms", 0))
+    delay = fault.fields.consume_number("NETWORK_LATENCY", "ms", 2000)
+    fault.convert_to(FaultWord.LATENCY, delay=delay, jitter=fault.fields.consume_number("JITTER", "ms", 0))
 
 
 def _convert_share(kind: FaultWord, variable: str, fault: ForeignFault) -> None:
-    fault.convert_to(kind, percent=fault.fields.get_number(variable, "%", 100), direction=1)
+    fault.convert_to(kind, percent=fault.fields.consume_number(variable, "%", 100), direction=_OUTBOUND)
 
 
 def _convert_rate_limit(fault: ForeignFault) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, rate=fault.fields.get_rate("NETWORK_BANDWIDTH", "1mbit"))
+    fault.convert_to(FaultWord.BANDWIDTH, rate=fault.fields.consume_rate("NETWORK_BANDWIDTH", "1mbit"))
 
 
 def _convert_cpu_hog(fault: ForeignFault) -> None:
     _report_assumed(fault.fields, "CPU_CORES", "1")
-    fault.convert_to(FaultWord.CPU_STRESS, workers=fault.fields.get_number("CPU_CORES", "", 1))
+    fault.convert_to(FaultWord.CPU_STRESS, workers=fault.fields.consume_number("CPU_CORES", "", 1))
 
 
 def _convert_memory_hog(fault: ForeignFault) -> None:
@@ -199,9 +225,11 @@ def _convert_io_stress(fault: ForeignFault) -> None:
 
 def _convert_disk_fill(fault: ForeignFault) -> None:
     if fault.fields.has_value("EPHEMERAL_STORAGE_MEBIBYTES") and not fault.fields.has_value("FILL_PERCENTAGE"):
-        fault.convert_to(FaultWord.DISK_FULL, megabytes=fault.fields.get_number("EPHEMERAL_STORAGE_MEBIBYTES", "MB", 0))
+        fault.convert_to(
+            FaultWord.DISK_FULL, megabytes=fault.fields.consume_number("EPHEMERAL_STORAGE_MEBIBYTES", "MB", 0)
+        )
         return
-    share = fault.fields.get_text("FILL_PERCENTAGE", "80")
+    share = fault.fields.consume_text("FILL_PERCENTAGE", "80")
     fault.fields.report(
         "FILL_PERCENTAGE", f"writes a fixed-size file instead of filling {share}%; set the size with `megabytes`"
     )

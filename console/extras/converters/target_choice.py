@@ -9,7 +9,8 @@ from msgspec import Struct
 
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
-from console.tikv import names
+from console.tikv.names import extract_service_name
+from console.tikv.names import guess_role as find_service_role
 from console.util.structs import replace
 
 from .foreign_fields import BY_ROLE, ForeignFields
@@ -22,6 +23,7 @@ _ONE_BY_ROLE = {
     None: "random",
 }
 _ALL_BY_ROLE = {Role.STORE: "all-stores", Role.PD: "all-pd", Role.TIDB: "all-tidb", Role.LOAD: "load", None: "all"}
+ALL_PODS = 0  # as a `TargetChoice.count`
 MAX_SHARE = 50  # percent; a higher value could select more than one of three stores
 POD_NAME_KEY = "metadata.name"
 _NAME_KEYS = (POD_NAME_KEY, "statefulset.kubernetes.io/pod-name")
@@ -55,18 +57,27 @@ class PodCondition(Struct, frozen=True):
 
 
 class TargetChoice(Struct, frozen=True):
-    """The targets that a file selects, by role (None for any role) or by pod name, and how many of them."""
+    """The targets that a file selects, by role (None for any role) or by pod name, and how many of them.
+
+    The amount is either a percentage, or else a count.
+    """
 
     role: Role | None = None
     pods: tuple[str, ...] = ()
-    count: int = 1  # 0 means all
-    percent: float = 0.0  # if nonzero, overrides `count`
+    count: int = 1  # a number of pods, or `ALL_PODS`
+    percent: float = 0.0  # 0 if the amount is a count
     is_empty: bool = False  # the file excludes every component
+
+    def describe_amount(self) -> str:
+        """Return the requested amount, such as `2`, `50%` or `all`."""
+        if self.percent:
+            return f"{self.percent:g}%"
+        return "all" if self.count == ALL_PODS else str(self.count)
 
 
 def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]:
     """Parse a Kubernetes label selector field, such as `a=b,c!=d,e in (f,g)`."""
-    selector = str(fields.get_value(name) or "")
+    selector = str(fields.consume_value(name) or "")
     conditions = []
     for term in map(str.strip, _TERM_SEPARATOR.split(selector)):
         if match := _LABEL_TERM.fullmatch(term):
@@ -79,18 +90,19 @@ def parse_label_selector(fields: ForeignFields, name: str) -> list[PodCondition]
     return conditions
 
 
-def guess_role(text: str) -> Role | None:
+def infer_role(text: str) -> Role | None:
     """Return the role that a name such as `basic-tikv-0` suggests.
 
+    Unlike `find_service_role`, which expects a bare service name such as `tikv0`, this looks at each word.
     `tidb` counts only as the last word or with an ordinal, because labels such as `tidb-cluster` are on every pod.
     """
     words = re.split(r"[^a-z0-9]+", text.lower())
-    for word in (text, names.extract_service_name(text), words[-1]):
-        role = names.guess_role(word)
+    for word in (text, extract_service_name(text), words[-1]):
+        role = find_service_role(word)
         if role in _ONE_BY_ROLE:
             return role
     for word in reversed(words):
-        role = names.guess_role(word)
+        role = find_service_role(word)
         if role in _ONE_BY_ROLE and role is not Role.TIDB:
             return role
     return None
@@ -101,57 +113,83 @@ def choose_targets(conditions: Sequence[PodCondition]) -> TargetChoice:
 
     Pod names take precedence, then the component label, and then any other label whose value names a role.
     """
-    roles = {Role.STORE, Role.PD, Role.TIDB}  # the roles that the conditions so far allow
-    pods = list[str]()
-    deciding: PodCondition | None = None  # the first condition that selected a role
+    selection = _Selection()
     for condition in sorted(conditions, key=_rank_condition):
-        named_roles = _guess_roles(condition)
         if condition.key in _CLUSTER_KEYS:
             condition.report("is ignored; select the cluster with `--kube --cluster NAME`")
-        elif not _can_apply(condition, roles, is_decided=deciding is not None):
+        elif not selection.can_apply(condition):
             condition.report(f"is ignored: {BY_ROLE}")
         elif condition.excludes:
-            roles -= named_roles
-            condition.report("matches only stores and PD members, or else TiDB servers, but no other pods")
-        elif not named_roles:
-            _report_unknown_pods(condition, conditions)
+            selection.exclude(condition)
+        elif _infer_roles(condition):
+            selection.narrow(condition)
         else:
-            selects_client = deciding is None and named_roles == {Role.LOAD}  # the client is a target only on its own
-            roles = named_roles if selects_client else named_roles & roles
-            deciding = deciding or condition
-            pods = pods or _read_values(condition)
-
-    pods = [pod for pod in pods if guess_role(pod) in roles]
-    if Role.TIDB in roles and len(roles) > 1 and not pods:  # No selector combines TiDB with other roles.
-        roles.remove(Role.TIDB)
-        if deciding:
-            deciding.report("also selects TiDB; test that in a copy of the experiment with `target: random:tidb`")
-    only_role = next(iter(roles)) if len(roles) == 1 else None
-    return TargetChoice(only_role, tuple(pods), is_empty=not roles)
+            _report_unknown_pods(condition, conditions)
+    return selection.finish()
 
 
-def _guess_roles(condition: PodCondition) -> set[Role]:
-    roles = map(guess_role, condition.values)
+class _Selection:
+    """The roles and pods that the conditions applied so far allow."""
+
+    def __init__(self) -> None:
+        self._roles = {Role.STORE, Role.PD, Role.TIDB}
+        self._pods: list[str] = []
+        self._deciding_condition: PodCondition | None = None  # the first condition that selected a role
+
+    def can_apply(self, condition: PodCondition) -> bool:
+        """Return whether a console selector can express the condition.
+
+        An exclusion, or a condition after the deciding one, can only narrow the choice by whole roles.
+        """
+        if not condition.values:
+            return False
+        if not condition.excludes and self._deciding_condition is None:
+            return True
+        if condition.key in _NAME_KEYS or _has_indirect_role(condition):
+            return False
+        return condition.excludes or bool(_infer_roles(condition) & self._roles)
+
+    def exclude(self, condition: PodCondition) -> None:
+        """Remove the roles that the condition names."""
+        self._roles -= _infer_roles(condition)
+        condition.report("matches only stores and PD members, or else TiDB servers, but no other pods")
+
+    def narrow(self, condition: PodCondition) -> None:
+        """Keep only the roles that the condition names, and its pods if it is the first to name any."""
+        named_roles = _infer_roles(condition)
+        is_deciding = self._deciding_condition is None
+        if is_deciding and named_roles == {Role.LOAD}:  # the client is a target only on its own
+            self._roles = named_roles
+        else:
+            self._roles &= named_roles
+        if is_deciding:
+            self._deciding_condition = condition
+        if not self._pods:  # once pods are named, the values of later conditions do not matter
+            _report_inexact_values(condition)
+            self._pods = _list_pod_names(condition)
+
+    def finish(self) -> TargetChoice:
+        """Return the choice. No selector combines TiDB with other roles, so TiDB is then dropped and reported."""
+        pods = tuple(pod for pod in self._pods if infer_role(pod) in self._roles)
+        roles = set(self._roles)
+        if Role.TIDB in roles and len(roles) > 1 and not pods:
+            roles.remove(Role.TIDB)
+            if self._deciding_condition is not None:
+                self._deciding_condition.report(
+                    "also selects TiDB; test that in a copy of the experiment with `target: random:tidb`"
+                )
+        only_role = next(iter(roles)) if len(roles) == 1 else None
+        return TargetChoice(only_role, pods, is_empty=not roles)
+
+
+def _infer_roles(condition: PodCondition) -> set[Role]:
+    roles = map(infer_role, condition.values)
     return {role for role in roles if role}
-
-
-def _can_apply(condition: PodCondition, roles: set[Role], *, is_decided: bool) -> bool:
-    """Return whether a console selector can express the condition.
-
-    An exclusion, or a condition after the deciding one, can only narrow the choice by whole roles.
-    """
-    if not condition.values:
-        return False
-    if not condition.excludes and not is_decided:
-        return True
-    if condition.key in _NAME_KEYS or not _are_role_names(condition):
-        return False
-    return condition.excludes or bool(_guess_roles(condition) & roles)
 
 
 def _report_unknown_pods(condition: PodCondition, conditions: Sequence[PodCondition]) -> None:
     """Report a condition that names no role, and say so if no other condition does either."""
-    if any(_guess_roles(other) for other in conditions if other.key not in _CLUSTER_KEYS):
+    if any(_infer_roles(other) for other in conditions if other.key not in _CLUSTER_KEYS):
         condition.report("is ignored")
     else:
         condition.report(f"is not part of a TiKV cluster; {_ANY_MEMBER}")
@@ -164,21 +202,33 @@ def _rank_condition(condition: PodCondition) -> int:
     return 1 if condition.key.endswith("component") else 2
 
 
-def _are_role_names(condition: PodCondition) -> bool:
-    """Return whether each value that suggests a role names it directly, as `tikv` does and `basic-tikv` does not."""
-    return all(names.guess_role(value) is not Role.OTHER or not guess_role(value) for value in condition.values)
+def _has_indirect_role(condition: PodCondition) -> bool:
+    """Return whether any value only suggests a role, as `basic-tikv` does, instead of naming it, as `tikv` does."""
+    return any(infer_role(value) and find_service_role(value) is Role.OTHER for value in condition.values)
 
 
-def _read_values(condition: PodCondition) -> list[str]:
-    """Return the pod names in a condition, and report values that are unknown or only suggest a role."""
-    known_values = [value for value in condition.values if guess_role(value)]
-    if unknown_values := [value for value in condition.values if value not in known_values]:
+def _names_valid_pods(condition: PodCondition) -> bool:
+    """Return whether the condition selects by pod name, and all of its values that have a role are valid names."""
+    return condition.key in _NAME_KEYS and all(map(_POD_NAME.fullmatch, _list_known_values(condition)))
+
+
+def _list_known_values(condition: PodCondition) -> list[str]:
+    return [value for value in condition.values if infer_role(value)]
+
+
+def _list_pod_names(condition: PodCondition) -> list[str]:
+    return _list_known_values(condition) if _names_valid_pods(condition) else []
+
+
+def _report_inexact_values(condition: PodCondition) -> None:
+    """Report the values that are skipped, or that select a whole role although they may mean fewer pods."""
+    unknown_values = [value for value in condition.values if not infer_role(value)]
+    if unknown_values:
         condition.report(f"includes {', '.join(unknown_values)}, which is not part of a TiKV cluster and is skipped")
-    if condition.key in _NAME_KEYS and all(map(_POD_NAME.fullmatch, known_values)):
-        return known_values
-    if condition.key in _NAME_KEYS or not _are_role_names(condition):
+    if _names_valid_pods(condition):
+        return
+    if condition.key in _NAME_KEYS or _has_indirect_role(condition):
         condition.report(f"is interpreted as a role: {BY_ROLE}")
-    return []
 
 
 def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> str:
@@ -207,7 +257,7 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
     full_selector = _build_full_selector(choice)
     if _is_store_percentage(choice) and choice.percent <= MAX_SHARE:
         return full_selector
-    requested = f"{choice.percent:g}%" if choice.percent else str(choice.count or "all")
+    requested = choice.describe_amount()
     fields.report(
         count_field,
         f"the experiment starts with one target instead of {requested}; once confirmed, set `target: {full_selector}`, "
@@ -236,6 +286,6 @@ def _build_full_selector(choice: TargetChoice) -> str:
         return ",".join(pods)
     if _is_store_percentage(choice):
         return f"{min(100, max(1, choice.percent)):g}%"
-    if choice.count and not choice.percent:
+    if choice.count != ALL_PODS and not choice.percent:
         return f"{_ONE_BY_ROLE[choice.role]}:{choice.count}"
     return _ALL_BY_ROLE[choice.role]

@@ -10,7 +10,7 @@ from console.tikv.address import split_address
 
 from .conversion import LIST_OF_FAULTS, Conversion, ForeignFault
 from .foreign_fields import IN_TURN, ForeignFields
-from .target_choice import TargetChoice, guess_role
+from .target_choice import TargetChoice, infer_role
 
 
 def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) -> None:
@@ -20,9 +20,9 @@ def convert_proxies(conversion: Conversion, proxies: Sequence[ForeignFields]) ->
 
 
 def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
-    upstream = proxy.get_text("upstream")
+    upstream = proxy.consume_text("upstream")
     host, port = split_address(upstream)
-    role = _find_role_by_port(port) or guess_role(host) or guess_role(proxy.get_text("name"))
+    role = _find_role_by_port(port) or infer_role(host) or infer_role(proxy.consume_text("name"))
     proxy.ignore("name", "listen")
     warning = f"any {role or 'store or PD member'} may be the target instead of {upstream}"
     proxy.report("upstream", f"{warning}; set `target: {host}` if that is its component name")
@@ -33,7 +33,7 @@ def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
         ForeignFault(conversion, proxy, choice, None).convert_to(FaultWord.ISOLATE_CLIENTS)
 
     for toxic in proxy.open_list("toxics"):
-        kind = toxic.get_text("type")
+        kind = toxic.consume_text("type")
         if kind not in _CONVERTER_BY_NAME:
             toxic.leave_out(f"no equivalent fault for {kind}; {LIST_OF_FAULTS}")
             continue
@@ -51,17 +51,17 @@ def _find_role_by_port(port: int | None) -> Role | None:
 
 
 def _convert_latency(fault: ForeignFault, attributes: ForeignFields) -> None:
-    delay = attributes.get_number("latency", "ms", 0)
-    jitter = attributes.get_number("jitter", "ms", 0)
+    delay = attributes.consume_number("latency", "ms", 0)
+    jitter = attributes.consume_number("jitter", "ms", 0)
     fault.convert_to(FaultWord.LATENCY, delay=delay, jitter=jitter)
 
 
 def _convert_bandwidth(fault: ForeignFault, attributes: ForeignFields) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, rate=8 * attributes.get_number("rate", "", 0))  # from kB/s
+    fault.convert_to(FaultWord.BANDWIDTH, rate=8 * attributes.consume_number("rate", "", 0))  # from kB/s
 
 
 def _convert_timeout(fault: ForeignFault, attributes: ForeignFields) -> None:
-    if attributes.get_number("timeout", "", 0):
+    if attributes.consume_number("timeout", "", 0):
         attributes.report_value("timeout", "connections stay open until the fault is reverted")
     fault.convert_to(FaultWord.ISOLATE_CLIENTS)
 

@@ -66,8 +66,8 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
     recording_paths: list[str] = []
 
     async def connect() -> SessionApi:
+        from console.extras.drills.drill_attempt import DrillAttempt
         from console.extras.drills.hidden_events import HiddenEvents
-        from console.extras.drills.lesson import Lesson
 
         session = await start_session(options)
         if session.recording is not None:
@@ -83,11 +83,11 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
             session.start_task("drill kept", _save_attempt(session.db, drill, seed, score, answer))
 
         tools = tuple(address.format_client_lines())
-        lesson = Lesson(session, HiddenEvents(drill, seed, server.call), record_result, tools=tools)
-        session.start_task("drill", lesson.run())
-        session.start_task("other terminal", serve_drill(options.home, lesson))
+        attempt = DrillAttempt(session, HiddenEvents(drill, seed, server.call), record_result, tools=tools)
+        session.start_task("drill", attempt.run())
+        session.start_task("other terminal", serve_drill(options.home, attempt))
         await asyncio.sleep(0)
-        return build_learner_session(session, lesson)
+        return build_learner_session(session, attempt)
 
     try:
         code: Any = show_console(connect, options.settings, theme=None, no_mouse=False, read_only=False)
@@ -115,7 +115,7 @@ async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, ans
                 seed=seed,
                 points=score.points,
                 hints=answer.hints,
-                seconds=answer.after,
+                seconds=answer.elapsed_s,
                 answer=answer_text,
             ),
         )

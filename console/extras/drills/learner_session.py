@@ -16,7 +16,7 @@ from console.util.structs import replace
 if TYPE_CHECKING:
     from console.session.live import Session
 
-    from .lesson import Lesson
+    from .drill_attempt import DrillAttempt
 
 
 _REVEALING_ACTIONS = ("pause", "unpause", "disconnect", "connect", "update")
@@ -55,7 +55,7 @@ class _LearnerLookups:
 class LearnerSession:
     """The session as seen in a drill. Members are allowlisted, so that new session methods cannot leak the answer."""
 
-    def __init__(self, session: Session, drill: Lesson) -> None:
+    def __init__(self, session: Session, drill: DrillAttempt) -> None:
         self._session = session
         self._drill = drill
         self.now = session.now
@@ -114,6 +114,6 @@ class LearnerSession:
         return self._session.diagnose(incident)
 
 
-def build_learner_session(session: Session, drill: Lesson) -> SessionApi:
+def build_learner_session(session: Session, drill: DrillAttempt) -> SessionApi:
     """Wrap a session for use by the drill UI."""
     return LearnerSession(session, drill)

@@ -16,7 +16,7 @@ from console.model.view import DrillSheet
 from console.util.data_folder import make_private_folder
 
 if TYPE_CHECKING:
-    from .lesson import Lesson
+    from .drill_attempt import DrillAttempt
 
 EXCHANGE_FOLDER = "drill"
 SHEET_FILE = "sheet.json"
@@ -43,7 +43,7 @@ class DrillReply(msgspec.Struct, frozen=True):
     sheet: DrillSheet
 
 
-async def serve_drill(home: Path, drill: Lesson) -> None:
+async def serve_drill(home: Path, drill: DrillAttempt) -> None:
     """Publish the drill's state and serve requests until canceled, then remove the state file."""
     folder = make_private_folder(home / EXCHANGE_FOLDER)
     try:
@@ -57,7 +57,7 @@ async def serve_drill(home: Path, drill: Lesson) -> None:
         (folder / SHEET_FILE).unlink(missing_ok=True)
 
 
-def _answer_request(folder: Path, path: Path, drill: Lesson) -> None:
+def _answer_request(folder: Path, path: Path, drill: DrillAttempt) -> None:
     try:
         request = msgspec.json.decode(text_file.read_file(path, caps.EVENT_LINE), type=DrillRequest)
     except (OSError, ValueError):

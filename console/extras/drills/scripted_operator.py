@@ -11,14 +11,14 @@ from msgspec import Struct
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
 from console.extras.drills.drill import NO_FAULT, Drill
+from console.extras.drills.drill_attempt import DrillAttempt
 from console.extras.drills.drill_score import Score
 from console.extras.drills.hidden_events import HiddenEvents
-from console.extras.drills.lesson import Lesson
 from console.model.fault import InjectionRequest
 from console.session.live import Session
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 
-from .lesson import SECTION_TEXTS, build_text
+from .post_mortem_review import SECTION_TEXTS, build_post_mortem
 
 AnswerFunction = Callable[[Session, Drill], str]
 ANSWER_DELAY_S = 6.0
@@ -77,35 +77,37 @@ async def _play_drill(
 
         results: list[Score] = []
         events = HiddenEvents(drill, seed, run_in_world)
-        lesson = Lesson(session, events, lambda score, _: results.append(score), _call_directly)
-        lesson_task = asyncio.create_task(lesson.run())
-        operator = _Operator(drill, session, events, lesson, lab)
+        attempt = DrillAttempt(session, events, lambda score, _: results.append(score), _call_directly)
+        attempt_task = asyncio.create_task(attempt.run())
+        operator = _Operator(drill, session, events, attempt, lab)
         await asyncio.sleep(max([e.at for e in drill.event], default=0.0) + answer_delay_s)
         if drill.faults:
-            lesson.answer(operator.build_answer(right) if answer is None else answer(session, drill))
+            attempt.answer(operator.build_answer(right) if answer is None else answer(session, drill))
         await operator.act(right)
-        await lesson_task
+        await attempt_task
         return results[0]
 
 
 class _Operator:
-    def __init__(self, drill: Drill, session: Session, events: HiddenEvents, lesson: Lesson, lab: WorldLab) -> None:
+    def __init__(
+        self, drill: Drill, session: Session, events: HiddenEvents, attempt: DrillAttempt, lab: WorldLab
+    ) -> None:
         self._drill = drill
         self._session = session
         self._events = events
-        self._lesson = lesson
+        self._attempt = attempt
         self._lab = lab
 
     async def act(self, right: bool) -> None:
         """Perform the task or post-mortem review. An incorrect attempt then abandons the drill."""
         if self._drill.reads:
-            wrong = build_text(self._events.seed).wrong
-            self._lesson.answer(" ".join(wrong if right else SECTION_TEXTS.keys() - wrong))
+            wrong = build_post_mortem(self._events.seed).flawed_sections
+            self._attempt.answer(" ".join(wrong if right else SECTION_TEXTS.keys() - wrong))
         if self._drill.task is not None:
             await getattr(self, f"_{self._drill.task.does}")(right)
         if not right:
             await asyncio.sleep(INJECTION_WATCH_S)
-            await self._lesson.abort()
+            await self._attempt.abort()
 
     def build_answer(self, right: bool) -> str:
         """Return a complete correct answer, or one with the wrong fault and component."""
@@ -121,7 +123,7 @@ class _Operator:
         place = right_place if right else "nowhere"
         if fault == NO_FAULT:
             return NO_FAULT
-        since = f"{self._session.now() - (self._lesson.began or 0.0):.0f}"
+        since = f"{self._session.now() - (self._attempt.began or 0.0):.0f}"
         details = [f"since {since}", f"evidence {drill.evidence[0]}", f"action {drill.action[0]}"] if right else []
         return "; ".join([f"{fault} {place}", *details])
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from enum import Enum, auto
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import NamedTuple
 
 import click
 from msgspec import Struct
@@ -17,7 +17,7 @@ from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import checksums, local_reader, model_reader, steps
 from console.extras.synthesis.claim import Claim, Contradiction
-from console.extras.synthesis.decision_record import NotDrawnError
+from console.extras.synthesis.decision_graph import NotDrawnError
 from console.extras.synthesis.local_models import LocalModelError, LocalModels
 from console.extras.synthesis.steps import SynthesisInput, choose_session_name
 from console.model.exit_codes import ExitCode
@@ -25,12 +25,9 @@ from console.settings import load_settings
 from console.storage import Database, runs
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .steps import SessionFiles, check_session_name
-
-if TYPE_CHECKING:
-    # The contradictions found in the texts (None to fall back to the heuristics), and notes on how they were analyzed.
-    TextFindings = tuple[list[Contradiction] | None, list[str]]
 
 MAX_INPUTS = 50
 EMPTY_NOTE = "no --input or --run: the decision is open; add it to the record, then seal it with `synth notarize`"
@@ -38,6 +35,45 @@ RULES_NOTE = (
     "analyzed with keyword heuristics, which can miss most contradictions: ANTHROPIC_API_KEY is not set; "
     "--local-model finds more"
 )
+
+
+class _Step(Enum):
+    """What a command writes.
+
+    - CONTRADICTIONS reads the input and writes the contradictions.
+    - DECISION writes the decision record.
+    - MAP writes the graphs.
+    - SEAL writes the checksums and the summary, and seals them. Both `notarize` and `summary` run it.
+    - ALL runs all four, in that order.
+
+    A later step reads the saved contradictions, or finds them first if they are missing and it has input. MAP and SEAL
+    read the saved decision record, or write it first if it is missing.
+    """
+
+    CONTRADICTIONS = auto()
+    DECISION = auto()
+    MAP = auto()
+    SEAL = auto()
+    ALL = auto()
+
+    def includes(self, step: _Step) -> bool:
+        """Return whether running this step runs `step`."""
+        return self in (step, _Step.ALL)
+
+
+class _TextAnalysis(NamedTuple):
+    """What a model found in the input texts."""
+
+    model_contradictions: list[Contradiction] | None  # None if no model read them, so the heuristics must be used
+    notes: list[str]  # on how the texts were analyzed
+
+
+class _StepResult(Struct, frozen=True):
+    """What a step wrote and found."""
+
+    written_files: list[Path]
+    contradictions: list[Contradiction]
+    notes: list[str]
 
 
 class _StepArgs(Struct, frozen=True, kw_only=True):
@@ -104,42 +140,42 @@ def synth(context: click.Context, /, options: _StepArgs) -> int:
         if _is_local(options):  # subcommands ignore these options and might send the texts to Anthropic
             raise CommandError("--local-model and --model-folder must follow the step name", ExitCode.USAGE)
         return ExitCode.OK
-    return _run_step("all", options)
+    return _run_step(_Step.ALL, options)
 
 
 @synth.command("contradictions")
 @_add_step_options
 def find_contradictions(options: _StepArgs) -> int:
     """List contradictory claims, their authors, and how to resolve them."""
-    return _run_step("contradictions", options)
+    return _run_step(_Step.CONTRADICTIONS, options)
 
 
 @synth.command("decision")
 @_add_step_options
 def write_decision(options: _StepArgs) -> int:
     """Write the decision record (YAML)."""
-    return _run_step("decision", options)
+    return _run_step(_Step.DECISION, options)
 
 
 @synth.command("map")
 @_add_step_options
 def write_map(options: _StepArgs) -> int:
     """Write this session's part of the map (DOT), and merge it into the shared map."""
-    return _run_step("map", options)
+    return _run_step(_Step.MAP, options)
 
 
 @synth.command("notarize")
 @_add_step_options
 def notarize_files(options: _StepArgs) -> int:
     """Seal the checksums of all session files in the audit log."""
-    return _run_step("notarize", options)
+    return _run_step(_Step.SEAL, options)
 
 
 @synth.command("summary")
 @_add_step_options
 def write_summary(options: _StepArgs) -> int:
     """Write a Markdown summary."""
-    return _run_step("summary", options)
+    return _run_step(_Step.SEAL, options)
 
 
 @synth.command("verify")
@@ -150,7 +186,7 @@ def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if any file has changed."""
     files = _create_session_files(session, out)
     changes = run_async(
-        query_database(lambda db: checksums.find_changes(db, session, files.sums, files.summary, files.folder))
+        query_database(lambda db: checksums.find_changes(db, session, files.checksum_file, files.summary, files.folder))
     )
     if as_json:
         emit_json({"session": session, "whole": not changes, "wrong": changes})
@@ -166,16 +202,17 @@ def _create_session_files(session: str, output_folder: str) -> SessionFiles:
         raise CommandError(str(error), ExitCode.USAGE) from error
 
 
-def _run_step(step: str, options: _StepArgs) -> int:
+def _run_step(step: _Step, options: _StepArgs) -> int:
     """Run one step along with its prerequisites, or run all steps."""
     topic = (options.topic or "").strip()
-    needs_topic = step in ("all", "contradictions", "decision") or not options.session
+    needs_topic = step in (_Step.ALL, _Step.CONTRADICTIONS, _Step.DECISION) or not options.session
     if needs_topic and not topic:
         raise CommandError("--topic is required", ExitCode.USAGE)
     files = _create_session_files(options.session or choose_session_name(topic), options.out)
-    if step == "all" and files.present and not options.force:
+    if step is _Step.ALL and files.existing_files and not options.force:
         raise CommandError(
-            f"session {files.session} already exists: {files.present[0]}; --force overwrites it", ExitCode.REFUSED
+            f"session {files.session} already exists: {files.existing_files[0]}; --force overwrites it",
+            ExitCode.REFUSED,
         )
 
     try:
@@ -185,12 +222,7 @@ def _run_step(step: str, options: _StepArgs) -> int:
     except ValueError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
 
-    if options.as_json:
-        emit_json(result)
-    else:
-        click.echo("\n".join([*result["files"], *result["notes"]]))
-        for (first, second), finder in zip(result["pairs"], result["found_by"], strict=True):
-            click.echo(f"- {first}\n  {second}\n  ({finder})")
+    _print_result(files.session, result, as_json=options.as_json)
     return ExitCode.OK
 
 
@@ -198,7 +230,7 @@ def _is_local(options: _StepArgs) -> bool:
     return options.local_model or options.model_folder is not None
 
 
-def _execute_step(step: str, files: SessionFiles, topic: str, options: _StepArgs) -> dict[str, Any]:
+def _execute_step(step: _Step, files: SessionFiles, topic: str, options: _StepArgs) -> _StepResult:
     """Read the input if the step needs it, and write the step's files.
 
     Raises:
@@ -206,120 +238,127 @@ def _execute_step(step: str, files: SessionFiles, topic: str, options: _StepArgs
         ValueError: If the input is invalid.
         CommandError: If the local models cannot be loaded.
     """
-    material = SynthesisInput(topic)
-    findings = None
-    always_reads = step in ("all", "contradictions")
-    if always_reads or options.inputs or options.run_id:
+    has_input = bool(options.inputs or options.run_id)
+    always_analyzes = step.includes(_Step.CONTRADICTIONS)
+    if always_analyzes or has_input:
         material = run_async(query_database(lambda db: _read_material(db, topic, options)))
-        if always_reads or not files.contradictions.exists():
-            findings = _read_texts(material, options)
-    result = run_async(query_database(lambda db: _write_files(db, step, files, material, findings)))
+    else:
+        material = SynthesisInput(topic)
+    needs_analysis = always_analyzes or (has_input and not files.contradictions.exists())
+    analysis = _analyze_texts(material, options) if needs_analysis else None
+    result = run_async(query_database(lambda db: _write_files(db, step, files, material, analysis)))
 
-    has_input = material.inputs or material.run
-    if always_reads and not has_input:
-        result["notes"].append(EMPTY_NOTE)
-    were_texts_analyzed = findings and material.texts
+    notes = [pluralize(len(result.contradictions), "contradiction"), *result.notes]
+    if always_analyzes and not has_input:
+        notes.append(EMPTY_NOTE)
+    were_texts_analyzed = needs_analysis and material.texts
     if _is_local(options) and not were_texts_analyzed:
-        result["notes"].append("the local model was not used: it reads --input in the step `contradictions`")
-    return result
+        notes.append("the local model was not used: it reads --input in the step `contradictions`")
+    return replace(result, notes=notes)
 
 
 async def _write_files(
-    db: Database, step: str, files: SessionFiles, material: SynthesisInput, findings: TextFindings | None
-) -> dict[str, Any]:
-    """Write the files for a step. If `findings` is None, the saved contradictions are used.
+    db: Database, step: _Step, files: SessionFiles, material: SynthesisInput, analysis: _TextAnalysis | None
+) -> _StepResult:
+    """Write the files for a step. Without an `analysis`, the saved contradictions are used.
 
     Raises OSError, ValueError, or StorageError on failure.
     """
     from console.util.own_process import describe_operator
 
-    writes_all = step == "all"
     notes = list[str]()
     written_files = []
-    if findings is not None:
-        from_texts, notes = findings
-        contradictions = steps.write_contradictions(files, material, from_texts)
-        written_files.append(files.contradictions)
-    else:
+    if analysis is None:
         contradictions = steps.read_contradictions(files)
-    if step == "contradictions":
-        return _build_result(files, written_files, contradictions, notes)
+    else:
+        notes += analysis.notes
+        contradictions = steps.write_contradictions(files, material, analysis.model_contradictions)
+        written_files.append(files.contradictions)
+    if step is _Step.CONTRADICTIONS:
+        return _StepResult(written_files, contradictions, notes)
 
-    if writes_all or step == "decision" or not files.decision.exists():
+    if step.includes(_Step.DECISION) or not files.decision.exists():
         record = steps.write_decision(files, material, contradictions)
         written_files.append(files.decision)
     else:
         record = steps.read_decision(files)
 
-    if writes_all or step == "map":
+    if step.includes(_Step.MAP):
         try:
-            steps.write_map(files, record, contradictions, material.run)
+            steps.write_graphs(files, record, contradictions, material.run)
         except NotDrawnError as error:
             notes.append(str(error))
-        written_files += [files.fragment, files.map]
+        written_files += [files.session_graph, files.merged_graph]
 
-    if writes_all or step in ("notarize", "summary"):
-        if material.inputs or material.run:
+    if step.includes(_Step.SEAL):
+        if material.input_paths or material.run:
             input_paths = _list_sealed_inputs(material)
         else:  # keep the inputs that were sealed before
-            input_paths = steps.list_notarized_inputs(files)
-        sums = steps.notarize_files(files, input_paths)
-        written_files += [files.sums, steps.write_summary(files, record, contradictions, sums)]
+            input_paths = steps.list_checksummed_inputs(files)
+        checksum_lines = steps.write_checksums(files, input_paths)
+        written_files += [files.checksum_file, steps.write_summary(files, record, contradictions, checksum_lines)]
         await steps.seal_files(db, describe_operator(), files, record, contradictions)
-    return _build_result(files, written_files, contradictions, notes)
+    return _StepResult(written_files, contradictions, notes)
 
 
-def _build_result(
-    files: SessionFiles, written_paths: list[Path], contradictions: Sequence[Contradiction], notes: list[str]
-) -> dict[str, Any]:
-    notes = [pluralize(len(contradictions), "contradiction"), *notes]
-    pairs = [[_format_claim(c.first), _format_claim(c.second)] for c in contradictions]
-    return {
-        "session": files.session,
-        "files": [str(p) for p in written_paths],
-        "contradictions": len(contradictions),
-        "notes": notes,
-        "pairs": pairs,
-        "found_by": [clean_line(c.found_by, 200) for c in contradictions],
-    }
+def _print_result(session: str, result: _StepResult, *, as_json: bool) -> None:
+    paths = [str(path) for path in result.written_files]
+    if as_json:
+        emit_json(
+            {
+                "session": session,
+                "files": paths,
+                "contradictions": len(result.contradictions),
+                "notes": result.notes,
+                "pairs": [[_format_claim(each.first), _format_claim(each.second)] for each in result.contradictions],
+                "found_by": [clean_line(each.found_by, 200) for each in result.contradictions],
+            }
+        )
+        return
+    click.echo("\n".join([*paths, *result.notes]))
+    for contradiction in result.contradictions:
+        click.echo(f"- {_format_claim(contradiction.first)}")
+        click.echo(f"  {_format_claim(contradiction.second)}")
+        click.echo(f"  ({clean_line(contradiction.found_by, 200)})")
 
 
 def _format_claim(claim: Claim) -> str:
     return clean_line(f"{claim.source}: {claim.says}", 300)
 
 
-def _read_texts(material: SynthesisInput, options: _StepArgs) -> TextFindings:
+def _analyze_texts(material: SynthesisInput, options: _StepArgs) -> _TextAnalysis:
     if not material.texts:
-        return None, []
+        return _TextAnalysis(None, [])
     if _is_local(options):
         return _ask_local_model(material, options.model_folder)
     return run_async(_ask_language_model(material))
 
 
-def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindings:
+def _ask_local_model(material: SynthesisInput, folder: str | None) -> _TextAnalysis:
     """Analyze the texts with the local models. Call this outside the event loop so that Ctrl+C is not delayed."""
     try:
         models = LocalModels(None if folder is None else Path(folder), lambda message: click.echo(message, err=True))
     except LocalModelError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
-    return local_reader.find_contradictions(material.statements, models)
+    contradictions, notes = local_reader.find_contradictions(material.statements, models)
+    return _TextAnalysis(contradictions, notes)
 
 
-async def _ask_language_model(material: SynthesisInput) -> TextFindings:
+async def _ask_language_model(material: SynthesisInput) -> _TextAnalysis:
     settings = build_model_settings(load_settings().diagnose)
     try:
         contradictions = await model_reader.find_contradictions(material.statements, settings)
     except DiagnosisError as error:
-        return None, [f"analyzed with heuristics: the model request failed: {error}"]
+        return _TextAnalysis(None, [f"analyzed with heuristics: the model request failed: {error}"])
     if contradictions is None:
         notes = [] if settings.is_available else [RULES_NOTE]
-        return None, notes
-    return contradictions, [f"analyzed by {settings.model}"]
+        return _TextAnalysis(None, notes)
+    return _TextAnalysis(contradictions, [f"analyzed by {settings.model}"])
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:
     """List the additional files to checksum: the input files and the run's `behaviour.jsonl`, if it exists."""
-    paths = list(material.inputs)
+    paths = list(material.input_paths)
     if material.run is not None:
         behavior_log = Path(material.run.folder) / "behaviour.jsonl"
         if behavior_log.exists():

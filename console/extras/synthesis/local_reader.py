@@ -105,7 +105,9 @@ def find_contradictions(
         if key in contradictions:
             contradictions[key] = replace(contradictions[key], found_by=f"{contradictions[key].found_by}; {label}")
         else:
-            contradiction = text_claims.build_contradiction(a, b, (label, "ask both for their evidence"))
+            contradiction = text_claims.build_contradiction(
+                a, b, text_claims.Suspicion(label, "ask both for their evidence")
+            )
             contradictions[key] = replace(contradiction, found_by=label)
     return list(contradictions.values()), notes
 

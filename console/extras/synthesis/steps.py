@@ -1,6 +1,9 @@
 """The synthesis steps: contradictions, decision, map, notarize, and summary.
 
 Each step can run separately. Later steps locate the output of earlier steps by file name, so the names must be stable.
+
+The `map` step writes the graphs. The `notarize` step writes the checksums, and then seals them, which means recording
+them in the audit log.
 """
 
 from __future__ import annotations
@@ -23,8 +26,7 @@ from console.util.formatting import format_table_head, format_utc_date
 from console.util.safe_output import clean_line, escape_markdown_cell
 from console.util.secrets import redact_secrets
 
-from . import checksums, run_claims, text_claims
-from . import decision_record as cognitive_map
+from . import checksums, decision_graph, run_claims, text_claims
 from .checksums import DIGEST_LENGTH, NAME_OFFSET, SUMS_FILE
 from .claim import Contradiction, Statement, split_statements
 from .decision_record import NONE_STATED, Decision, build_differences, find_decisions, read_run_decision, to_yaml
@@ -38,7 +40,9 @@ MAX_NAME_WORDS = 5
 def check_session_name(text: str) -> str:
     """Validate and return a session name. Raises ValueError if it is not safe to use in a file name."""
     if not _NAME_PATTERN.fullmatch(text) or ".." in text:
-        raise ValueError(f"invalid session name {clean_line(text, 60)!r}: use up to 80 letters, digits, dots or dashes")
+        raise ValueError(
+            f"invalid session name {clean_line(text, 60)!r}: use up to 80 letters, digits, dots or dashes"
+        )
     return text
 
 
@@ -59,17 +63,17 @@ class SessionFiles(Struct, frozen=True):
         return self.folder / f"dao_record_{self.session}.yaml"
 
     @property
-    def sums(self) -> Path:
+    def checksum_file(self) -> Path:
         """Path to the checksum file."""
         return self.folder / f"notary_{self.session}" / SUMS_FILE
 
     @property
-    def fragment(self) -> Path:
+    def session_graph(self) -> Path:
         """Path to this session's graph."""
         return self.folder / f"cognitive_update_{self.session}.dot"
 
     @property
-    def map(self) -> Path:
+    def merged_graph(self) -> Path:
         """Path to the merged graph of all sessions in the output directory."""
         return self.folder / "cognitive_map.dot"
 
@@ -79,14 +83,14 @@ class SessionFiles(Struct, frozen=True):
         return self.folder / f"SYNTHESIS_SUMMARY_{self.session}.md"
 
     @property
-    def artefacts(self) -> tuple[Path, ...]:
+    def checksummed_files(self) -> tuple[Path, ...]:
         """The output files that are included in the checksums."""
-        return (self.contradictions, self.decision, self.fragment)
+        return (self.contradictions, self.decision, self.session_graph)
 
     @property
-    def present(self) -> list[Path]:
+    def existing_files(self) -> list[Path]:
         """The session files that already exist."""
-        return [p for p in (*self.artefacts, self.sums, self.summary) if p.exists() or p.is_symlink()]
+        return [p for p in (*self.checksummed_files, self.checksum_file, self.summary) if p.exists() or p.is_symlink()]
 
     def write_file(self, path: Path, content: str | bytes) -> Path:
         """Write a file, refusing to follow a symbolic link. Raises OSError on failure."""
@@ -104,7 +108,7 @@ class SynthesisInput(Struct, frozen=True):
     topic: str
     participants: tuple[str, ...] = ()
     texts: Mapping[str, str] | None = None  # keyed by file name
-    inputs: tuple[Path, ...] = ()  # paths of the text files
+    input_paths: tuple[Path, ...] = ()  # paths of the text files
     run: StoredRun | None = None
 
     @property
@@ -114,20 +118,20 @@ class SynthesisInput(Struct, frozen=True):
 
 
 def write_contradictions(
-    files: SessionFiles, inputs: SynthesisInput, from_texts: Sequence[Contradiction] | None = None
+    files: SessionFiles, material: SynthesisInput, from_texts: Sequence[Contradiction] | None = None
 ) -> list[Contradiction]:
     """Find contradictions and write them to the session's JSON file. Raises OSError on failure.
 
     Args:
         from_texts: Contradictions that a model found in the texts. If None, the heuristics are used.
     """
-    contradictions = run_claims.find_contradictions(inputs.run) if inputs.run is not None else []
-    statements = inputs.statements
+    contradictions = run_claims.find_contradictions(material.run) if material.run is not None else []
+    statements = material.statements
     in_texts = text_claims.find_contradictions(statements) if from_texts is None else from_texts
     decisions = find_decisions(statements)
     contradictions += [text_claims.settle_contradiction(c, decisions) for c in in_texts]
 
-    text = json.dumps({"topic": inputs.topic, "contradictions": [to_builtins(c) for c in contradictions]}, indent=2)
+    text = json.dumps({"topic": material.topic, "contradictions": [to_builtins(c) for c in contradictions]}, indent=2)
     files.write_file(files.contradictions, text + "\n")
     return contradictions
 
@@ -144,34 +148,34 @@ def read_decision(files: SessionFiles) -> Decision:
     return msgspec.convert(yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)[0], Decision)
 
 
-def write_decision(files: SessionFiles, inputs: SynthesisInput, contradictions: Sequence[Contradiction]) -> Decision:
+def write_decision(files: SessionFiles, material: SynthesisInput, contradictions: Sequence[Contradiction]) -> Decision:
     """Write the decision record. Raises OSError on failure."""
     decisions: list[str] = []
     grounds: list[str] = []
-    if inputs.run is not None:
-        decisions, grounds = read_run_decision(inputs.run)
-    decisions += find_decisions(inputs.statements)
+    if material.run is not None:
+        decisions, grounds = read_run_decision(material.run)
+    decisions += find_decisions(material.statements)
 
-    open_questions = [f"{s.text} ({s.source})" for s in inputs.statements if s.is_open]
+    open_questions = [f"{s.text} ({s.source})" for s in material.statements if s.is_open]
     open_questions += [f"{c.about}: {c.test}" for c in contradictions if not c.result]
 
     record = Decision(
         session=files.session,
-        topic=clean_line(inputs.topic, 300),
+        topic=clean_line(material.topic, 300),
         written_utc=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
-        participants=[clean_line(p, 100) for p in inputs.participants],
+        participants=[clean_line(p, 100) for p in material.participants],
         status="decided" if decisions else "open",
         decision=[clean_line(s, 1000) for s in decisions] or [NONE_STATED],
         grounds=[clean_line(g, 500) for g in grounds],
         contradictions=build_differences(contradictions),
         open_questions=[clean_line(question, 500) for question in open_questions],
-        inputs=[clean_line(str(p), 500) for p in inputs.inputs],
+        inputs=[clean_line(str(p), 500) for p in material.input_paths],
     )
     files.write_file(files.decision, to_yaml(record))
     return record
 
 
-def write_map(
+def write_graphs(
     files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], run: StoredRun | None
 ) -> None:
     """Write the session's graph, merge all graphs in the output directory, and render the result as SVG.
@@ -180,38 +184,38 @@ def write_map(
         OSError: If a file cannot be read or written.
         NotDrawnError: If the DOT files were written but rendering failed.
     """
-    files.write_file(files.fragment, cognitive_map.build_fragment(record, contradictions, run))
-    dots = [
+    files.write_file(files.session_graph, decision_graph.build_session_graph(record, contradictions, run))
+    session_graphs = [
         p.read_text(encoding="utf-8", errors="replace") for p in sorted(files.folder.glob("cognitive_update_*.dot"))
     ]
-    merged_graph = cognitive_map.merge_graphs(dots)
-    files.write_file(files.map, merged_graph)
-    files.write_file(files.map.with_suffix(".svg"), cognitive_map.draw_svg(merged_graph))
+    merged_graph = decision_graph.merge_graphs(session_graphs)
+    files.write_file(files.merged_graph, merged_graph)
+    files.write_file(files.merged_graph.with_suffix(".svg"), decision_graph.draw_svg(merged_graph))
 
 
-def list_notarized_inputs(files: SessionFiles) -> list[Path]:
+def list_checksummed_inputs(files: SessionFiles) -> list[Path]:
     """Return the files in the checksum list that are outside the output directory, such as the input files."""
     try:
-        rows = files.sums.read_text(encoding="utf-8", errors="replace").splitlines()
+        rows = files.checksum_file.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
         return []
     names = [row[NAME_OFFSET:] for row in rows]
     return [Path(name) for name in names if name.startswith("/")]
 
 
-def notarize_files(files: SessionFiles, extra_paths: Sequence[Path] = ()) -> list[str]:
+def write_checksums(files: SessionFiles, extra_paths: Sequence[Path] = ()) -> list[str]:
     """Write checksums for the session's output files and `extra_paths`, and return the checksum lines.
 
     Raises OSError or ValueError on failure.
     """
-    existing = [p for p in files.artefacts if p.exists()]
+    existing = [p for p in files.checksummed_files if p.exists()]
     text = checksums.build_sums([*existing, *extra_paths], files.folder)
-    files.write_file(files.sums, text)
+    files.write_file(files.checksum_file, text)
     return text.splitlines()
 
 
 def write_summary(
-    files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], sums: Sequence[str]
+    files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], checksum_lines: Sequence[str]
 ) -> Path:
     """Write the Markdown summary. Raises OSError on failure."""
     participants = escape_markdown_cell(", ".join(record.participants)) or "not named"
@@ -240,7 +244,7 @@ def write_summary(
         lines.append("")
 
     lines += ["## Files and their SHA-256", "", *format_table_head("file", "sum")]
-    lines += [f"| `{escape_markdown_cell(row[NAME_OFFSET:])}` | `{row[:DIGEST_LENGTH]}` |" for row in sums]
+    lines += [f"| `{escape_markdown_cell(row[NAME_OFFSET:])}` | `{row[:DIGEST_LENGTH]}` |" for row in checksum_lines]
     lines += ["", "Sealed in the originating host's audit log; verify the files with `chaos-console synth verify`."]
     return files.write_file(files.summary, "\n".join(lines) + "\n")
 
@@ -272,7 +276,9 @@ async def seal_files(
     }
     parts = (record.topic, *record.decision, *(c.about for c in contradictions), *record.open_questions)
     abstract = redact_secrets("; ".join(parts))[:MAX_ABSTRACT_LENGTH]
-    await checksums.seal_session(db, actor, files.session, files.sums, files.summary, abstract=abstract, **counts)
+    await checksums.seal_session(
+        db, actor, files.session, files.checksum_file, files.summary, abstract=abstract, **counts
+    )
 
 
 def choose_session_name(topic: str) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum
 from itertools import combinations, pairwise
 from typing import NamedTuple
@@ -16,9 +16,9 @@ from typing import NamedTuple
 from console.util.structs import replace
 
 from .claim import Claim, Contradiction, Statement
-from .statement_meaning import EXACT_KINDS, Meaning, Words, load_lexicon, read_meaning
+from .statement_figures import EXACT_KINDS
+from .statement_meaning import AntonymSides, Meaning, Words, load_lexicon, read_meaning
 
-_FIGURES_RULE = "different figures"
 _OBSERVATION_PATTERN = re.compile(
     r"\b(?:(?:i|we) (?:have )?(?:measured|timed|tested|checked|saw|observed)|as measured"
     r"|(?:logs?|graphs?|metrics|dashboard|benchmark|report) (?:shows?|showed|says?))\b",
@@ -30,8 +30,8 @@ _GUESS_PATTERN = re.compile(
 _GOAL_PATTERN = re.compile(r"\b(?:should|shouldn't|must|ought|let's|want|prefer|propose)\b", re.IGNORECASE)
 MAX_FOUND = 50
 MIN_OVERLAP = 0.66  # shared words as a fraction of the shorter subject
-MIN_LIKENESS = 0.33  # shared words as a fraction of the union of both subjects
-MIN_EXCHANGE_LIKENESS = 0.25
+MIN_SIMILARITY = 0.33  # shared words as a fraction of the union of both subjects
+MIN_DIALOGUE_SIMILARITY = 0.25  # the same, for two speakers who share a rare word or a measurement
 MIN_SHARED_WORDS = 2  # shared words required for a negation to count as a contradiction
 MIN_DENIED_SHARE = 0.75  # fraction of the shorter statement that must be shared for a negation to count
 MIN_DIFFERENCE = 0.1  # numbers with a smaller relative difference are treated as equal
@@ -46,7 +46,14 @@ _OBJECTION_PATTERN = re.compile(
 _PROPOSAL_PATTERN = re.compile(r"(?i)\b(?:should|let's|propose|suggest|keep|stay|stick)\b")
 _UNFIT_PATTERN = re.compile(r"(?i)(?:\bnot|n.t) (?:be )?(?:enough|sufficient)\b|\btoo \w+|\binsufficient\b")
 _NO_SPEAKERS = ("action", "decision", "decided")  # line labels that mark outcomes rather than speakers
-Suspicion = tuple[str, str]  # (heuristic name, suggested way to check which statement is true)
+
+
+class Suspicion(NamedTuple):
+    """Why two statements may contradict each other."""
+
+    heuristic: str  # its display name
+    test: str  # a suggested way to check which statement is true
+    figures: tuple[str, str] | None = None  # the two conflicting amounts, if that is the reason
 
 
 class _Support(IntEnum):
@@ -97,25 +104,25 @@ def _rate_support(claim: Claim) -> _Support:
 def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
     """Return potentially contradictory pairs of statements, most similar first."""
     meanings = [read_meaning(statement) for statement in statements]
-    claims = [meaning for meaning in meanings if is_claim(meaning.statement)]
+    claim_meanings = [meaning for meaning in meanings if is_claim(meaning.statement)]
     mentions = Counter[str]()
     for meaning in meanings:
         mentions.update(meaning.subject)
 
     pairs = []
-    for a, b in combinations(claims, 2):
+    for a, b in combinations(claim_meanings, 2):
         if a.content.isdisjoint(b.content):
             continue
-        suspicion = next(_find_suspicions(a, b, mentions), None)
+        suspicion = _find_suspicion(a, b, mentions)
         if suspicion is not None:
             pairs.append(_SuspectedPair(a, b, suspicion))
 
     paired_replies = {pair.second.statement for pair in pairs}
     for previous, reply in pairwise(meanings):
         if reply.statement not in paired_replies and _is_objection(previous, reply):
-            pairs.append(_SuspectedPair(previous, reply, ("an objection", "ask both for their evidence")))
+            pairs.append(_SuspectedPair(previous, reply, Suspicion("an objection", "ask both for their evidence")))
 
-    pairs.sort(key=lambda pair: -_measure_likeness(pair.first.content, pair.second.content))
+    pairs.sort(key=lambda pair: -_measure_similarity(pair.first.content, pair.second.content))
     return [build_contradiction(*pair) for pair in pairs[:MAX_FOUND]]
 
 
@@ -151,13 +158,13 @@ def has_different_times(a: Meaning, b: Meaning) -> bool:
 
 def build_contradiction(a: Meaning, b: Meaning, suspicion: Suspicion) -> Contradiction:
     """Build a `Contradiction` for a pair of statements, including its topic and a proposed resolution."""
-    rule, test = suspicion
     claims = (a.statement.claim, b.statement.claim)
     shared_terms = a.content & b.content
     topic = _quote_terms(a, shared_terms) or _quote_terms(b, shared_terms) or _quote_terms(a, a.content)
-    figures = _find_different_figures(a, b) if rule == _FIGURES_RULE else None
-    proposal = propose_resolution(*claims, figures)
-    return Contradiction(topic, *claims, test, found_by=f"rule of thumb: {rule}", proposal=proposal)
+    proposal = propose_resolution(*claims, suspicion.figures)
+    return Contradiction(
+        topic, *claims, suspicion.test, found_by=f"rule of thumb: {suspicion.heuristic}", proposal=proposal
+    )
 
 
 def _quote_terms(meaning: Meaning, terms: Words) -> str:
@@ -167,38 +174,35 @@ def _quote_terms(meaning: Meaning, terms: Words) -> str:
     return " ".join(dict.fromkeys(matching_words))[:MAX_TOPIC_LENGTH]
 
 
-def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Iterator[Suspicion]:
-    """Yield the heuristics that match a pair, in order of precedence. The caller uses only the first.
+def _find_suspicion(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Suspicion | None:
+    """Return the first heuristic that matches a pair, or None.
 
     Args:
         mentions: The number of statements that have each word in their subject.
     """
     if a.statement.text == b.statement.text:
-        return
-    is_affirmed = not (a.is_negated or b.is_negated)
-    if is_affirmed:
-        yield from _compare_answers(a, b)
+        return None
+    # These two apply even if the statements name different things, because the names may be the conflict.
+    if suspicion := _compare_attributions(a, b) or _find_reversed_comparison(a, b):
+        return suspicion
     if has_different_names(a, b):
-        return
+        return None
+
     if _rejects_amount(a, b) or _rejects_amount(b, a):
-        yield "an amount proposed and rejected", "find out which amount is needed"
+        return Suspicion("an amount proposed and rejected", "find out which amount is needed")
     if _denies_subject(a, b) or _denies_subject(b, a):
-        yield "present and absent", "check whether it exists"
+        return Suspicion("present and absent", "check whether it exists")
+    # Statements about different days either conflict in the day, or describe different events.
+    if choices := _find_different_choices(a, b):
+        return _compare_choices(a, b, *choices)
 
-    for group in load_lexicon().choices:  # mutually exclusive words, such as weekdays
-        choice = a.content & group
-        other_choice = b.content & group
-        if choice and other_choice and choice.isdisjoint(other_choice):
-            if is_affirmed and _is_same_subject(a.subject - choice, b.subject - other_choice):
-                yield "different times", f"look it up: {_quote_terms(a, choice)} or {_quote_terms(b, other_choice)}"
-            return
-
-    is_exchange = _is_exchange(a, b, mentions)
-    if is_exchange or _is_same_subject(a.subject, b.subject):
-        yield from _compare_claims(a, b, is_exchange=is_exchange)
+    is_dialogue = _is_dialogue(a, b, mentions)
+    if not is_dialogue and not _is_same_subject(a.subject, b.subject):
+        return None
+    return _compare_antonyms(a, b) or _compare_figures(a, b) or _compare_negations(a, b, is_dialogue=is_dialogue)
 
 
-def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
+def _is_dialogue(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
     """Return whether two speakers appear to discuss the same topic, based on shared measurements or rare words."""
     if a.statement.source == b.statement.source:
         return False
@@ -209,57 +213,100 @@ def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
         return False
 
     is_covered = 2 * len(shared_terms) >= min(len(a.subject), len(b.subject))
-    return is_covered and _measure_likeness(a.subject, b.subject) >= MIN_EXCHANGE_LIKENESS
+    return is_covered and _measure_similarity(a.subject, b.subject) >= MIN_DIALOGUE_SIMILARITY
 
 
-def _compare_answers(a: Meaning, b: Meaning) -> Iterator[Suspicion]:
-    """Detect conflicting causes or owners, and reversed comparisons."""
-    if a.role and b.role:
-        role, about, answer = a.role
-        other_role, other_about, other_answer = b.role
-        if role == other_role and _is_either_subset(about, other_about) and not _is_either_subset(answer, other_answer):
-            yield (
-                f"another {role}",
-                f"find out the {role}: {_quote_terms(a, answer)} or {_quote_terms(b, other_answer)}",
-            )
-
-    both_compare = a.comparison and b.comparison and a.comparison != b.comparison
-    if both_compare and all(map(_is_same_subject, a.comparison, reversed(b.comparison))):
-        yield "a reversed comparison", "compare the two under the same conditions"
+def _compare_attributions(a: Meaning, b: Meaning) -> Suspicion | None:
+    """Detect different causes or owners: "The disk caused the outage" and "The network caused the outage"."""
+    first = a.attribution
+    second = b.attribution
+    if first is None or second is None or _is_either_negated(a, b):
+        return None
+    is_same_question = first.attribute == second.attribute and _is_either_subset(first.topic, second.topic)
+    if not is_same_question or _is_either_subset(first.answer, second.answer):
+        return None
+    answers = f"{_quote_terms(a, first.answer)} or {_quote_terms(b, second.answer)}"
+    return Suspicion(f"another {first.attribute}", f"find out the {first.attribute}: {answers}")
 
 
-def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Suspicion]:
-    """Detect conflicts between two statements on the same subject.
+def _find_reversed_comparison(a: Meaning, b: Meaning) -> Suspicion | None:
+    """Detect swapped sides: "Reads are faster than writes" and "Writes are faster than reads"."""
+    first = a.comparison
+    second = b.comparison
+    if first is None or second is None or first == second or _is_either_negated(a, b):
+        return None
+    has_swapped_sides = _is_same_subject(first.left, second.right) and _is_same_subject(first.right, second.left)
+    if has_swapped_sides and _is_same_subject(first.comparative, second.comparative):
+        return Suspicion("a reversed comparison", "compare the two under the same conditions")
+    return None
 
-    A plan does not count as contradicting the current state.
-    """
-    is_same_mood = _is_plan(a) == _is_plan(b)
-    is_other_time = has_different_times(a, b)
-    is_affirmed = not (a.is_negated or b.is_negated)
-    has_antonyms = _is_opposed(a.ends, b.ends)
+
+def _find_different_choices(a: Meaning, b: Meaning) -> tuple[Words, Words] | None:
+    """Return each statement's words if they are mutually exclusive, such as different weekdays."""
+    for group in load_lexicon().choices:
+        choice = a.content & group
+        other_choice = b.content & group
+        if choice and other_choice and choice.isdisjoint(other_choice):
+            return choice, other_choice
+    return None
+
+
+def _compare_choices(a: Meaning, b: Meaning, choice: Words, other_choice: Words) -> Suspicion | None:
+    """Detect one event at two times: "The release is on Monday" and "The release is on Friday"."""
+    if _is_either_negated(a, b) or not _is_same_subject(a.subject - choice, b.subject - other_choice):
+        return None
+    return Suspicion("different times", f"look it up: {_quote_terms(a, choice)} or {_quote_terms(b, other_choice)}")
+
+
+def _compare_antonyms(a: Meaning, b: Meaning) -> Suspicion | None:
+    """Detect opposite words: "The failover is fast" and "The failover is slow"."""
+    if not _is_opposed(a.antonym_sides, b.antonym_sides) or _is_either_negated(a, b):
+        return None
+    if _is_plan_and_fact(a, b) or _describes_change_over_time(a, b):
+        return None
+    if _has_two_opposites(a, b):  # these agree: "More replicas are slower" and "Fewer replicas are faster"
+        return None
+    return Suspicion("opposite words", "find a case that shows which of the two holds")
+
+
+def _compare_figures(a: Meaning, b: Meaning) -> Suspicion | None:
+    """Detect different numbers: "Recovery takes 10 seconds" and "Recovery takes 2 minutes"."""
     figures = _find_different_figures(a, b)
+    if figures is None or _is_either_negated(a, b) or has_different_times(a, b) or _is_enumeration(a, b):
+        return None
+    own_figure, other_figure = figures
+    is_time_or_date = any(figure.kind in EXACT_KINDS and figure.text == own_figure for figure in a.figures)
+    if is_time_or_date:
+        return Suspicion("different times", f"look it up: {own_figure} or {other_figure}")
+    return Suspicion("different figures", f"measure it: {own_figure} or {other_figure}", figures)
 
-    is_sequence = False  # whether the statements describe a change over time
-    if is_other_time:
-        is_sequence = figures is not None or not _is_same_subject(a.subject, b.subject)
-    is_comparable = is_affirmed and is_same_mood and not is_sequence
-    # Statements with two pairs of antonyms agree: `more replicas are slower` and `fewer replicas are faster`.
-    if has_antonyms and is_comparable and not _has_two_opposites(a, b):
-        yield "opposite words", "find a case that shows which of the two holds"
-    if is_other_time:
-        return
 
-    if figures and is_affirmed and not _is_enumeration(a, b):
-        own_figure, other_figure = figures
-        if any(figure.kind in EXACT_KINDS and figure.text == own_figure for figure in a.figures):
-            yield "different times", f"look it up: {own_figure} or {other_figure}"
-        else:
-            yield _FIGURES_RULE, f"measure it: {own_figure} or {other_figure}"
+def _compare_negations(a: Meaning, b: Meaning, *, is_dialogue: bool) -> Suspicion | None:
+    """Detect a denial: "The backup covers PD" and "The backup does not cover PD"."""
+    if a.is_negated == b.is_negated or has_different_times(a, b) or _is_plan_and_fact(a, b):
+        return None
+    # With an antonym or another number, the two may agree: "It is slow" and "It is not fast".
+    if _is_opposed(a.antonym_sides, b.antonym_sides) or _find_different_figures(a, b):
+        return None
+    if not _is_denial(a, b, is_dialogue=is_dialogue):
+        return None
+    return Suspicion("with and without a not", "look for a case that contradicts the negative statement")
 
-    if has_antonyms or figures:
-        return
-    if a.is_negated != b.is_negated and is_same_mood and _is_denial(a, b, is_exchange=is_exchange):
-        yield "with and without a not", "look for a case that contradicts the negative statement"
+
+def _is_either_negated(a: Meaning, b: Meaning) -> bool:
+    return a.is_negated or b.is_negated
+
+
+def _describes_change_over_time(a: Meaning, b: Meaning) -> bool:
+    """Return whether the statements refer to different times, and also differ in a number or in their subject."""
+    if not has_different_times(a, b):
+        return False
+    return _find_different_figures(a, b) is not None or not _is_same_subject(a.subject, b.subject)
+
+
+def _is_plan_and_fact(a: Meaning, b: Meaning) -> bool:
+    """Return whether exactly one statement is a plan, which does not contradict the current state."""
+    return _is_plan(a) != _is_plan(b)
 
 
 def _is_plan(meaning: Meaning) -> bool:
@@ -271,12 +318,12 @@ def _is_enumeration(a: Meaning, b: Meaning) -> bool:
     return a.statement.source == b.statement.source and not _is_either_subset(a.subject, b.subject)
 
 
-def _is_denial(a: Meaning, b: Meaning, *, is_exchange: bool) -> bool:
+def _is_denial(a: Meaning, b: Meaning, *, is_dialogue: bool) -> bool:
     """Return whether the negated statement of a pair shares enough with the other one to deny it."""
     shared_count = len(a.subject & b.subject)
-    if a.ends.keys() & b.ends.keys():
+    if a.antonym_sides.keys() & b.antonym_sides.keys():
         shared_count += 1
-    if not is_exchange:
+    if not is_dialogue:
         shorter_length = min(len(a.content), len(b.content))
         return shared_count >= max(MIN_SHARED_WORDS, MIN_DENIED_SHARE * shorter_length)
     if shared_count >= MIN_SHARED_WORDS:
@@ -284,12 +331,12 @@ def _is_denial(a: Meaning, b: Meaning, *, is_exchange: bool) -> bool:
 
     # A count contradicts a `no`, as in `We lost no data` and `200 orders were lost`.
     denial, other = (a, b) if a.is_negated else (b, a)
-    return bool(other.figures and not denial.ends and re.search(r"(?i)\bno\b", denial.statement.text))
+    return bool(other.figures and not denial.antonym_sides and re.search(r"(?i)\bno\b", denial.statement.text))
 
 
-def _is_opposed(ends: Mapping[int, bool], other_ends: Mapping[int, bool]) -> bool:
+def _is_opposed(sides: AntonymSides, other_sides: AntonymSides) -> bool:
     """Return whether the two take opposite sides of any antonym pair."""
-    return any(side != other_ends.get(pair_index, side) for pair_index, side in ends.items())
+    return any(side != other_sides.get(pair_index, side) for pair_index, side in sides.items())
 
 
 def _has_two_opposites(a: Meaning, b: Meaning) -> bool:
@@ -297,8 +344,8 @@ def _has_two_opposites(a: Meaning, b: Meaning) -> bool:
 
 
 def _count_opposed_terms(meaning: Meaning, other_meaning: Meaning) -> int:
-    known_ends = load_lexicon().ends
-    return sum(_is_opposed(known_ends.get(term, {}), other_meaning.ends) for term in meaning.content)
+    sides_by_term = load_lexicon().antonym_sides
+    return sum(_is_opposed(sides_by_term.get(term, {}), other_meaning.antonym_sides) for term in meaning.content)
 
 
 def _is_either_subset(words: Words, other_words: Words) -> bool:
@@ -307,10 +354,10 @@ def _is_either_subset(words: Words, other_words: Words) -> bool:
 
 def _is_same_subject(words: Words, other_words: Words) -> bool:
     is_covered = len(words & other_words) >= MIN_OVERLAP * min(len(words), len(other_words))
-    return is_covered and _measure_likeness(words, other_words) >= MIN_LIKENESS
+    return is_covered and _measure_similarity(words, other_words) >= MIN_SIMILARITY
 
 
-def _measure_likeness(words: Words, other_words: Words) -> float:
+def _measure_similarity(words: Words, other_words: Words) -> float:
     return len(words & other_words) / max(1, len(words | other_words))
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from console.boundary.secret_reference import resolve_secret
 from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
-from console.extras.advisor.tension_facts import load_tensions
+from console.extras.advisor.tension_facts import load_trade_offs
 from console.model.diagnosis import Advice
 from console.model.view import View
 from console.session.live import Session
@@ -40,7 +40,7 @@ WEEK_S = 7 * 86400.0
 def list_topics() -> Mapping[str, str]:
     """Return the advisor's chat topics: the modes that need no file, and the design trade-offs it can discuss."""
     modes = {m.name: m.title for m in load_modes().values() if m.takes != "file" and m.name != DEFAULT_MODE}
-    tensions = {f"{RESOLVE_PREFIX}{n}": f"{t.title}, with metrics" for n, t in load_tensions().items()}
+    tensions = {f"{RESOLVE_PREFIX}{n}": f"{t.title}, with metrics" for n, t in load_trade_offs().items()}
     return modes | tensions
 
 

@@ -109,7 +109,7 @@ class Watch:
             self._start_schedule()
             try:
                 while True:
-                    for alert in await self._list_due_alerts():
+                    for alert in await self._collect_due_alerts():
                         self._print_line(f"{time.strftime('%H:%M:%S')}  {alert.severity:<8}  {alert.title}")
                         await asyncio.to_thread(self.router.queue_alert, alert)
                     await self._report_unsent()
@@ -137,9 +137,9 @@ class Watch:
         lag = LoopLag()
         self._session.sinks.add_sink(tally)
         self._session.start_task("loop lag", lag.run())
-        return MetricsCollector(self._session.view, lambda: self.router.state, tally, lag, chats.usage_counts)
+        return MetricsCollector(self._session.view, lambda: self.router.errors_by_route, tally, lag, chats.usage_counts)
 
-    async def _list_due_alerts(self) -> list[Alert]:
+    async def _collect_due_alerts(self) -> list[Alert]:
         """Return the alerts that should be sent now.
 
         Incident alerts are computed in a thread because they are recorded on disk, and a slow disk must not delay
@@ -151,9 +151,11 @@ class Watch:
         view = session.view()
         is_monitoring = view.level is not Level.BLIND and not view.starting
         at = session.now(), time.time(), self._list_injected()
-        problems = self._problem_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=is_monitoring)
-        list_due = partial(self._alerts.list_due_alerts, diagnosed_incidents, *at, seeing=is_monitoring)
-        return [*await asyncio.to_thread(list_due), *problems, *await self._list_audit_alerts()]
+        problems = self._problem_alerts.collect_due_alerts(
+            view.cluster, view.incidents, *at, is_observable=is_monitoring
+        )
+        collect_due = partial(self._alerts.collect_due_alerts, diagnosed_incidents, *at, is_observable=is_monitoring)
+        return [*await asyncio.to_thread(collect_due), *problems, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:
         """Refresh the journal when a new incident appears, in case another process just injected the fault.
@@ -176,7 +178,7 @@ class Watch:
         with suppress(StorageError, TimeoutError):
             if self._audit_alerts is not None:
                 async with asyncio.timeout(CHECK_PERIOD_S):
-                    return await self._audit_alerts.list_due_alerts()
+                    return await self._audit_alerts.collect_due_alerts()
         return []
 
     def _list_injected(self) -> list[str]:

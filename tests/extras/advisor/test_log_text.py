@@ -12,7 +12,7 @@ import pytest
 
 from console.extras.advisor.checks import log_text
 from console.extras.advisor.checks.log_text import summarize_log
-from console.extras.advisor.file_facts import read_attachment
+from console.extras.advisor.file_facts import read_attached_file
 
 
 def build_line(level: str, message: str, fields: str = "") -> str:
@@ -20,7 +20,7 @@ def build_line(level: str, message: str, fields: str = "") -> str:
 
 
 async def summarize_bytes(raw: bytes) -> str:
-    return (await read_attachment(io.BytesIO(raw), "log", "logs")).summary
+    return (await read_attached_file(io.BytesIO(raw), "log", "logs")).summary
 
 
 def list_rows(summary: str) -> list[str]:
@@ -120,7 +120,7 @@ async def test_unread_part_of_a_log_is_reported() -> None:
 
 
 def test_the_kinds_that_are_kept_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_text, "MAX_KINDS", 5)
+    monkeypatch.setattr(log_text, "MAX_DISTINCT_MESSAGES", 5)
     text = "".join(build_line("WARN", "x" * n) for n in range(1, 100)) + build_line("WARN", "often") * 3
     summary = summarize_log(text)
     assert "Too many distinct messages" in summary

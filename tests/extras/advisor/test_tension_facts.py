@@ -9,7 +9,7 @@ from typing import cast
 import pytest
 
 from console.extras.advisor.fact import AdviceRequest, FactSources
-from console.extras.advisor.tension_facts import FIGURE_READERS, NOT_MEASURED, describe_tension, load_tensions
+from console.extras.advisor.tension_facts import FIGURE_READERS, NOT_MEASURED, describe_trade_off, load_trade_offs
 from console.extras.advisor.wording import Question
 from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.fault import Injection
@@ -25,16 +25,16 @@ def _build_request(text: str, **sources: object) -> AdviceRequest:
 
 
 def test_every_figure_of_the_records_has_a_reader() -> None:
-    assert set(load_tensions()) == {"privacy", "speed", "simplicity", "openness", "locality"}
-    for tension in load_tensions().values():
+    assert set(load_trade_offs()) == {"privacy", "speed", "simplicity", "openness", "locality"}
+    for tension in load_trade_offs().values():
         for claim in tension.claims:
             claim.format(**dict.fromkeys(FIGURE_READERS, "1"))
 
 
-@pytest.mark.parametrize("name", list(load_tensions()))
+@pytest.mark.parametrize("name", list(load_trade_offs()))
 async def test_a_record_is_whole_without_any_data(name: str) -> None:
-    (fact,) = await describe_tension(_build_request(f"resolve {name}"))
-    assert load_tensions()[name].decided in fact.text
+    (fact,) = await describe_trade_off(_build_request(f"resolve {name}"))
+    assert load_trade_offs()[name].decided in fact.text
     assert "{" not in fact.text
     assert "Breaches" in fact.text
 
@@ -46,7 +46,7 @@ async def test_violations_come_from_the_database(name: str, tmp_path: Path) -> N
         await add_advice(db, "lab", Advice("why", "ask", "model", DiagnosisStatus.DONE, "so"), 2.0)
         request = _build_request(name)
         request.sources.db = db  # type: ignore[misc]
-        (fact,) = await describe_tension(request)
+        (fact,) = await describe_trade_off(request)
     assert fact.text.endswith(": 1.")
 
 
@@ -58,18 +58,18 @@ async def test_times_come_from_the_journal(tmp_path: Path) -> None:
             await db.execute("INSERT INTO steps VALUES ('i1', ?, ?, ?, '')", (number, state, at))
         request = _build_request("speed")
         request.sources.db = db  # type: ignore[misc]
-        (fact,) = await describe_tension(request)
+        (fact,) = await describe_trade_off(request)
     assert "2.5s (median of 1; slowest 2.5s)" in fact.text
     assert "3.0s (median of 1" in fact.text
     assert NOT_MEASURED not in fact.text
 
 
 async def test_question_without_a_tension_gets_the_list() -> None:
-    (fact,) = await describe_tension(_build_request("which are there?"))
+    (fact,) = await describe_trade_off(_build_request("which are there?"))
     assert fact.text.count("\n- ") == 4
 
 
 @pytest.mark.parametrize(("side", "name"), [("simple", "simplicity"), ("open", "openness"), ("global", "locality")])
 async def test_one_side_names_its_tension(side: str, name: str) -> None:
-    (fact,) = await describe_tension(_build_request(side))
-    assert load_tensions()[name].decided in fact.text
+    (fact,) = await describe_trade_off(_build_request(side))
+    assert load_trade_offs()[name].decided in fact.text

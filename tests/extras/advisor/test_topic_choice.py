@@ -84,8 +84,8 @@ def test_rare_words_weigh_more_and_an_example_can_be_left_out() -> None:
     examples = [Example("is the disk full", "space"), Example("is the node dead", "health"), Example("is it", "health")]
     index = ExampleIndex(examples, {"volume": ("disk",), "disk": ("disk",)})
     assert index.rank_topics("the volume")[0].topic == "space"
-    assert index.rank_topics("is the node full", without=0)[0].topic == "health"
-    assert index.find_strange_words("is the pizza full") == (["pizza"], 0.5)
+    assert index.rank_topics("is the node full", excluded_index=0)[0].topic == "health"
+    assert index.find_unknown_words("is the pizza full") == (["pizza"], 0.5)
 
 
 @pytest.mark.parametrize(

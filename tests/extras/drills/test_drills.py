@@ -13,12 +13,12 @@ from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.advisor.checks import postmortem_text
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, Drill, DrillFileError, load_drills, read_drill
+from console.extras.drills.drill_attempt import DrillAttempt
 from console.extras.drills.drill_score import (
     HINT_PRICE,
     DrillAnswer,
     DrillAnswerError,
     TaskResult,
-    TaskWatch,
     Truth,
     evaluate_drill,
     parse_answer,
@@ -32,8 +32,9 @@ from console.extras.drills.learning_path import (
     list_learners,
     list_progress,
 )
-from console.extras.drills.lesson import SECTION_TEXTS, Lesson, build_text, evaluate_sections
+from console.extras.drills.post_mortem_review import SECTION_TEXTS, build_post_mortem, evaluate_sections
 from console.extras.drills.scripted_operator import play_drill, try_drill
+from console.extras.drills.task_watch import TaskWatch
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn
 from console.model.session_api import UnavailableError
@@ -122,7 +123,7 @@ def test_score_weighs_kind_and_component_first() -> None:
     assert evaluate_drill(drill, whole, truth).points == 100
     assert evaluate_drill(drill, DrillAnswer("kill", "tikv1"), truth).points == 80
     assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", hints=2), truth).points == 80 - 2 * HINT_PRICE
-    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", after=300.0), truth).points < 80
+    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", elapsed_s=300.0), truth).points < 80
     assert not evaluate_drill(drill, DrillAnswer("kill", "tikv2", 98.0, "137", "start"), truth).passed
     assert not evaluate_drill(drill, DrillAnswer("pause", "tikv1", 98.0, "137", "start"), truth).passed
 
@@ -169,15 +170,15 @@ def test_an_answer_is_read_or_refused_in_one_line() -> None:
 
 def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
     for seed in range(8):
-        read_ = build_text(seed)
+        read_ = build_post_mortem(seed)
         found = {w.where for w in postmortem_text.find_weaknesses(read_.text) if w.gravity != "note"}
-        assert found == read_.wrong
-        assert evaluate_sections(read_, " ".join(read_.wrong)) == TaskResult(1.0, "all mistakes found")
-        other = evaluate_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
+        assert found == read_.flawed_sections
+        assert evaluate_sections(read_, " ".join(read_.flawed_sections)) == TaskResult(1.0, "all mistakes found")
+        other = evaluate_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.flawed_sections))
         assert isinstance(other, TaskResult)
         assert other.share == 0
     with pytest.raises(DrillAnswerError, match="weather is not a section"):
-        evaluate_sections(build_text(1), "weather")
+        evaluate_sections(build_post_mortem(1), "weather")
 
 
 # -- kept attempts ---------------------------------------------------------------------------------------------------
@@ -236,7 +237,7 @@ def test_invalid_drill_file_is_a_one_line_error(tmp_path: Path) -> None:
 async def test_tickets_are_hidden_during_a_drill() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
     kept = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
-    before, after = (build_learner_session(kept, cast(Lesson, SimpleNamespace(hidden=h))) for h in (True, False))
+    before, after = (build_learner_session(kept, cast(DrillAttempt, SimpleNamespace(hidden=h))) for h in (True, False))
     with pytest.raises(UnavailableError, match="tickets are hidden until you answer the drill"):
         await before.lookups.tickets.list_tickets()
     found = await before.lookups.search.find("pause")

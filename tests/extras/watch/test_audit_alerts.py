@@ -26,18 +26,18 @@ async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
     async with open_database(tmp_path) as db:
         await audit.append(db, "ann", "refused", PRODUCTION)
         alerts = AuditAlerts(db, "lab/1", "lab")
-        assert await alerts.list_due_alerts() == []
+        assert await alerts.collect_due_alerts() == []
         await audit.append(db, "bob", "refused", PRODUCTION)
         await audit.append(db, "bob", "refused", {"code": "BLAST_RADIUS"})
         await escalate_run(db, "lab/2", tmp_path, build_run("r1", 1000.0))
         await escalate_run(db, "lab/1", tmp_path, build_run("r2", 2000.0))
         await escalate_run(db, "lab/1", tmp_path, rejected)
-        assert [(a.severity, a.title) for a in await alerts.list_due_alerts()] == [
+        assert [(a.severity, a.title) for a in await alerts.collect_due_alerts()] == [
             ("warning", "lab: a fault in production was refused"),
             ("critical", "lab: rollback PARTIAL"),
             ("warning", "lab: hypothesis rejected: N-1"),
         ]
-        assert await alerts.list_due_alerts() == []
+        assert await alerts.collect_due_alerts() == []
         outages = (await load_period_figures(db, 2500.0, 1e11, "LIVE")).outages
     assert outages == [], "a finding of an experiment is no incident"
 
@@ -78,8 +78,8 @@ async def test_no_route_waits_for_the_end_of_a_refusal(tmp_path):
     router = AlertRouter([route], Outbox(tmp_path), lambda *given: sent.append(given), register)
     async with open_database(tmp_path) as db:
         alerts = AuditAlerts(db, "lab/1", "lab")
-        await alerts.list_due_alerts()
+        await alerts.collect_due_alerts()
         await audit.append(db, "bob", "refused", PRODUCTION)
-        router.queue_alert(*await alerts.list_due_alerts())
+        router.queue_alert(*await alerts.collect_due_alerts())
     await router.deliver_due()
     assert (len(sent), list(register)) == (1, [])

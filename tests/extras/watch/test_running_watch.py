@@ -28,7 +28,7 @@ async def test_a_signal_that_comes_with_the_rows_of_the_audit_log_is_not_lost(
         running.cancel()
         return []
 
-    monkeypatch.setattr(AuditAlerts, "list_due_alerts", cancel_and_answer)
+    monkeypatch.setattr(AuditAlerts, "collect_due_alerts", cancel_and_answer)
     session = await open_session(Options(sim=True, home=tmp_path, read_only=True))
     try:
         running = asyncio.create_task(Watch(session, Settings(), tmp_path, print).run("127.0.0.1", None))
@@ -52,6 +52,6 @@ async def test_the_first_alert_names_a_fault_that_another_process_has_just_injec
         assert await wait_until_observed(injector, 60)
         assert isinstance(await injector.operations.inject(InjectionRequest("pause", "tikv1")), tuple)
         watch = Watch(watcher, Settings(), tmp_path, print)
-        while not (alerts := [a for a in await watch._list_due_alerts() if "tikv1" in a.title]):
+        while not (alerts := [a for a in await watch._collect_due_alerts() if "tikv1" in a.title]):
             await watcher.resources.clock.sleep(0.1)
         assert "injected faults: pause on tikv1" in alerts[0].text

@@ -22,10 +22,10 @@ async def test_a_job_waits_its_period_unless_it_could_not_run(tmp_path, monkeypa
     monkeypatch.setattr(scheduled_jobs, "_run_command", run_command)
     async with open_database(tmp_path) as db:
         lines, source = [], AuditAlerts(db, "lab/1", "lab")
-        await source.list_due_alerts()
+        await source.collect_due_alerts()
         for days in (0, 0.1, 6, 8):
             await run_due_jobs(db, WEEKLY_TRIAL, time.time() + days * DAY_S, lines.append)
-        assert (len(lines), len(await source.list_due_alerts())) == (runs, alerts)
+        assert (len(lines), len(await source.collect_due_alerts())) == (runs, alerts)
 
 
 async def test_a_second_watch_leaves_the_jobs_to_the_first(tmp_path):

@@ -5,63 +5,48 @@ Unknown fields, and values that are defined outside the file, cannot be checked 
 
 from __future__ import annotations
 
-import ipaddress
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
 from console.observe.instance_facts import ALLOW_LABEL
-from console.util.redaction import redact_shapes
-from console.util.secret_names import is_secret_name
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
+from .compose_secrets import find_secrets
+from .compose_values import UNKNOWN_VALUE, interpolate, is_true, read_pairs
 
-UNKNOWN_VALUE = "$VARIABLE"  # placeholder for a variable without a default
-MAX_NESTING = 10  # maximum depth of variables nested in defaults
-_DOLLAR_SIGN = "\ue000"  # placeholder for `$$` during interpolation
-_UNKNOWN_MARK = "\ue001"  # placeholder for `UNKNOWN_VALUE`, which would itself be interpolated
-# The groups are the operator (`-`, `?` or `+`) and its argument, as in `${NAME:-default}`.
-_VARIABLE_PATTERN = re.compile(r"\$\{\w++(?::?([-?+])([^${}]*+))?\}|\$[A-Za-z_]\w*+")
-CRITICAL_PORTS = {2379: "PD", 2380: "PD peer", 20160: "TiKV", 20180: "TiKV status", 2375: "Docker"}
-KNOWN_PORTS = {**CRITICAL_PORTS, 4000: "TiDB", 9090: "Prometheus", 3000: "Grafana"}
-_PORT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?")
-_REMEDY = "Use Compose secrets or an environment variable such as `${NAME:?}`."
-_PAIR_FIELDS = ("environment", "labels", "args", "annotations", "options", "driver_opts")
-_REFERENCE_FIELDS = ("secrets", "credential_spec", "ports", "volumes", "depends_on", "networks", "image", "env_file")
-_SWITCH_WORDS = "true|false|yes|no|on|off|none|null|enabled?|disabled?|required|optional|[01]"
-# Values that are not secrets even under a secret name: switches, file paths, variables and command substitutions.
-_NO_SECRET = rf"(?:{_SWITCH_WORDS}|(?:~|\.{{0,2}})/[\w.-]++(?>/[\w.-]++)++|\.{{1,2}}/[\w.-]++|file:\S++)"
-_NO_SECRET_VALUE = re.compile(rf"(?i){_NO_SECRET}|\$\{{?\w++\}}?|\$\(.*\)")
-_NO_SECRET_PART = re.compile(
-    rf"(?i)(?<=[=\s\"']){_NO_SECRET}(?![^\s\"';])|\$\([^()]*+\)|`[^`]*+`|(?<![^\s=\"'])[\w.-]*+\$VARIABLE[^\s\"']*+"
-)
-_NO_SECRET_NAME = re.compile(
-    r"(?i)initial.cluster.token|(?:^|[_.-])(?:days|hours|minutes|seconds|ms|interval|rounds|port|host|user(?:name)?|region)$"
-)
-_URL_ACCOUNT = re.compile(r"(?<=://)[^\s/:@]*+(?::([^\s]*?))?@(?![^\s/]*@)")
-_DRIVER_ACCOUNT = re.compile(r"(?<![\w.-])[\w.-]++:\$VARIABLE@")
-_NO_PASSWORD_NAME = re.compile(r"(?i)ALLOW_(?:EMPTY_(?:ROOT_)?PASSWORD|NONE_AUTHENTICATION)")
-MAX_TEXT_LENGTH = 4000  # longer words are not searched for URL credentials
 CHECKED_POINTS = (
     "exposed ports, the Docker socket, privileges, host namespaces, plaintext secrets, production labels, unpinned "
     "images, missing limits"
 )
 MAX_EXTENDS = 20  # maximum length of an `extends` chain
+
+# Ports
+CRITICAL_PORTS = {2379: "PD", 2380: "PD peer", 20160: "TiKV", 20180: "TiKV status", 2375: "Docker"}
+KNOWN_PORTS = {**CRITICAL_PORTS, 4000: "TiDB", 9090: "Prometheus", 3000: "Grafana"}
+_PORT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?")  # 2379 or 2379-2380
+_MEMBER_IMAGE = re.compile(r"(^|/)(pd|tikv)(-arm64)?(:|@|$)")  # pingcap/tikv:v8.5.0
+_OPEN_LISTENER = re.compile(r"(?:0\.0\.0\.0|\[::\]):(\d+)")  # --addr=0.0.0.0:20160
+
+# Mounts and privileges
 _SOCKET_PATH = re.compile(
-    r"(docker|podman|containerd|crio)\.sock|docker_engine|^(/var)?/run(/(docker|podman|containerd))?$"
+    r"(docker|podman|containerd|crio)\.sock|docker_engine"  # a container engine's socket or Windows pipe
+    r"|^(/var)?/run(/(docker|podman|containerd))?$"  # a directory that contains one
 )
-_HOST_PATH = re.compile(
-    r"/(etc|proc|sys|dev|boot|usr|var|var/lib|home(/[^/]+)?)|~|/(root|etc/(shadow|sudoers|ssh|kubernetes)|"
-    r"var/lib/(docker|kubelet))(/.*)?|.*/\.(ssh|kube|aws|docker|gnupg)(/.*)?"
+_SENSITIVE_HOST_PATH = re.compile(
+    r"/(etc|proc|sys|dev|boot|usr|var|var/lib|home(/[^/]+)?)|~"  # these directories as a whole
+    r"|/(root|etc/(shadow|sudoers|ssh|kubernetes)|var/lib/(docker|kubelet))(/.*)?"  # these, or anything in them
+    r"|.*/\.(ssh|kube|aws|docker|gnupg)(/.*)?"  # a user's credentials
 )
-_MEMBER_IMAGE = re.compile(r"(^|/)(pd|tikv)(-arm64)?(:|@|$)")
-_OPEN_LISTENER = re.compile(r"(?:0\.0\.0\.0|\[::\]):(\d+)")
 _STRONG_CAPABILITIES = {
     "ALL", "SYS_ADMIN", "NET_ADMIN", "SYS_PTRACE", "SYS_MODULE", "DAC_READ_SEARCH", "SYS_RAWIO", "SYS_BOOT", "SYS_TIME",
     "BPF", "PERFMON", "MAC_ADMIN", "MAC_OVERRIDE",
 }  # fmt: skip
+
+# Fields of the Compose specification
 _NAMESPACE_FIELDS = ("network_mode", "pid", "ipc", "uts", "userns_mode", "cgroup")
 _LIST_FIELDS = ("ports", "volumes", "cap_add", "security_opt", "devices", "device_cgroup_rules", "volumes_from")
 _FILE_FIELDS = ("env_file", "label_file")
@@ -78,40 +63,6 @@ _TOP_FIELDS = ("version", "name", "services", "networks", "volumes", "configs", 
 ComposeService = Mapping[str, Any]
 
 
-def interpolate(value: Any) -> str:
-    """Return a value as text, with each variable replaced by its default or by `UNKNOWN_VALUE`."""
-    text = "" if value is None else str(value).replace("$$", _DOLLAR_SIGN)
-    for _ in range(MAX_NESTING):
-        text, count = _VARIABLE_PATTERN.subn(_substitute_default, text)
-        if not count:
-            break
-    return text.replace(_DOLLAR_SIGN, "$").replace(_UNKNOWN_MARK, UNKNOWN_VALUE)
-
-
-def _substitute_default(variable: re.Match[str]) -> str:
-    operator, argument = variable.groups()
-    return argument if operator == "-" else _UNKNOWN_MARK
-
-
-def is_true(value: Any) -> bool:
-    """Return whether a Compose boolean is true after interpolation."""
-    return interpolate(value).lower() in ("true", "yes", "y", "on", "1")
-
-
-def read_pairs(value: Any) -> dict[str, Any]:
-    """Convert a mapping or a list of `NAME=value` strings to a dict."""
-    if isinstance(value, Mapping):
-        return {str(name): item for name, item in value.items()}
-    if not isinstance(value, list):
-        return {}
-
-    pairs = {}
-    for item in value:
-        name, _, text = str(item).partition("=")
-        pairs[name] = text
-    return pairs
-
-
 def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator[Weakness]:
     """Check a `ports` entry for network exposure. An entry without a host port is published on a random one.
 
@@ -119,12 +70,12 @@ def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator
         is_member: Whether the service is PD or TiKV, in which case every TCP port is critical.
     """
     host, target, protocol = _parse_port(port)
-    reach = _describe_reach(host.strip("[]"))
-    if reach == "":  # loopback
+    address = _parse_bind_address(host)
+    if address is not None and _is_loopback(address):
         return
 
     port_range = _PORT_RANGE.fullmatch(target)
-    if reach is None or port_range is None:
+    if address is None or port_range is None:
         reason = "has a variable without a default" if UNKNOWN_VALUE in host + target else "is not valid Compose syntax"
         yield Weakness(UNREAD, location, f"`{port}` {reason}, so it may be exposed to other hosts")
         return
@@ -139,6 +90,7 @@ def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator
     else:
         is_critical = False
         label = f"{target}/{protocol}"
+    reach = "all interfaces" if address.is_unspecified else f"the network of {address}"
     yield Weakness(
         CRITICAL if is_critical else WARNING,
         location,
@@ -158,65 +110,29 @@ def _parse_port(port: Any) -> tuple[str, str, str]:
     return host, target, protocol
 
 
-def _describe_reach(host: str) -> str | None:
-    """Describe who can reach a bind address. Returns an empty string for loopback, or None if it is unknown."""
+def _parse_bind_address(host: str) -> IPv4Address | IPv6Address | None:
+    """Return the address that a port is bound to, or None if it is invalid. An empty host means all interfaces."""
+    host = host.strip("[]")
+    if host == "localhost":
+        return ip_address("127.0.0.1")
     try:
-        address = ipaddress.ip_address(host or "::")
+        return ip_address(host or "::")
     except ValueError:
-        return "" if host == "localhost" else None
-    if (getattr(address, "ipv4_mapped", None) or address).is_loopback:
-        return ""
-    return "all interfaces" if address.is_unspecified else f"the network of {address}"
+        return None
 
 
-def find_secrets(location: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
-    """Yield an issue for each plaintext secret in a service or another section of the file."""
-    for field, value in data.items():
-        place = f"{location}.{field}"
-        if field in _REFERENCE_FIELDS:
-            continue
-        if field in _PAIR_FIELDS:
-            for name, item in read_pairs(value).items():
-                yield from _check_variable(place, name, interpolate(item))
-        elif isinstance(value, Mapping):
-            yield from find_secrets(place, value)
-        elif isinstance(value, list) and any(isinstance(item, Mapping) for item in value):
-            yield from find_secrets(place, {str(n): item for n, item in enumerate(value)})
-        else:
-            items = value if isinstance(value, list) else [value]
-            if _has_secret(" ".join(map(interpolate, items))):
-                yield Weakness(CRITICAL, place, "plaintext secret in the file", _REMEDY)
-
-
-def _check_variable(location: str, name: str, value: str) -> Iterator[Weakness]:
-    has_secret_name = is_secret_name(name) and not _NO_SECRET_NAME.search(name)
-    is_literal = bool(value) and UNKNOWN_VALUE not in value and not _NO_SECRET_VALUE.fullmatch(value)
-    is_literal_secret = has_secret_name and is_literal
-    if _NO_PASSWORD_NAME.search(name) and is_true(value):
-        yield Weakness(WARNING, location, f"{name} allows anyone to log in")
-    elif is_literal_secret or _has_secret(value):
-        yield Weakness(CRITICAL, location, f"{name} is stored in plaintext", _REMEDY)
-
-
-def _has_secret(text: str) -> bool:
-    """Return whether the text appears to contain a secret, ignoring variables, booleans and file paths."""
-    words = []
-    for word in text.split(" "):
-        if "://" in word and "@" in word and len(word) <= MAX_TEXT_LENGTH:
-            if any(password and "$" not in password for password in _URL_ACCOUNT.findall(word)):
-                return True
-            word = _URL_ACCOUNT.sub("", word)
-        words.append("" if "initial-cluster-token" in word else word)
-    remaining_text = _NO_SECRET_PART.sub("$X", _DRIVER_ACCOUNT.sub("", " ".join(words)))
-    return redact_shapes(remaining_text) != remaining_text
+def _is_loopback(address: IPv4Address | IPv6Address) -> bool:
+    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:  # ::ffff:127.0.0.1
+        return address.ipv4_mapped.is_loopback
+    return address.is_loopback
 
 
 def is_compose(data: Mapping[str, Any]) -> bool:
     """Return whether a document is a Compose file, including the v1 format with top-level services."""
-    return "services" in data or isinstance(data.get("include"), list) or _is_first_version(data)
+    return "services" in data or isinstance(data.get("include"), list) or _is_v1_format(data)
 
 
-def _is_first_version(data: Mapping[str, Any]) -> bool:
+def _is_v1_format(data: Mapping[str, Any]) -> bool:
     if not data or "services" in data:
         return False
     return all(read_mapping(service).keys() & {"image", "build"} for service in data.values())
@@ -224,7 +140,7 @@ def _is_first_version(data: Mapping[str, Any]) -> bool:
 
 def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
     """Return the issues in all services, followed by those in the other top-level sections."""
-    data = {"services": data} if _is_first_version(data) else data
+    data = {"services": data} if _is_v1_format(data) else data
     services = read_mapping(data.get("services"))
     weaknesses = []
     if not services:
@@ -238,7 +154,7 @@ def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
         service = _extend_service(own_fields, services)
         for check in _SERVICE_CHECKS:
             weaknesses.extend(check(location, service))
-    return [*weaknesses, *_check_other_parts(data)]
+    return [*weaknesses, *_check_top_level_fields(data)]
 
 
 def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> ComposeService:
@@ -257,7 +173,7 @@ def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> Com
     return service
 
 
-def _check_other_parts(data: Mapping[str, Any]) -> Iterator[Weakness]:
+def _check_top_level_fields(data: Mapping[str, Any]) -> Iterator[Weakness]:
     for field, value in data.items():
         if field == "include":
             yield Weakness(UNREAD, "include", f"the services of {value} are in other files", "Review those too.")
@@ -270,7 +186,7 @@ def _check_other_parts(data: Mapping[str, Any]) -> Iterator[Weakness]:
                 yield from _check_host_path(f"{field}.{name}", interpolate(options.get("device")))
 
 
-def _check_form(location: str, service: ComposeService) -> Iterator[Weakness]:
+def _report_unreadable_fields(location: str, service: ComposeService) -> Iterator[Weakness]:
     """Report the fields that the other checks cannot read: external, malformed, variable or unknown ones."""
     for field, value in service.items():
         place = f"{location}.{field}"
@@ -327,7 +243,7 @@ def _check_host_path(location: str, source: str) -> Iterator[Weakness]:
     if _SOCKET_PATH.search(path):
         message = "the Docker socket is mounted: a process in this container can become root on the host"
         yield Weakness(CRITICAL, location, message, "Remove it, or use a read-only proxy.")
-    elif path in ("/", "//") or _HOST_PATH.fullmatch(path):
+    elif path in ("/", "//") or _SENSITIVE_HOST_PATH.fullmatch(path):
         gravity = WARNING if path.strip("/") else CRITICAL
         yield Weakness(gravity, location, f"host path {path} is mounted", "Mount only the required directory.")
 
@@ -403,5 +319,6 @@ def _is_pinned(image: str) -> bool:
 
 
 _SERVICE_CHECKS: tuple[Callable[[str, ComposeService], Iterator[Weakness]], ...] = (
-    _check_ports, _check_mounts, _check_privileges, find_secrets, _check_labels, _check_image_and_memory, _check_form,
+    _check_ports, _check_mounts, _check_privileges, find_secrets, _check_labels, _check_image_and_memory,
+    _report_unreadable_fields,
 )  # fmt: skip

@@ -51,10 +51,18 @@ class Alert(Struct, frozen=True):
     has_end: bool = True  # False for one-time events that have no closing alert
 
 
+class _ReportedIncident(Struct):
+    """An incident that has been alerted on. It is open, then ended, and open again if it recurs for long enough."""
+
+    key: str  # the alert key
+    has_ended: bool = False  # whether its end has been reported
+    recurred_at: float | None = None  # session time since which it has been active again, after its end
+
+
 class IncidentAlerts:
     """Tracks incidents and generates an alert when one begins, changes, or ends.
 
-    Call `list_due_alerts` periodically with the current incidents, and pass the results to an `AlertRouter`.
+    Call `collect_due_alerts` periodically with the current incidents, and pass the results to an `AlertRouter`.
 
     Args:
         session: Prefix that makes the alert keys unique to this watch.
@@ -68,61 +76,75 @@ class IncidentAlerts:
         # recorded without a fault, are excluded because they are closed when their tickets end.
         self._earlier_alerts = {key: earlier_alert for key, earlier_alert in self._register if earlier_alert.fault}
         cluster = session.rpartition("/")[0]
-        self._place = f"{cluster}: " if cluster else ""  # several consoles may share one chat channel
-        self._keys: dict[str, str] = {}  # incident ID -> alert key
-        self._ended_incidents: dict[
-            str, float | None
-        ] = {}  # ID of an incident reported as ended -> time it recurred, or None
+        self._title_prefix = f"{cluster}: " if cluster else ""  # several consoles may share one chat channel
+        self._reported: dict[str, _ReportedIncident] = {}  # by incident ID
         self._observable_since: float | None = None
 
-    def list_due_alerts(
+    def collect_due_alerts(
         self,
         diagnosed_incidents: Sequence[DiagnosedIncident],
         now: float,
         wall: float,
         injected_faults: Sequence[str] = (),
         *,
-        seeing: bool = True,
+        is_observable: bool = True,
     ) -> list[Alert]:
-        """Return the alerts that should be sent now.
+        """Return the alerts that should be sent now, and record them so that each is returned only once.
 
         Args:
             now: Session time in seconds.
             wall: Unix time in seconds.
             injected_faults: Faults currently injected in this lab, which are listed in the alert text.
-            seeing: Whether the cluster can currently be observed.
+            is_observable: Whether the cluster can currently be observed.
         """
         due_alerts = []
-        for j in diagnosed_incidents:
-            incident = j.incident
-            verdict = j.diagnosis
-            if incident.id in self._ended_incidents and not self._has_returned(incident, now):
-                continue
-            key = self._keys.get(incident.id) or self._adopt_earlier_alert(incident) or f"{self._session}/{incident.id}"
-            phase = _choose_phase(self._register.get(key), j, now)
-            if phase is None:
-                continue
-            self._keys[incident.id] = key
-            due_alerts.append(self._build_alert(key, j, phase, wall, injected_faults))
-            if phase is Phase.OVER:
-                self._ended_incidents[incident.id] = None
-            else:
-                self._register.record_alert(key, LastAlert(incident.component, verdict.severity, verdict.fault, wall))
-        return [*due_alerts, *self._end_merged(diagnosed_incidents, wall), *self._end_earlier_alerts(now, wall, seeing)]
+        for diagnosed in diagnosed_incidents:
+            alert = self._advance_incident(diagnosed, now, wall, injected_faults)
+            if alert is not None:
+                due_alerts.append(alert)
+        due_alerts += self._end_merged(diagnosed_incidents, wall)
+        due_alerts += self._end_earlier_alerts(now, wall, is_observable)
+        return due_alerts
+
+    def _advance_incident(
+        self, diagnosed: DiagnosedIncident, now: float, wall: float, injected_faults: Sequence[str]
+    ) -> Alert | None:
+        """Update the state of one incident, and return its alert if one is due."""
+        incident = diagnosed.incident
+        if incident.id not in self._reported:
+            self._adopt_earlier_alert(incident)
+        reported = self._reported.get(incident.id) or _ReportedIncident(f"{self._session}/{incident.id}")
+        if reported.has_ended:
+            self._reopen_if_recurring(reported, incident, now)
+        if reported.has_ended:
+            return None
+
+        phase = _choose_phase(self._register.get(reported.key), diagnosed, now)
+        if phase is None:
+            return None
+        self._reported[incident.id] = reported
+        alert = self._build_alert(reported.key, diagnosed, phase, wall, injected_faults)
+        if phase is Phase.OVER:
+            reported.has_ended = True
+        else:
+            self._register.record_alert(reported.key, LastAlert(alert.component, alert.severity, alert.fault, wall))
+        return alert
 
     def _end_merged(self, diagnosed_incidents: Sequence[DiagnosedIncident], wall: float) -> list[Alert]:
-        """Close the alerts for incidents that were merged into another incident."""
-        merged_ids = self._keys.keys() - {j.incident.id for j in diagnosed_incidents} - self._ended_incidents.keys()
-        self._ended_incidents.update(dict.fromkeys(merged_ids))
-        sent_alerts = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged_ids))
-        return [
-            self._build_end(key, last_alert, "Merged into another incident.", wall)
-            for key, last_alert in sent_alerts
-            if last_alert
-        ]
+        """Close the alerts for incidents that were merged into another incident, and so are no longer listed."""
+        current_ids = {diagnosed.incident.id for diagnosed in diagnosed_incidents}
+        alerts = []
+        for incident_id in sorted(self._reported.keys() - current_ids):
+            reported = self._reported[incident_id]
+            if reported.has_ended:
+                continue
+            reported.has_ended = True
+            if last_alert := self._register.get(reported.key):
+                alerts.append(self._build_end(reported.key, last_alert, "Merged into another incident.", wall))
+        return alerts
 
     def _build_end(self, key: str, last_alert: LastAlert, text: str, wall: float) -> Alert:
-        title = f"{self._place}ended: {last_alert.fault} of {last_alert.component}"
+        title = f"{self._title_prefix}ended: {last_alert.fault} of {last_alert.component}"
         return Alert(
             key=key,
             phase=Phase.OVER,
@@ -134,35 +156,33 @@ class IncidentAlerts:
             at=wall,
         )
 
-    def _has_returned(self, incident: Incident, now: float) -> bool:
-        """Return whether an incident that was reported as ended has recurred for at least `RETURN_CONFIRMED_S`."""
+    def _reopen_if_recurring(self, reported: _ReportedIncident, incident: Incident, now: float) -> None:
+        """Reopen an ended incident once it has been active again for `RETURN_CONFIRMED_S` without a break."""
         if incident.ended is not None:
-            self._ended_incidents[incident.id] = None
-            return False
-        since = self._ended_incidents[incident.id]
-        if since is None:
-            self._ended_incidents[incident.id] = since = now
-        if now - since < RETURN_CONFIRMED_S:
-            return False
-        del self._ended_incidents[incident.id]
-        self._register.end_incident(self._keys.get(incident.id, ""))  # report it as a new incident
-        return True
+            reported.recurred_at = None
+            return
+        if reported.recurred_at is None:
+            reported.recurred_at = now
+        if now - reported.recurred_at >= RETURN_CONFIRMED_S:
+            reported.has_ended = False
+            reported.recurred_at = None
+            self._register.end_incident(reported.key)  # report it as a new incident
 
-    def _adopt_earlier_alert(self, incident: Incident) -> str:
-        """Return the key that a previous watch used for this incident, or an empty string if there is none."""
+    def _adopt_earlier_alert(self, incident: Incident) -> None:
+        """Continue a previous watch's alert for the same component, if the incident was present at startup."""
         since = self._observable_since
         began_later = since is not None and incident.began > since + PRESENT_AT_START_S
         if began_later or not incident.sure or incident.ended is not None:
-            return ""
+            return
         for key, earlier_alert in self._earlier_alerts.items():
             if earlier_alert.component == incident.component:
                 del self._earlier_alerts[key]
-                self._keys[incident.id] = key
-                return key
-        return ""
+                self._reported[incident.id] = _ReportedIncident(key)
+                return
 
-    def _end_earlier_alerts(self, now: float, wall: float, seeing: bool) -> list[Alert]:
-        if not seeing:
+    def _end_earlier_alerts(self, now: float, wall: float, is_observable: bool) -> list[Alert]:
+        """Close the alerts of a previous watch once the cluster has been observed for a while without them."""
+        if not is_observable:
             self._observable_since = None
             return []
         if self._observable_since is None:
@@ -175,22 +195,23 @@ class IncidentAlerts:
         return [self._build_end(key, last_alert, text, wall) for key, last_alert in earlier_alerts.items()]
 
     def _build_alert(
-        self, key: str, j: DiagnosedIncident, phase: Phase, wall: float, injected_faults: Sequence[str]
+        self, key: str, diagnosed: DiagnosedIncident, phase: Phase, wall: float, injected_faults: Sequence[str]
     ) -> Alert:
-        verdict = j.diagnosis
-        component = j.incident.component or "the cluster"
-        prefix = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
+        diagnosis = diagnosed.diagnosis
+        component = diagnosed.incident.component or "the cluster"
+        phase_label = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
         lines = [
-            verdict.narrative,
-            f"Action: {verdict.action}" if phase is not Phase.OVER and not verdict.is_over else "",
+            diagnosis.narrative,
+            f"Action: {diagnosis.action}" if phase is not Phase.OVER and not diagnosis.is_over else "",
         ]
+        title = f"{self._title_prefix}{phase_label}{diagnosis.fault} of {component} ({diagnosis.confidence:.0%})"
         return Alert(
             key=key,
             phase=phase,
-            severity=verdict.severity,
-            fault=verdict.fault,
-            component=j.incident.component,
-            title=clean_line(f"{self._place}{prefix}{verdict.fault} of {component} ({verdict.confidence:.0%})", 200),
+            severity=diagnosis.severity,
+            fault=diagnosis.fault,
+            component=diagnosed.incident.component,
+            title=clean_line(title, 200),
             text=build_text(*lines, injected=injected_faults),
             at=wall,
         )
@@ -202,18 +223,18 @@ def build_text(*lines: str, injected: Sequence[str] = ()) -> str:
     return clean_block("\n".join(line for line in (*lines, notice) if line), 4000)
 
 
-def _choose_phase(last_alert: LastAlert | None, j: DiagnosedIncident, now: float) -> Phase | None:
+def _choose_phase(last_alert: LastAlert | None, diagnosed: DiagnosedIncident, now: float) -> Phase | None:
     """Return the phase to report now, or None if there is nothing to report."""
-    incident = j.incident
-    verdict = j.diagnosis
+    incident = diagnosed.incident
+    diagnosis = diagnosed.diagnosis
     if last_alert is None:
-        is_due = now - incident.opened >= MIN_DURATION_S or verdict.severity == "critical"
-        is_serious = incident.sure and incident.ended is None and verdict.severity != "info"
+        is_due = now - incident.opened >= MIN_DURATION_S or diagnosis.severity == "critical"
+        is_serious = incident.sure and incident.ended is None and diagnosis.severity != "info"
         return Phase.BEGAN if is_serious and is_due else None
     if incident.ended is not None:
         return Phase.OVER
-    worse = SEVERITIES.index(verdict.severity) > SEVERITIES.index(last_alert.severity)
-    return Phase.CHANGED if worse or verdict.fault != last_alert.fault else None
+    is_worse = SEVERITIES.index(diagnosis.severity) > SEVERITIES.index(last_alert.severity)
+    return Phase.CHANGED if is_worse or diagnosis.fault != last_alert.fault else None
 
 
 class RouteError(ValueError):

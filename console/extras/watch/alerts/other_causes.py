@@ -152,7 +152,7 @@ class AuditAlerts:
         self._project = project
         self._last_seq: int | None = None
 
-    async def list_due_alerts(self) -> list[Alert]:
+    async def collect_due_alerts(self) -> list[Alert]:
         """Return alerts for the entries added since the last call. Raises StorageError on failure."""
         if self._last_seq is None:  # the first call skips the existing entries
             self._last_seq = max((row.seq for row in await audit.read_rows(self._db, 1)), default=0)
@@ -218,7 +218,7 @@ class ProblemAlerts:
         self._open_problems: dict[str, _OpenProblem] = {}  # by alert key
         self._reported_keys = {key for key, _ in register if key.startswith(self._key_prefix)}
 
-    def list_due_alerts(
+    def collect_due_alerts(
         self,
         cluster: Cluster,
         incidents: Sequence[Incident],
@@ -226,16 +226,16 @@ class ProblemAlerts:
         wall: float,
         injected_faults: Sequence[str] = (),
         *,
-        seeing: bool = True,
+        is_observable: bool = True,
     ) -> list[Alert]:
         """Return the alerts that should be sent now.
 
         Args:
             now: Session time in seconds.
             wall: Unix time in seconds.
-            seeing: Whether the cluster can currently be observed.
+            is_observable: Whether the cluster can currently be observed.
         """
-        if not seeing:
+        if not is_observable:
             return []
 
         # Components with an open incident are already covered by incident alerts, and so is the whole cluster ("").

@@ -33,10 +33,10 @@ HOUR_S = 3600.0
 
 
 class _Delivery(Struct):
-    """The delivery state for an incident. `reasons` maps each route to its last error, which is initially empty."""
+    """A critical alert that no route has delivered yet."""
 
     title: str
-    reasons: dict[str, str] = field(default_factory=dict)
+    errors_by_route: dict[str, str | None] = field(default_factory=dict)  # None until an attempt has failed
 
 
 class DeliveryTracker:
@@ -65,47 +65,44 @@ class DeliveryTracker:
 
     def add_route(self, alert: Alert, route: str) -> None:
         """Record that an alert was queued for a route."""
-        if _is_followed(alert):
+        if _needs_tracking(alert):
             with self._lock:
                 delivery = self._deliveries.setdefault(alert.key, _Delivery(alert.title))
-                delivery.reasons.setdefault(route, "")
+                delivery.errors_by_route.setdefault(route, None)
                 while len(self._deliveries) > MAX_ALERTS:
                     del self._deliveries[next(iter(self._deliveries))]
 
     def report_unrouted(self, alert: Alert, reason: str) -> None:
         """Record that no route accepted an alert."""
         with self._lock:
-            if _is_followed(alert) and alert.key not in self._deliveries:
+            if _needs_tracking(alert) and alert.key not in self._deliveries:
                 self._unsent_alerts.setdefault(alert.key, UnsentAlert(alert.title, reason, time.time()))
 
-    def record_attempt(self, alert: Alert, route: str, reason: str) -> None:
-        """Record the result of a delivery attempt.
-
-        A failure also applies to the other alerts queued for the route, because they are blocked behind the failed one.
-
-        Args:
-            reason: The error message, or an empty string if the alert was delivered.
-        """
+    def record_success(self, alert: Alert) -> None:
+        """Record that an alert was delivered. One successful delivery is enough, even if other routes fail."""
         with self._lock:
-            if not reason:  # one successful delivery is enough, even if other routes fail
-                self._deliveries.pop(alert.key, None)
-                self._unsent_alerts.pop(alert.key, None)
-                return
+            self._deliveries.pop(alert.key, None)
+            self._unsent_alerts.pop(alert.key, None)
+
+    def record_failure(self, route: str, error: str) -> None:
+        """Record a failed attempt for all alerts queued for the route, which are blocked behind the failed one."""
+        with self._lock:
             for key, delivery in self._deliveries.items():
-                if route in delivery.reasons:
-                    delivery.reasons[route] = reason
-                if all(delivery.reasons.values()):
+                if route in delivery.errors_by_route:
+                    delivery.errors_by_route[route] = error
+                has_failed_everywhere = all(delivery.errors_by_route.values())
+                if has_failed_everywhere:
                     self._add_unsent(key, delivery)
 
     def _add_unsent(self, key: str, delivery: _Delivery) -> None:
-        failures = clean_line("; ".join(f"{name}: {reason}" for name, reason in delivery.reasons.items()), 300)
+        failures = clean_line("; ".join(f"{name}: {error}" for name, error in delivery.errors_by_route.items()), 300)
         before = self._unsent_alerts.get(key)
         self._unsent_alerts[key] = UnsentAlert(
             delivery.title, failures, before.at if before is not None else time.time()
         )
 
 
-def _is_followed(alert: Alert) -> bool:
+def _needs_tracking(alert: Alert) -> bool:
     return alert.severity == "critical" and alert.phase is not Phase.OVER
 
 
@@ -114,21 +111,16 @@ class RouteQueue:
 
     Args:
         send: Blocking function that delivers one alert. It raises DeliveryError on failure.
-        report: Called after each attempt with the alert, the route name, and the error message (empty on success).
+        tracker: Receives the result of each attempt.
     """
 
-    def __init__(
-        self,
-        route: AlertRoute,
-        outbox: Outbox,
-        send: SendFunction = deliver_alert,
-        report: Callable[[Alert, str, str], None] = lambda *_: None,
-    ) -> None:
+    def __init__(self, route: AlertRoute, outbox: Outbox, send: SendFunction, tracker: DeliveryTracker) -> None:
         self._route = route
         self._outbox = outbox
         self._send = send
-        self._report = report
-        self._pause = self._next_at = 0.0
+        self._tracker = tracker
+        self._backoff_s = 0.0
+        self._next_attempt_at = 0.0  # Unix seconds
         self._send_lock = asyncio.Lock()
         self.error = ""  # the last error, or empty if the route is working
 
@@ -146,31 +138,38 @@ class RouteQueue:
                 return
             try:
                 for queued_alert in await asyncio.to_thread(self._outbox.list_alerts, self._route.name):
-                    if time.time() < self._next_at or not await self._try_delivery(queued_alert):
+                    if time.time() < self._next_attempt_at or not await self._try_delivery(queued_alert):
                         return
             finally:
                 lock.close()
 
     async def _try_delivery(self, queued_alert: QueuedAlert) -> bool:
-        """Try to deliver one alert, and return whether to continue with the next one."""
+        """Try to deliver one alert, and return whether it has left the queue: delivered, or rejected permanently."""
         try:
             await asyncio.to_thread(self._send_alert, queued_alert.alert)
         except (DeliveryError, RouteError) as error:
-            requested_wait_s = error.wait_s if isinstance(error, DeliveryError) else 0.0
-            self._pause = min(MAX_PAUSE_S, max(MIN_PAUSE_S, self._pause * 2))
-            self._next_at = time.time() + max(requested_wait_s, self._pause)
-            if self.error != str(error):
-                LOG.warning("failed to deliver alerts to %s: %s", self._route.name, error)
-            self.error = str(error)
-            self._report(queued_alert.alert, self._route.name, self.error)
-            if not (isinstance(error, DeliveryError) and error.final):
-                return False
-        else:
-            self._pause = 0.0
-            self.error = ""
-            self._report(queued_alert.alert, self._route.name, "")
+            self._record_failure(error)
+            is_permanent = isinstance(error, DeliveryError) and error.final
+            if is_permanent:
+                await asyncio.to_thread(self._outbox.remove_alert, queued_alert)
+            return is_permanent
+        self._record_success(queued_alert.alert)
         await asyncio.to_thread(self._outbox.remove_alert, queued_alert)
         return True
+
+    def _record_success(self, alert: Alert) -> None:
+        self._backoff_s = 0.0
+        self.error = ""
+        self._tracker.record_success(alert)
+
+    def _record_failure(self, error: DeliveryError | RouteError) -> None:
+        requested_wait_s = error.wait_s if isinstance(error, DeliveryError) else 0.0
+        self._backoff_s = min(MAX_PAUSE_S, max(MIN_PAUSE_S, self._backoff_s * 2))
+        self._next_attempt_at = time.time() + max(requested_wait_s, self._backoff_s)
+        if self.error != str(error):
+            LOG.warning("failed to deliver alerts to %s: %s", self._route.name, error)
+        self.error = str(error)
+        self._tracker.record_failure(self._route.name, self.error)
 
     def _send_alert(self, alert: Alert) -> None:
         self._send(resolve_address(self._route), alert)
@@ -203,14 +202,13 @@ class AlertRouter:
         self._register = register if register is not None else AlertRegister()
         self.outbox = outbox
         self.tracker = DeliveryTracker()
-        report = self.tracker.record_attempt
-        self._route_states = {r.name: _RouteState(r, RouteQueue(r, outbox, send, report)) for r in routes}
+        self._route_states = {r.name: _RouteState(r, RouteQueue(r, outbox, send, self.tracker)) for r in routes}
         self._lock = threading.RLock()
 
     @property
-    def state(self) -> dict[str, str]:
+    def errors_by_route(self) -> dict[str, str]:
         """The last error for each route, or an empty string if the route is working."""
-        return {name: way.queue.error for name, way in self._route_states.items()}
+        return {name: route_state.queue.error for name, route_state in self._route_states.items()}
 
     def queue_alert(self, alert: Alert) -> None:
         """Queue an alert for every matching route.
@@ -223,44 +221,46 @@ class AlertRouter:
                 for name in self._register.end_incident(alert.key):
                     self.queue_for_route(name, alert)
                 return
-            reasons = []
-            for name, way in self._route_states.items():
-                if not should_send(way.route, alert, datetime.now().astimezone()):
-                    reasons.append(f"{name} filters it out")
-                elif way.route.unacknowledged:
-                    continue  # escalation routes are notified only if the ticket is not acknowledged in time
-                elif _has_reached_limit(way):
-                    way.omitted += 1
-                    reasons.append(f"{name} reached its limit of {way.route.per_hour} messages per hour")
+            is_routed = False
+            skip_reasons = []
+            for name, route_state in self._route_states.items():
+                if not should_send(route_state.route, alert, datetime.now().astimezone()):
+                    skip_reasons.append(f"{name} filters it out")
+                elif route_state.route.unacknowledged:
+                    is_routed = True  # an escalation route sends it later, unless the ticket is acknowledged in time
+                elif _has_reached_limit(route_state):
+                    route_state.omitted += 1
+                    skip_reasons.append(f"{name} reached its limit of {route_state.route.per_hour} messages per hour")
                 else:
+                    is_routed = True
                     self.queue_for_route(name, alert)
-            if len(reasons) == len(self._route_states):
-                self.tracker.report_unrouted(alert, "; ".join(reasons) or "no route is defined")
+            if not is_routed:
+                self.tracker.report_unrouted(alert, "; ".join(skip_reasons) or "no route is defined")
 
     def queue_for_route(self, name: str, alert: Alert) -> None:
         """Queue an alert for one route, bypassing its filters and rate limit."""
-        way = self._route_states.get(name)
-        if way is None:
+        route_state = self._route_states.get(name)
+        if route_state is None:
             return  # the route was removed from the settings after a previous watch used it
         with self._lock:
             if alert.phase is not Phase.OVER and alert.has_end and alert.source == INCIDENT_SOURCE:
                 self._register.record_delivery(alert.key, name)
             self.tracker.add_route(alert, name)
-            way.sent.append(time.time())
-            if way.omitted:
-                alert = replace(alert, text=f"{alert.text}\n({way.omitted} earlier alerts were not sent.)")
-                way.omitted = 0
+            route_state.sent.append(time.time())
+            if route_state.omitted:
+                alert = replace(alert, text=f"{alert.text}\n({route_state.omitted} earlier alerts were not sent.)")
+                route_state.omitted = 0
             self.outbox.add_alert(name, alert)
 
     async def run(self) -> None:
         """Deliver alerts until canceled. Routes run concurrently, so a slow route does not delay the others."""
         async with asyncio.TaskGroup() as group:
-            for way in self._route_states.values():
-                group.create_task(way.queue.run())
+            for route_state in self._route_states.values():
+                group.create_task(route_state.queue.run())
 
     async def deliver_due(self) -> None:
         """Make one attempt to deliver all pending alerts."""
-        await asyncio.gather(*(way.queue.deliver_due() for way in self._route_states.values()))
+        await asyncio.gather(*(route_state.queue.deliver_due() for route_state in self._route_states.values()))
 
 
 def _has_reached_limit(route_state: _RouteState) -> bool:

@@ -19,7 +19,7 @@ from console.boundary.shapes import read_mapping
 from console.boundary.text_file import decode_text
 from console.boundary.web_api import ApiError
 from console.extras.advisor.checks import diff_file, format_weaknesses
-from console.extras.advisor.file_facts import FileKind, check_material
+from console.extras.advisor.file_facts import FileKind, UnsupportedFileError, review_file
 from console.model.diagnosis import AttachedFile
 from console.settings import GitHubSettings
 from console.util.finite_number import parse_int
@@ -113,7 +113,10 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
     if answer.get("encoding") == "none" or "content" not in answer:
         raise ValueError("GitHub returned no content; the file may exceed 1 MB")
     text = decode_text(base64.b64decode(str(answer["content"])), caps.GITHUB_ANSWER)
-    kind, weaknesses, checked = check_material(AttachedFile(name, text))
+    try:
+        kind, weaknesses, checked = review_file(AttachedFile(name, text))
+    except UnsupportedFileError:
+        return
     if kind not in REVIEWED_KINDS:
         return
     change = f"--- a/{name}\n+++ b/{name}\n{file.get('patch') or ''}\n"

@@ -49,7 +49,7 @@ def test_incident_alerts_once_for_its_start_change_and_end() -> None:
         (build_diagnosed_incident(fault="partition", over=20.0), 21.0, ["over"]),
         (build_diagnosed_incident(fault="partition", over=20.0), 22.0, []),
     ]
-    assert [[a.phase.value for a in alerts.list_due_alerts([j], now, 0.0)] for j, now, _ in steps] == [
+    assert [[a.phase.value for a in alerts.collect_due_alerts([j], now, 0.0)] for j, now, _ in steps] == [
         s[2] for s in steps
     ]
 
@@ -65,91 +65,91 @@ def test_incident_alerts_once_for_its_start_change_and_end() -> None:
     ids=["flicker", "informative", "not yet", "over before anybody was told"],
 )
 def test_minor_incident_sends_no_alert(j: DiagnosedIncident, now: float) -> None:
-    assert IncidentAlerts("lab").list_due_alerts([j], now, 0.0) == []
+    assert IncidentAlerts("lab").collect_due_alerts([j], now, 0.0) == []
 
 
 def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
     alerts, first = IncidentAlerts("lab"), build_diagnosed_incident(fault="partition")
     other = replace(build_diagnosed_incident(), incident=replace(first.incident, id="i2"))
-    began, _ = alerts.list_due_alerts([first, other], 11.0, 0.0)
-    (ended,) = alerts.list_due_alerts([other], 12.0, 0.0)
+    began, _ = alerts.collect_due_alerts([first, other], 11.0, 0.0)
+    (ended,) = alerts.collect_due_alerts([other], 12.0, 0.0)
     assert (ended.key, ended.phase, ended.severity) == (began.key, Phase.OVER, "critical")
     assert (ended.title, ended.text) == ("ended: partition of tikv1", "Merged into another incident.")
-    assert alerts.list_due_alerts([other], 13.0, 0.0) == []
+    assert alerts.collect_due_alerts([other], 13.0, 0.0) == []
 
 
 def test_an_incident_without_an_open_alert_merges_in_silence() -> None:
     unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
-    unsent.list_due_alerts([build_diagnosed_incident(sure=False)], 11.0, 0.0)
+    unsent.collect_due_alerts([build_diagnosed_incident(sure=False)], 11.0, 0.0)
     for over in (None, 12.0):
-        ended.list_due_alerts([build_diagnosed_incident(over=over)], 13.0, 0.0)
-    assert unsent.list_due_alerts([], 14.0, 0.0) == ended.list_due_alerts([], 14.0, 0.0) == []
+        ended.collect_due_alerts([build_diagnosed_incident(over=over)], 13.0, 0.0)
+    assert unsent.collect_due_alerts([], 14.0, 0.0) == ended.collect_due_alerts([], 14.0, 0.0) == []
 
 
 @pytest.mark.parametrize("is_over", [False, True])
 def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) -> None:
     diagnosed = build_diagnosed_incident()
     diagnosed = replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, is_over=is_over))
-    (alert,) = IncidentAlerts("lab").list_due_alerts([diagnosed], 11.0, 0.0)
+    (alert,) = IncidentAlerts("lab").collect_due_alerts([diagnosed], 11.0, 0.0)
     assert ("Action: start it" in alert.text) is not is_over
 
 
 def test_alert_names_the_injected_faults() -> None:
-    (reported,) = IncidentAlerts("lab").list_due_alerts([build_diagnosed_incident()], 11.0, 0.0, ["kill on tikv1"])
+    (reported,) = IncidentAlerts("lab").collect_due_alerts([build_diagnosed_incident()], 11.0, 0.0, ["kill on tikv1"])
     assert "Currently injected faults: kill on tikv1." in reported.text
 
 
 def test_an_alert_names_its_cluster() -> None:
-    (alert,) = IncidentAlerts("tikvlab/1790000000").list_due_alerts([build_diagnosed_incident()], 11.0, 0.0)
+    (alert,) = IncidentAlerts("tikvlab/1790000000").collect_due_alerts([build_diagnosed_incident()], 11.0, 0.0)
     assert alert.title.startswith("tikvlab: kill of tikv1")
 
 
 def test_restarted_watch_continues_its_sent_alerts(tmp_path: Path) -> None:
     """After a kill between beginning and end, the person on call gets one incident, and it is closed."""
     (tmp_path / "outbox").mkdir()
-    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
+    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.list_due_alerts([build_diagnosed_incident()], 11.0, time.time()) == []
-    (over,) = second.list_due_alerts([build_diagnosed_incident(over=20.0)], 21.0, time.time())
+    assert second.collect_due_alerts([build_diagnosed_incident()], 11.0, time.time()) == []
+    (over,) = second.collect_due_alerts([build_diagnosed_incident(over=20.0)], 21.0, time.time())
     assert (over.key, over.phase) == (first.key, Phase.OVER)
 
 
 def test_recurring_error_is_another_incident(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
-    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
+    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.list_due_alerts([], -10.0, time.time()) == []
-    (anew,) = second.list_due_alerts([build_diagnosed_incident()], 11.0, time.time())
+    assert second.collect_due_alerts([], -10.0, time.time()) == []
+    (anew,) = second.collect_due_alerts([build_diagnosed_incident()], 11.0, time.time())
     assert (anew.phase, anew.key == first.key) == (Phase.BEGAN, False)
 
 
 def test_end_during_downtime_is_sent_once_the_cluster_is_seen(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
-    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
+    (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.list_due_alerts([], 100.0, time.time(), seeing=False) == []
-    assert second.list_due_alerts([], 101.0, time.time()) == []
-    (over,) = second.list_due_alerts([], 132.0, time.time())
+    assert second.collect_due_alerts([], 100.0, time.time(), is_observable=False) == []
+    assert second.collect_due_alerts([], 101.0, time.time()) == []
+    (over,) = second.collect_due_alerts([], 132.0, time.time())
     assert (over.key, over.phase, over.component) == (first.key, Phase.OVER, "tikv1")
-    assert second.list_due_alerts([], 200.0, time.time()) == []
+    assert second.collect_due_alerts([], 200.0, time.time()) == []
 
 
 def test_lasting_recurrence_alerts_again_and_flapping_does_not() -> None:
     alerts = IncidentAlerts("lab")
-    reported = [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident()], 11.0, 0.0)]
+    reported = [a.phase.value for a in alerts.collect_due_alerts([build_diagnosed_incident()], 11.0, 0.0)]
     for now in range(20, 60, 4):  # the incident ends and returns at every other look
         over = float(now) if now % 8 else None
-        reported += [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident(over=over)], now, 0.0)]
+        reported += [a.phase.value for a in alerts.collect_due_alerts([build_diagnosed_incident(over=over)], now, 0.0)]
     assert reported == ["began", "over"]
-    assert [a.phase.value for n in (60, 95) for a in alerts.list_due_alerts([build_diagnosed_incident()], n, 0.0)] == [
-        "began"
-    ]
+    assert [
+        a.phase.value for n in (60, 95) for a in alerts.collect_due_alerts([build_diagnosed_incident()], n, 0.0)
+    ] == ["began"]
 
 
 @pytest.mark.thorough
@@ -165,7 +165,9 @@ async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
             over = 1.0 + n * 1440 + 100 if look > 9 else None
             j = build_diagnosed_incident(severity, sure=n % 2 == 0)
             incident = replace(j.incident, id=f"i{n}", opened=n * 1440.0, ended=over)
-            for alert in alerts.list_due_alerts([replace(j, incident=incident)], n * 1440 + look * 10.0, time.time()):
+            for alert in alerts.collect_due_alerts(
+                [replace(j, incident=incident)], n * 1440 + look * 10.0, time.time()
+            ):
                 router.queue_alert(alert)
     while router.outbox.list_alerts("ops") + router.outbox.list_alerts("team"):
         await router.deliver_due()
@@ -219,12 +221,12 @@ async def test_undelivered_alert_is_retried_even_by_another_process(
     first = AlertRouter(routes, Outbox(tmp_path), refuse_alert)
     first.queue_alert(build_alert())
     await first.deliver_due()
-    assert first.state == {"ops": "nobody is there"}
+    assert first.errors_by_route == {"ops": "nobody is there"}
     second = AlertRouter(routes, Outbox(tmp_path), lambda _, a: arrived.append(a.phase.value))
     await second.deliver_due()
     await second.deliver_due()
     assert arrived == ["began"]
-    assert second.state == {"ops": ""}
+    assert second.errors_by_route == {"ops": ""}
 
 
 async def test_two_watches_of_one_folder_send_no_duplicate(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ def build_cluster(available: str) -> Cluster:
 def test_a_problem_that_lasts_is_reported_once_with_its_end() -> None:
     alerts, titles = ProblemAlerts("lab", AlertRegister()), list[str]()
     for now, available in ((0, "3GiB"), (50, "2GiB"), (60, "1GiB"), (90, "1GiB"), (100, "50GiB"), (130, "50GiB")):
-        titles += [a.title for a in alerts.list_due_alerts(build_cluster(available), (), now, 0.0)]
+        titles += [a.title for a in alerts.collect_due_alerts(build_cluster(available), (), now, 0.0)]
     assert titles == [
         "lab: tikv0 has 1 GiB of disk space left; TiKV rejects writes below its reserve (default 5 GiB)",
         "lab: ended: low-space of tikv0",
@@ -28,13 +28,13 @@ def test_a_component_with_an_open_incident_has_its_alert_already() -> None:
     finding = Finding(Vantage.PD, Symptom.NO_SPACE, "tikv0", 1.0, 1.0, "no space left")
     incidents = (Incident("i1", 1.0, 1.0, (finding,), ("tikv0",)),)
     alerts = ProblemAlerts("lab", AlertRegister())
-    assert [a for now in (0, 90) for a in alerts.list_due_alerts(build_cluster("0B"), incidents, now, 0.0)] == []
-    assert len(alerts.list_due_alerts(build_cluster("0B"), (), 91, 0.0)) == 1
+    assert [a for now in (0, 90) for a in alerts.collect_due_alerts(build_cluster("0B"), incidents, now, 0.0)] == []
+    assert len(alerts.collect_due_alerts(build_cluster("0B"), (), 91, 0.0)) == 1
 
 
 def test_a_later_watch_reports_the_end_and_nothing_twice() -> None:
     register = AlertRegister()
     register.record_delivery("lab/trouble/low-space/tikv0", "team")
     later = ProblemAlerts("lab", register)
-    assert [a for now in (0, 70) for a in later.list_due_alerts(build_cluster("1GiB"), (), now, 0.0)] == []
-    assert [a.phase.value for a in later.list_due_alerts(build_cluster("50GiB"), (), 110, 0.0)] == ["over"]
+    assert [a for now in (0, 70) for a in later.collect_due_alerts(build_cluster("1GiB"), (), now, 0.0)] == []
+    assert [a.phase.value for a in later.collect_due_alerts(build_cluster("50GiB"), (), 110, 0.0)] == ["over"]
