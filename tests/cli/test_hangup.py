@@ -92,5 +92,6 @@ def test_a_closed_terminal_ends_the_command_and_reverts_its_fault(tmp_path: Path
         wait_until(lambda: database.exists() and "verified" in map_states(database).values(), "fault", TIMEOUT_S)
         os.close(terminal)
         os.killpg(process.pid, signal.SIGHUP)
-        assert process.wait(TIMEOUT_S) == 129
+        # A write to the closed terminal can fail before the signal is handled, which exits with 1.
+        assert process.wait(TIMEOUT_S) in (129, 1)
         assert list(map_states(database).values()) == ["reverted"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from textual.css.query import NoMatches
 
 from console.model.cluster import Cluster
 from console.model.view import ComponentDetails
@@ -213,3 +214,17 @@ async def test_connecting_can_be_tried_again() -> None:
         assert d.notice == ""
         await d.press("r")
         assert len(tries) == 2
+
+
+async def test_a_response_that_arrives_while_its_screen_closes_is_dropped() -> None:
+    async with open_app(view=fakes.build_view()) as driver:
+        await driver.press("enter")
+        screen = driver.app.screen
+
+        async def show_missing_widget() -> None:
+            screen.query_one("#missing")
+
+        with pytest.raises(NoMatches):
+            await screen.load_unless_closed(show_missing_widget)
+        await driver.press("escape")
+        await screen.load_unless_closed(show_missing_widget)

@@ -40,9 +40,7 @@ MAX_NAME_WORDS = 5
 def check_session_name(text: str) -> str:
     """Validate and return a session name. Raises ValueError if it is not safe to use in a file name."""
     if not _NAME_PATTERN.fullmatch(text) or ".." in text:
-        raise ValueError(
-            f"invalid session name {clean_line(text, 60)!r}: use up to 80 letters, digits, dots or dashes"
-        )
+        raise ValueError(f"invalid session name {clean_line(text, 60)!r}: use up to 80 letters, digits, dots or dashes")
     return text
 
 

@@ -23,6 +23,7 @@ FOLLOWER_CELL: Span = ("·", "dim")
 EMPTY_CELL: Span = (" ", "t")
 UNKNOWN_GLYPH: Span = ("○", "dim")
 WELL_GLYPH: Span = ("●", "dim")
+CELLS_PER_LEADER = 3  # With three replicas, a balanced store leads a third of its regions.
 
 
 class ListedStore(Struct, frozen=True):
@@ -75,14 +76,14 @@ class Node(Struct, frozen=True):
     def fit_cells(self, room: int) -> list[Span]:
         """Return at most `room` cells.
 
-        If most cells fit, only followers are dropped. Otherwise the cells are sampled evenly, so that stores can still
-        be compared by their share of leaders.
+        If a balanced store's leaders would fit, only followers are dropped. Otherwise the cells are sampled evenly, so
+        that stores can still be compared by their share of leaders.
         """
         if len(self.cells) <= room:
             return list(self.cells)
         prominent_cells = [cell for cell in self.cells if cell != EMPTY_CELL and not _is_dim(cell)]
         ranked_cells = prominent_cells + [cell for cell in self.cells if _is_dim(cell)]
-        if len(prominent_cells) <= room and len(self.cells) <= 2 * room:
+        if len(prominent_cells) <= room and len(ranked_cells) <= CELLS_PER_LEADER * room:
             return ranked_cells[:room]
         return [ranked_cells[n * len(ranked_cells) // room] for n in range(room)]
 

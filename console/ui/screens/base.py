@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 from abc import abstractmethod
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import ClassVar, cast
 
 from textual import events, on
 from textual.app import ComposeResult
+from textual.css.query import NoMatches
 from textual.reactive import reactive
 from textual.screen import Screen
 from textual.widget import Widget
@@ -176,6 +178,20 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             event.prevent_default()
         elif self.overlay is not None:
             self.call_after_refresh(self.overlay.refresh_content)
+
+    def load_in_background(self, load: Callable[[], Awaitable[None]], name: str) -> None:
+        """Run `load` in a worker, and cancel the previous worker with the same name."""
+        # Pass a function, because a coroutine that is canceled before it starts would never be awaited.
+        work = partial(self.load_unless_closed, load)
+        self.run_worker(work, name=name, group=name, exclusive=True)  # type: ignore[arg-type]
+
+    async def load_unless_closed(self, load: Callable[[], Awaitable[None]]) -> None:
+        """Run `load`, which may find its widgets gone: Textual removes them before it cancels a screen's workers."""
+        try:
+            await load()
+        except NoMatches:
+            if not self.is_removed:
+                raise
 
     def set_up(self) -> None:
         """Prepare the screen once all its widgets are mounted."""

@@ -291,7 +291,7 @@ class DetailsScreen(ConsoleScreen):
 
     def load_details(self) -> None:
         """Reload the details from the session in the background."""
-        self.run_worker(self._fetch_details(), name="details", group="details", exclusive=True)
+        self.load_in_background(self._fetch_details, "details")
 
     async def _fetch_details(self) -> None:
         session = self.console.session

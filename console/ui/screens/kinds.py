@@ -26,8 +26,7 @@ class LoadedScreen(ConsoleScreen):
     def start_loading(self) -> None:
         """Reload the data, canceling any pending request."""
         if self.is_current:
-            # Pass the function, because a coroutine that is canceled before it starts would never be awaited.
-            self.run_worker(self._load_or_explain, name="load", group="load", exclusive=True)  # type: ignore[arg-type]
+            self.load_in_background(self._load_or_explain, "load")
 
     async def _load_or_explain(self) -> None:
         try:

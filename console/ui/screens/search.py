@@ -127,7 +127,7 @@ class SearchScreen(ConsoleScreen):
         self.call_after_refresh(self._start_search)  # A list has no selected row until it has been drawn.
 
     def _start_search(self) -> None:
-        self.run_worker(self._run_search(), name="search", group="search")
+        self.run_worker(self.load_unless_closed(self._run_search), name="search", group="search")
 
     async def _run_search(self) -> None:
         session = self.console.session
@@ -153,7 +153,7 @@ class SearchScreen(ConsoleScreen):
 
     @on(Listing.Moved)
     def _handle_move(self) -> None:
-        self.run_worker(self._show_selected, name="result", group="result", exclusive=True)  # type: ignore[arg-type]
+        self.load_in_background(self._show_selected, "result")
 
     @on(Listing.Chosen)
     def _open_chosen(self) -> None:
