@@ -108,7 +108,7 @@ class ScriptedEndpoint(ModelEndpoint):
         self, request: web.BaseRequest, headers: dict[str, str], body: dict[str, Any]
     ) -> web.StreamResponse:
         self._pace_s = self.behaviour.pace_s  # Tests may change the behavior between requests.
-        self._write_plain_text = self.behaviour.write_text
+        self._build_plain_text = self.behaviour.write_text
         record = RecordedRequest(self._choose_scenario(headers), headers, body)
         self.requests.append(record)
         if record.scenario in _ERROR_BY_SCENARIO:
@@ -185,7 +185,11 @@ class ScriptedEndpoint(ModelEndpoint):
             async for event in self._generate_thinking():
                 yield event
             index = 1
-        text = self._write_text(body) if scenario != "text" else "The store stopped answering; its process is gone."
+        text = (
+            self._build_response_text(body)
+            if scenario != "text"
+            else "The store stopped answering; its process is gone."
+        )
         stop_at = len(text) * 3 // 5 if scenario in ("max-tokens", *_BROKEN_STREAMS) else None
         async for event in self._generate_text(text[:stop_at], index):
             yield event
@@ -223,7 +227,7 @@ class ScriptedEndpoint(ModelEndpoint):
             return None
         tool = tools[len(body["messages"]) // 2 % len(tools)]
         given = json.dumps(fill_schema(tool["input_schema"], json.dumps(body["messages"])))
-        block = {"type": "tool_use", "id": f"toolu_sim_{self._count}", "name": tool["name"], "input": {}}
+        block = {"type": "tool_use", "id": f"toolu_sim_{self._request_count}", "name": tool["name"], "input": {}}
         delta = {"type": "input_json_delta", "partial_json": given}
         return [
             {"type": "content_block_start", "index": 0, "content_block": block},
@@ -245,10 +249,10 @@ class ScriptedEndpoint(ModelEndpoint):
         yield {"type": "content_block_delta", "index": 0, "delta": {"type": "signature_delta", "signature": "c2ln"}}
         yield {"type": "content_block_stop", "index": 0}
 
-    def _write_text(self, body: dict[str, Any]) -> str:
+    def _build_response_text(self, body: dict[str, Any]) -> str:
         if self.behaviour.is_local:
             body = {name: value for name, value in body.items() if name not in ("output_config", "output_format")}
-        return super()._write_text(body)
+        return super()._build_response_text(body)
 
 
 @asynccontextmanager

@@ -152,7 +152,7 @@ def test_every_kind_can_be_scored(kind: str) -> None:
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_silence_scores_right_only_for_invisible_faults(kind: str) -> None:
     unseen = kind in SAME_AS and SAME_AS[kind].unseen
-    assert score_answers(kind).faulty is not unseen
+    assert score_answers(kind).has_fault is not unseen
     lab = Observation(5.0, LAB, "inject", {"kind": kind, "target": "tikv1"})
     evaluated = build_report(FlightRecord(Path("made-up"), observations=[lab]), reveal=True)
     assert evaluated["score"] == {"detected": False, "right": unseen, "false_incidents": 0}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, cast
+from typing import Any, TypedDict, cast
 
 from aiohttp import web
 
@@ -28,7 +28,7 @@ from console.sim.wire.tikv.server import StatusPort
 
 from .physics.store.numbers import STATUS_PORT, STORE_PORT
 
-POLL_PERIOD_S = 0.05
+RECHECK_PERIOD_S = 0.05  # how often a waiting request checks whether it can continue
 ROUND_TRIP_S = 0.0008  # connect and response through a published port (docs/facts/diagnosis.md 3.2)
 ROUND_TRIP_SIGMA = 0.35
 # On a shared host, requests are occasionally delayed for reasons unrelated to the cluster.
@@ -71,41 +71,51 @@ class WorldClock(SimClock):
         await _TimelineWait(max(0.0, seconds))
 
 
-Outcome = dict[str, Any]
+class Outcome(TypedDict, total=False):
+    """How a request ended: with `status` and `body`, or with `error` and `msg`."""
+
+    status: int
+    body: bytes
+    error: str  # the name of the exception that a real client would raise
+    msg: str
+    rtt_ms: float  # always set when the outcome is delivered
+    # TCP statistics, only for requests to a container address:
+    resent: int  # retransmissions
+    path_ms: float  # round-trip time as measured by the kernel
+
+
 OutcomeHandler = Callable[[Outcome], None]
 
 
-class TimedRequest:
-    """An in-flight request. `on_end` receives the response, or a connect or read timeout at the deadline."""
+class _PendingRequest:
+    """Drives a request's coroutine. `on_end` receives its outcome, or a connect or read timeout at the deadline."""
 
-    def __init__(
-        self, world: World, work: Coroutine[Any, Any, Outcome], deadline_s: float, on_end: OutcomeHandler
-    ) -> None:
+    def __init__(self, world: World, deadline_s: float, on_end: OutcomeHandler) -> None:
         self._world = world
-        self._work = work
         self._on_end = on_end
         self._began = world.now
-        self.phase = "ConnectTimeout"
+        self.is_connected = False
         self._deadline_timer = world.kernel.call_later(deadline_s, self._time_out)
 
-    def start(self) -> None:
-        """Run the request up to its first wait."""
+    def start(self, work: Coroutine[Any, Any, Outcome]) -> None:
+        """Run `work` up to its first wait."""
+        self._work = work
         self._run_step()
 
     def _run_step(self) -> None:
         try:
             wait = cast(_TimelineWait, self._work.send(None))
         except StopIteration as end:
-            self._finish_poll(cast(Outcome, end.value))
+            self._finish(cast(Outcome, end.value))
         else:
             self._next_step = self._world.kernel.call_later(wait.seconds, self._run_step)
 
     def _time_out(self) -> None:
         self._next_step.cancel()
         self._work.close()
-        self._finish_poll({"error": self.phase, "msg": ""})
+        self._finish({"error": "ReadTimeout" if self.is_connected else "ConnectTimeout", "msg": ""})
 
-    def _finish_poll(self, outcome: Outcome) -> None:
+    def _finish(self, outcome: Outcome) -> None:
         self._deadline_timer.cancel()
         outcome["rtt_ms"] = round((self._world.now - self._began) * 1000, 2)
         self._on_end(outcome)
@@ -138,13 +148,13 @@ class VirtualClient:
         self.world = world
         self.published = published
         self.clock = WorldClock(world)
-        self.chance = world.kernel.chance(name)
-        self._members: dict[str, PdPort] = {}
-        self._stores: dict[str, StatusPort] = {}
+        self._rng = world.kernel.chance(name)
+        self._member_ports: dict[str, PdPort] = {}
+        self._status_ports: dict[str, StatusPort] = {}
 
     def request_member(self, member: PdMember, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a PD member."""
-        port = self._members.setdefault(member.name, PdPort(self.world, self.clock, member))
+        port = self._member_ports.setdefault(member.name, PdPort(self.world, self.clock, member))
 
         async def answer() -> WireResponse:
             return await port.answer_request(request, _FAKE_REQUEST)
@@ -155,7 +165,7 @@ class VirtualClient:
 
     def request_store(self, node: StoreNode, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's status port."""
-        port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
+        port = self._status_ports.setdefault(node.name, StatusPort(self.world, self.clock, node))
 
         async def answer() -> WireResponse:
             return port.answer_request(request)
@@ -171,14 +181,18 @@ class VirtualClient:
 
     def send_raw(self, node: StoreNode, request: RawRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a RawKV request to a store. The outcome has status 200 on success, or 503 on a region error."""
-        port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
-        port.chance = self.chance
+        port = self._status_ports.setdefault(node.name, StatusPort(self.world, self.clock, node))
+        # From now on, all CPU delays of this store come from the client's stream instead of the shared `wire` stream.
+        port.chance = self._rng
 
         async def answer() -> WireResponse:
             responses: list[RawResponse] = []
             self.world.raw.serve(node.id, request, responses.append)
+            # A write waits for its commit. A read waits only if its region has no quorum, and then rarely
+            # succeeds, so one more check before the deadline is enough.
+            is_read = request.changes is None
             while not responses:
-                await self.clock.sleep(deadline_s / 2 if request.changes is None else POLL_PERIOD_S)
+                await self.clock.sleep(deadline_s / 2 if is_read else RECHECK_PERIOD_S)
             return WireResponse(503 if responses[0].error else 200, b"")
 
         self._request_container(
@@ -204,25 +218,21 @@ class VirtualClient:
         deadline_s: float,
         on_end: OutcomeHandler,
     ) -> None:
-        polls: list[TimedRequest] = []
-
-        def set_phase(name: str) -> None:
-            polls[0].phase = name
-
         def handle_outcome(outcome: Outcome) -> None:
-            on_end(outcome if self.published else {**outcome, **self._measure_path(container, port)})
+            if not self.published:
+                outcome.update(self._measure_path(container, port))
+            on_end(outcome)
 
-        work = self._run_exchange(container, port, answer, draw_cpu_delay, set_phase)
-        polls.append(TimedRequest(self.world, work, deadline_s, handle_outcome))
-        polls[0].start()
+        pending = _PendingRequest(self.world, deadline_s, handle_outcome)
+        pending.start(self._run_request(container, port, answer, draw_cpu_delay, pending))
 
-    async def _run_exchange(
+    async def _run_request(
         self,
         container: SimContainer,
         port: int,
         answer: Callable[[], Coroutine[Any, Any, WireResponse]],
         draw_cpu_delay: Callable[[], float],
-        set_phase: Callable[[str], None],
+        pending: _PendingRequest,
     ) -> Outcome:
         """Simulate the connect, request and response, checking the port state at each step."""
         await self.clock.sleep(self._draw_round_trip() / 2)
@@ -234,11 +244,11 @@ class VirtualClient:
         while state is PortState.HOLE:  # the SYN was dropped and is retransmitted after 1s
             await self.clock.sleep(SYN_RETRY_S)
             state = self._get_port_state(container, port)
-        set_phase("ReadTimeout")
+        pending.is_connected = True
         if not await self._wait_until_open(container, port):
             return _build_hang_up()
         path = self.world.fabric.find_path(None, container, port)
-        await self.clock.sleep(self._draw_round_trip() / 2 + draw_wire_delay(path, self.chance) + draw_cpu_delay())
+        await self.clock.sleep(self._draw_round_trip() / 2 + draw_wire_delay(path, self._rng) + draw_cpu_delay())
         response = await answer()
         if not await self._wait_until_open(container, port):
             return _build_hang_up()
@@ -246,10 +256,10 @@ class VirtualClient:
 
     async def _wait_until_open(self, container: SimContainer, port: int) -> bool:
         """Wait until the process is reading, or return False if the connection closes first."""
-        while (gate := self._get_port_state(container, port)) is not PortState.OPEN:
-            if gate in (PortState.REFUSED, PortState.RESET):
+        while (state := self._get_port_state(container, port)) is not PortState.OPEN:
+            if state in (PortState.REFUSED, PortState.RESET):
                 return False
-            await self.clock.sleep(POLL_PERIOD_S)
+            await self.clock.sleep(RECHECK_PERIOD_S)
         return True
 
     def _get_port_state(self, container: SimContainer, port: int) -> PortState:
@@ -259,35 +269,33 @@ class VirtualClient:
         """Return the kernel's TCP statistics for the connection, as in `console/observe/direct_probe.py`."""
         path = self.world.fabric.find_path(None, container, port)
         resent = 0
-        while path.up and resent < MAX_RESENT and self.chance.random() < path.loss:
+        while path.up and resent < MAX_RESENT and self._rng.random() < path.loss:
             resent += 1
-        shaken = self.chance.lognormvariate(0.0, ROUND_TRIP_SIGMA) if self.world.spec.noise > 0 else 1.0
+        noise_factor = self._rng.lognormvariate(0.0, ROUND_TRIP_SIGMA) if self.world.spec.noise > 0 else 1.0
         delay_s = get_steady_delay(path) + self._draw_queue_wait(container, path)
-        return {"resent": resent, "path_ms": round(PATH_MS * shaken + delay_s * 1000, 3)}
+        return {"resent": resent, "path_ms": round(PATH_MS * noise_factor + delay_s * 1000, 3)}
 
     def _draw_queue_wait(self, container: SimContainer, path: NetworkPath) -> float:
         """Sample a packet's queuing delay in seconds. It is 0 unless the store is near its bandwidth cap."""
         if path.rate_in == math.inf:
             return 0.0
-        served_ops = (
-            self.world.workload.served_ops.get(i, 0.0) for i, s in self.world.stores.items() if s.container is container
-        )
-        return (
-            self.chance.uniform(0.0, MAX_QUEUE_S) if sum(served_ops) * BYTES_OUT >= FULL_SHARE * path.rate_in else 0.0
-        )
+        store_ids = [store_id for store_id, node in self.world.stores.items() if node.container is container]
+        served_ops = sum(self.world.workload.served_ops.get(store_id, 0.0) for store_id in store_ids)
+        is_near_cap = served_ops * BYTES_OUT >= FULL_SHARE * path.rate_in
+        return self._rng.uniform(0.0, MAX_QUEUE_S) if is_near_cap else 0.0
 
     def _draw_round_trip(self) -> float:
         waited_s = sum(self._draw_host_wait() for _ in range(WAKEUPS_PER_HALF_TRIP))
-        return self._draw_calm_round_trip() + waited_s
+        return self._draw_idle_host_round_trip() + waited_s
 
     def _draw_host_wait(self) -> float:
         return self.world.kernel.strain.draw_wait(self.world.now)
 
-    def _draw_calm_round_trip(self) -> float:
+    def _draw_idle_host_round_trip(self) -> float:
         if self.world.spec.noise <= 0:
             return ROUND_TRIP_S
-        delay_s = self.chance.expovariate(1 / HICCUP_S) if self.chance.random() < HICCUP_SHARE else 0.0
-        return ROUND_TRIP_S * self.chance.lognormvariate(0.0, ROUND_TRIP_SIGMA) + delay_s
+        delay_s = self._rng.expovariate(1 / HICCUP_S) if self._rng.random() < HICCUP_SHARE else 0.0
+        return ROUND_TRIP_S * self._rng.lognormvariate(0.0, ROUND_TRIP_SIGMA) + delay_s
 
 
 def _build_hang_up() -> Outcome:

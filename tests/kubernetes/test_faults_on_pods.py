@@ -61,7 +61,7 @@ async def test_failed_recovery_is_reported_with_its_reason(
     injection = await inject(session, "partition")
 
     def break_recovery(why: str) -> None:
-        kube.chaos.failure = why
+        kube.chaos.recovery_error = why
 
     server.call(lambda _: break_recovery("cannot find the container: its daemon is gone"))
     result = await session.operations.revert(injection)
@@ -186,7 +186,7 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
 ) -> None:
     foreign = {"metadata": {"name": "tikv1"}, "spec": {"tcs": [{"source": "tidb/theirs"}]}}
     server.call(lambda _: kube.state.put("podnetworkchaos", foreign))
-    kube.chaos.apply_failure, kube.chaos.is_daemon_down = failure, is_daemon_down
+    kube.chaos.apply_error, kube.chaos.is_daemon_down = failure, is_daemon_down
     refused = await session.operations.inject(InjectionRequest(kind, "tikv1"))
     assert failure in refused.reason
     assert cause in refused.reason
@@ -201,7 +201,7 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
 
 
 async def test_without_the_right_to_withdraw_the_remedy_is_named(session: Session, kube: KubeServer) -> None:
-    kube.chaos.apply_failure = "unable to set tcs for pod tikv1"
+    kube.chaos.apply_error = "unable to set tcs for pod tikv1"
     kube.denied.add("patch podnetworkchaos")
     refused = await session.operations.inject(InjectionRequest("latency", "tikv1"))
     assert "kubectl -n tidb edit podnetworkchaos tikv1" in refused.reason

@@ -128,7 +128,7 @@ async def test_namespace_without_a_cluster_is_named(server: SimServer, address: 
 
 
 async def test_a_dead_webhook_is_named_with_its_remedy(lab: KubeLab, kube: KubeServer) -> None:
-    kube.chaos.is_down = True
+    kube.chaos.is_webhook_down = True
     (missing,) = [p for p in await check_all(lab) if p.ok is False]
     assert "rollout restart" in missing.remedy
 

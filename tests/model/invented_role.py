@@ -22,8 +22,7 @@ from console.session.options import Options
 from console.sim.physics import world as parts
 from console.sim.physics.engine.containers import ContainerLimits
 from console.sim.server import SimServer
-from console.sim.wire.listener import PortListener
-from console.sim.wire.ports import Ports
+from console.sim.wire.ports import Ports, _Port
 from tests.ui.driving import open_app
 
 NAME, PORT, DEADLINE_S = "cache0", 8080, 60
@@ -53,8 +52,7 @@ def _cache_in_the_simulator(monkeypatch: pytest.MonkeyPatch) -> None:
         image, labels = parts._find_image(world, "busybox"), parts._build_labels(world, NAME)
         cache = world.register_container(f"tikvlab-{NAME}-1", image, labels, ContainerLimits(), CacheProcess(), "other")
         parts._mark_running(world, world.find_network("tikvlab_chaos"), cache, NAME, f"{world.spec.subnet}.99")
-        listener = PortListener(ports._create_server(answer, lambda: listener), "127.0.0.1", 0, None)
-        ports.updater.add_port(listener, cache, PORT, published=True)
+        listener = ports._register(_Port("127.0.0.1", 0, None, handle_http=answer), cache, PORT)
         cache.ports[PORT] = listener.port
         open_all(ports)
 

@@ -73,11 +73,13 @@ def check_invariants(world: World) -> None:
         assert region.leader == 0 or region.leader in region.peers
         assert not region.healthy or world.raft.can_commit(region, region.leader)
         assert region.healthy == (region.id not in world.raft.unhealthy)
-        assert region.reported == 0 or region.reported in region.peers
+        assert region.reported_leader == 0 or region.reported_leader in region.peers
     led = [r.leader for r in world.raft.regions.values() if r.leader]
     for store in world.stores:
         assert world.raft.leaders[store] == led.count(store)
-        assert world.pd.stores.leader_counts[store] == sum(r.reported == store for r in world.raft.regions.values())
+        assert world.pd.stores.leader_counts[store] == sum(
+            r.reported_leader == store for r in world.raft.regions.values()
+        )
     for container in world.engine.containers.values():
         assert (container.pid > 0) == container.alive
         # a container that is about to start already has its address

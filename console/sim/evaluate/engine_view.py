@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import Any
+from typing import Any, Protocol
 
 from console.model.component import Role
 from console.model.crash import CRASH_LOG_KIND
@@ -23,7 +23,7 @@ from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
 from console.tikv.crash_log import find_crash_log
 
-MEAN_INTERVAL_S = 5400.0  # mean time between stalls
+MEAN_STALL_INTERVAL_S = 5400.0
 SHORT_STALL_S = (0.05, 0.6)
 LONG_STALL_S = (0.6, 3.0)
 LONG_STALL_SHARE = 0.35
@@ -35,19 +35,19 @@ class ObserverStalls:
     Each stall is generated in advance, so the schedule does not depend on how often it is queried.
     """
 
-    def __init__(self, chance: Random, on: bool) -> None:
-        self._chance = chance
-        self._is_enabled = on
+    def __init__(self, rng: Random, is_enabled: bool) -> None:
+        self._rng = rng
+        self._is_enabled = is_enabled
         self._stall_start = -1.0
         self._stall_end = -1.0
         self._forced_stall: tuple[float, float] | None = None
-        if on:
+        if is_enabled:
             self._draw_next(0.0)
 
     def _draw_next(self, after: float) -> None:
-        self._stall_start = after + self._chance.expovariate(1 / MEAN_INTERVAL_S)
-        span = LONG_STALL_S if self._chance.random() < LONG_STALL_SHARE else SHORT_STALL_S
-        self._stall_end = self._stall_start + self._chance.uniform(*span)
+        self._stall_start = after + self._rng.expovariate(1 / MEAN_STALL_INTERVAL_S)
+        span = LONG_STALL_S if self._rng.random() < LONG_STALL_SHARE else SHORT_STALL_S
+        self._stall_end = self._stall_start + self._rng.uniform(*span)
 
     def add_stall(self, start: float, seconds: float) -> None:
         """Force a stall at a fixed time, for use in a scenario."""
@@ -66,7 +66,12 @@ class ObserverStalls:
         return self._stall_end - t if t >= self._stall_start else 0.0
 
 
-Emit = Callable[[str, str, Any], None]
+class EmitData(Protocol):
+    """Receives the source, kind and data of an observation. The receiver adds the timestamp."""
+
+    def __call__(self, src: str, kind: str, data: Any) -> None: ...
+
+
 LIST_DELAY_S = 0.1
 RECORDER_LIST_DELAY_S = 0.9  # delay from an event to the container list in tests/records/
 EVENT_DELAY_S = (0.002, 0.02)  # delivery delay from the engine to the observer
@@ -80,28 +85,31 @@ class EngineView:
     """Emits the observations that the Docker sources would produce for a simulated world.
 
     Args:
-        full: If true, emit everything that a session observes. Otherwise emit the recorder's reduced set.
+        probe_pace: The pace of the observer's probes, whose poll rate also applies to container lists and stats.
+        is_session: If true, emit everything that a session observes. Otherwise emit the recorder's reduced set.
     """
 
-    def __init__(self, world: World, emit: Emit, stalls: ObserverStalls, probes: Pace, *, full: bool) -> None:
+    def __init__(
+        self, world: World, emit: EmitData, stalls: ObserverStalls, probe_pace: Pace, *, is_session: bool
+    ) -> None:
         self.world = world
         self._emit = emit
         self._stalls = stalls
-        self._is_full = full
+        self._is_session = is_session
         self._began = world.now
-        self._noise = world.kernel.chance("observer")
+        self._rng = world.kernel.chance("observer")
         self._thinner = LogThinner()
         self._facts: list[InstanceFacts] = []
         self._facts_version = -1  # the kernel version at which `_facts` was read
-        self._pace = Pace(lambda: len(self._facts))
-        self._probes = probes
+        self._container_pace = Pace(lambda: len(self._facts))  # only stretches the stats period in a large cluster
+        self._probe_pace = probe_pace
 
     def start(self) -> None:
         """Start observing events, containers, stats and log lines."""
         self.world.engine.bus.listeners.append(self._handle_event)
         self.world.load.container.log.listeners.append(self._delay_line)
         self._list_repeatedly()
-        self.world.kernel.call_later(self._noise.uniform(0, PERIODS[Poll.STATISTICS].full), self._emit_stats)
+        self.world.kernel.call_later(self._rng.uniform(0, PERIODS[Poll.STATISTICS].full), self._emit_stats)
         for line in list(self.world.load.container.log)[-INITIAL_LOG_LINES:]:
             self._emit_line(line)
 
@@ -120,10 +128,11 @@ class EngineView:
             "time": self.world.kernel.get_wall_time_ns() // 10**9,
             "timeNano": self.world.kernel.get_wall_time_ns(),
         }
-        self._call_later(self._noise.uniform(*EVENT_DELAY_S), lambda: self._emit(DOCKER, "event", data))
-        if event.action == "die" and self._is_full:
+        self._call_after_stall(self._rng.uniform(*EVENT_DELAY_S), lambda: self._emit(DOCKER, "event", data))
+        if event.action == "die" and self._is_session:
             self._read_crash_log(self.world.engine.containers[event.actor])
-        self.world.kernel.call_later(LIST_DELAY_S if self._is_full else RECORDER_LIST_DELAY_S, self._emit_containers)
+        list_delay_s = LIST_DELAY_S if self._is_session else RECORDER_LIST_DELAY_S
+        self.world.kernel.call_later(list_delay_s, self._emit_containers)
 
     def _read_crash_log(self, container: SimContainer) -> None:
         if container is self.world.load.container:
@@ -137,12 +146,14 @@ class EngineView:
             data = build_crash_log(container.service, self.world.now - self._began, crash_log)
             self._emit(DOCKER, CRASH_LOG_KIND, data)
 
-        self._call_later(LIST_DELAY_S, emit_crash_log)
+        self._call_after_stall(LIST_DELAY_S, emit_crash_log)
 
     def _list_repeatedly(self) -> None:
-        if self._is_full or not self._facts:
-            self._emit_containers()
-            self.world.kernel.call_later(self._probes.get_period(Poll.INSTANCES), self._list_repeatedly)
+        has_listed = bool(self._facts)
+        if has_listed and not self._is_session:
+            return  # the recorder lists the containers once, and then only after an event
+        self._emit_containers()
+        self.world.kernel.call_later(self._probe_pace.get_period(Poll.INSTANCES), self._list_repeatedly)
 
     def _read_facts(self) -> list[InstanceFacts]:
         """Return the inspected state of the project's containers, cached until the world changes."""
@@ -154,14 +165,14 @@ class EngineView:
 
     def _emit_containers(self) -> None:
         rows = [build_row(facts) for facts in self._read_facts()]
-        if not self._is_full:
+        if not self._is_session:
             rows = [_reduce_as_recorder(row) for row in rows]
-        self._call_later(0.0, lambda: self._emit(DOCKER, "containers", rows))
+        self._call_after_stall(0.0, lambda: self._emit(DOCKER, "containers", rows))
 
     # -- statistics and lines ----------------------------------------------------------------------------------------
 
     def _emit_stats(self) -> None:
-        period_s = self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share())
+        period_s = self._probe_pace.get_period(Poll.STATISTICS, share=self._container_pace.get_share())
         self.world.kernel.call_later(period_s, self._emit_stats)
 
         self.world.update_counters()
@@ -171,13 +182,13 @@ class EngineView:
                 self._emit(DOCKER, f"stats/{container.name}", sample)
 
     def _delay_line(self, line: LogLine) -> None:
-        self._call_later(self._noise.uniform(*LINE_DELAY_S), lambda: self._emit_line(line))
+        self._call_after_stall(self._rng.uniform(*LINE_DELAY_S), lambda: self._emit_line(line))
 
     def _emit_line(self, line: LogLine) -> None:
         for obs in self._thinner.filter_line(self.world.now - self._began, line.text):
             self._emit(obs.src, obs.kind, obs.data)
 
-    def _call_later(self, delay: float, action: Callable[[], None]) -> None:
+    def _call_after_stall(self, delay: float, action: Callable[[], None]) -> None:
         """Run `action` after `delay` plus the remainder of any observer stall."""
         stall_s = self._stalls.get_time_left(self.world.now - self._began)
         if delay + stall_s <= 0:

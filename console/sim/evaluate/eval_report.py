@@ -1,7 +1,7 @@
 """Renders evaluation results as Markdown and checks them against thresholds.
 
-The `make eval-quick` thresholds are just below the results for seed 1, with room for one more mistake. The evaluation
-is deterministic, so only a code change can make it fail.
+The input is the `eval --json` result. Its keys are defined in `figures.py`, where the `...Figures` types hold the
+metrics, and a "flight" is one simulated run.
 """
 
 from __future__ import annotations
@@ -18,31 +18,44 @@ from .figures import (
     TimeFigures,
 )
 
-FLOOR_BY_MEASURE = {"both_top1": 0.96, "component_top1": 0.96, "recall": 0.96, "precision": 0.96}
-BUSY_FLOOR_BY_MEASURE = {"both_top1": 0.70, "recall": 0.75, "precision": 0.88}  # based on only ten faults
-CEILING_BY_MEASURE = {"brier": 0.04}
-MAX_DETECTION_S = {"crash": 0.5, "silence": 2.0, "pd-leader": 2.0, "grey": 5.0}  # medians, simulated seconds
-SEQUENCE_FLOOR_BY_MEASURE = {"stated_right": 1.0, "felt_named": 0.95}
-SEQUENCE_CEILING_BY_MEASURE = {"without_cause": 0, "renamed": 0}
+# Thresholds, which fail `make eval-quick`. They are just below the results for seed 1, with room for one more mistake.
+# The evaluation is deterministic, so only a code change can violate them.
+FLOOR_BY_METRIC = {"both_top1": 0.96, "component_top1": 0.96, "recall": 0.96, "precision": 0.96}
+BUSY_FLOOR_BY_METRIC = {"both_top1": 0.70, "recall": 0.75, "precision": 0.88}  # based on only ten faults
+CEILING_BY_METRIC = {"brier": 0.04}
+DETECTION_CEILING_S_BY_FAMILY = {"crash": 0.5, "silence": 2.0, "pd-leader": 2.0, "grey": 5.0}  # for the median
+SEQUENCE_FLOOR_BY_METRIC = {
+    "stated_right": 1.0,  # fraction of explicit faults diagnosed correctly
+    "felt_named": 0.95,  # fraction of gray faults with client impact diagnosed correctly
+}
+SEQUENCE_CEILING_BY_METRIC = {
+    "without_cause": 0,  # incidents that match no injected fault
+    "renamed": 0,  # confident diagnoses that were revised
+}
+
+# Aims, which are only printed next to the results. Measure them on seeds that were never used for tuning.
+DETECTION_AIM_S_BY_FAMILY = {"crash": 0.5, "silence": 2.0, "grey": 10.0, "pd-leader": 2.0}
+TOP1_AIM = 0.95
+BRIER_AIM = 0.05
 
 
 def list_violations(result: EvalResult) -> list[str]:
     """Return a message for each metric that violates its threshold."""
     violations: list[str] = []
     for mode, metrics in result["modes"].items():
-        violations += _check_limits(mode, metrics, FLOOR_BY_MEASURE, CEILING_BY_MEASURE)
+        violations += _check_limits(mode, metrics, FLOOR_BY_METRIC, CEILING_BY_METRIC)
         violations += _check_detection_times(mode, metrics)
     for mode, metrics in result["busy"].items():
-        violations += _check_limits(f"{mode}, busy", metrics, BUSY_FLOOR_BY_MEASURE, {})
+        violations += _check_limits(f"{mode}, busy", metrics, BUSY_FLOOR_BY_METRIC, {})
     if "sequences" in result:
         violations += _check_limits(
-            "sequences", result["sequences"], SEQUENCE_FLOOR_BY_MEASURE, SEQUENCE_CEILING_BY_MEASURE
+            "sequences", result["sequences"], SEQUENCE_FLOOR_BY_METRIC, SEQUENCE_CEILING_BY_METRIC
         )
     return violations
 
 
 def _check_detection_times(mode: str, metrics: ModeFigures) -> Iterator[str]:
-    for family, max_seconds in MAX_DETECTION_S.items():
+    for family, max_seconds in DETECTION_CEILING_S_BY_FAMILY.items():
         times = metrics["time_to_detect_s"].get(family)
         if not times or not times["n"]:
             continue
@@ -62,14 +75,8 @@ def _check_limits(
             yield f"{title}: {name} is {metrics[name]:g}, above {ceiling:g}"
 
 
-# Target values, to be measured on seeds that were never used for tuning.
-AIMS_S = {"crash": 0.5, "silence": 2.0, "grey": 10.0, "pd-leader": 2.0}
-AIM_TOP1 = 0.95
-AIM_BRIER = 0.05
-
-
 def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
-    """Render the report: summary, results against targets, detection times, calibration, confusions and mistakes."""
+    """Render the report: summary, results against aims, detection times, calibration, confusions and mistakes."""
     lines = ["# Evaluation", "", *_format_header(result, took_s), ""]
     for mode, metrics in result["modes"].items():
         lines += [
@@ -107,7 +114,7 @@ def _format_header(result: EvalResult, took_s: float | None) -> list[str]:
 
 def _format_headline(metrics: ModeFigures) -> list[str]:
     rows = [("number", "reached", "aim"), ("---", "---", "---")]
-    for family, aim in AIMS_S.items():
+    for family, aim in DETECTION_AIM_S_BY_FAMILY.items():
         times = metrics["time_to_detect_s"].get(family)
         if times:
             rows.append((f"detect, {family}: median / p95", _format_median_and_p95(times), f"< {aim:g}s"))
@@ -116,13 +123,13 @@ def _format_headline(metrics: ModeFigures) -> list[str]:
         (
             "fault and component top-1",
             f"{_format_share(metrics['both_top1'])} {metrics['both_top1_interval_95'] or ''}",
-            f">= {AIM_TOP1:.0%}",
+            f">= {TOP1_AIM:.0%}",
         ),
         ("fault top-1 / top-3", f"{_format_share(metrics['fault_top1'])} / {_format_share(metrics['fault_top3'])}", ""),
         ("component top-1", _format_share(metrics["component_top1"]), ""),
         ("both, before the revert", _format_share(metrics["both_while_it_lasts"]), ""),
-        ("injected faults excluded", format_left_out(metrics["left_out"]), ""),
-        ("Brier", str(metrics["brier"]), f"<= {AIM_BRIER}"),
+        ("injected faults excluded", format_excluded(metrics["left_out"]), ""),
+        ("Brier", str(metrics["brier"]), f"<= {BRIER_AIM}"),
         ("precision / recall", f"{_format_share(metrics['precision'])} / {_format_share(metrics['recall'])}", ""),
         (
             "false alarms in controls",
@@ -135,31 +142,22 @@ def _format_headline(metrics: ModeFigures) -> list[str]:
     return _format_table(rows)
 
 
-def format_left_out(count_by_reason: Mapping[str, int]) -> str:
+def format_excluded(count_by_reason: Mapping[str, int]) -> str:
     """Format the number of injected faults excluded from a score, with the reasons."""
     reasons = [f"{count}: {reason}" for reason, count in count_by_reason.items() if count]
     return f"{sum(count_by_reason.values())} ({'; '.join(reasons)})" if reasons else "none"
 
 
 def _format_sequences(metrics: SequenceFigures) -> list[str]:
+    explicit_faults = f"{metrics['stated_right']:.1%} of {metrics['stated']}"
+    gray_faults = f"{metrics['felt_named']:.1%} of {metrics['felt']}"
+    excluded_faults = f"{format_excluded(metrics['left_out'])}, {metrics['left_out_named']} of them diagnosed"
     rows = [
         (f"{metrics['sequences']} sequences", "reached", "aim"),
         ("---", "---", "---"),
-        (
-            "explicit faults: one incident, correct cause and onset",
-            f"{metrics['stated_right']:.1%} of {metrics['stated']}",
-            "100%",
-        ),
-        (
-            "gray faults with client impact, diagnosed",
-            f"{metrics['felt_named']:.1%} of {metrics['felt']}",
-            f">= {AIM_TOP1:.0%}",
-        ),
-        (
-            "injected faults excluded",
-            f"{format_left_out(metrics['left_out'])}, {metrics['left_out_named']} of them diagnosed",
-            "",
-        ),
+        ("explicit faults: one incident, correct cause and onset", explicit_faults, "100%"),
+        ("gray faults with client impact, diagnosed", gray_faults, f">= {TOP1_AIM:.0%}"),
+        ("injected faults excluded", excluded_faults, ""),
         ("incidents without a cause", str(metrics["without_cause"]), "0"),
         ("confident diagnoses revised", str(metrics["renamed"]), "0"),
     ]
@@ -179,7 +177,9 @@ def _format_calibration(metrics: ModeFigures) -> list[str]:
     rows = [("confidence", "n", "mean confidence", "correct"), ("---",) * 4]
     for bucket in metrics["reliability"]:
         confidence_range = f"{bucket['from']:.1f} to {bucket['to']:.1f}"
-        rows.append((confidence_range, str(bucket["n"]), _format_share(bucket["said"]), _format_share(bucket["right"])))
+        mean_confidence = _format_share(bucket["said"])
+        accuracy = _format_share(bucket["right"])
+        rows.append((confidence_range, str(bucket["n"]), mean_confidence, accuracy))
     return [*_format_table(rows), *_format_correction(metrics["calibration"])]
 
 
@@ -218,19 +218,24 @@ def _format_confusion(by_scenario: Mapping[str, Mapping[str, int]]) -> list[str]
     return _format_table(rows)
 
 
-def _list_mistakes(flights: list[Mapping[str, Any]]) -> list[str]:
+def _list_mistakes(scores: list[Mapping[str, Any]]) -> list[str]:
+    """List the wrong diagnoses and false alarms. Each score holds the fields of a `FlightScore`, and its mode."""
     lines = []
-    for flight in flights:
-        host = " busy" if flight["busy"] else ""
-        title = f"{flight['mode']}: {flight['name']} {flight['severity']} {flight['load']}{host} seed {flight['seed']}"
-        is_correct = flight["fault_top1"] and flight["component_top1"]
-        if flight["wanted"] and not is_correct:
-            expected = f"{'/'.join(flight['wanted'])} {flight['component']}"
+    for score in scores:
+        host = " busy" if score["busy"] else ""
+        title = f"{score['mode']}: {score['name']} {score['severity']} {score['load']}{host} seed {score['seed']}"
+        accepted_faults = score["wanted"]
+        diagnosed_fault = score["said"]
+        false_alarms = score["needless"]
+
+        is_correct = score["fault_top1"] and score["component_top1"]
+        if accepted_faults and not is_correct:
+            expected = f"{'/'.join(accepted_faults)} {score['component']}"
             diagnosis = "nothing"
-            if flight["said"]:
-                diagnosis = f"{flight['said']} {flight['said_component']} ({flight['confidence']:.2f})"
+            if diagnosed_fault:
+                diagnosis = f"{diagnosed_fault} {score['said_component']} ({score['confidence']:.2f})"
             lines.append(f"- {title}: {expected}, diagnosed {diagnosis}")
-        lines += [f"- {title}: false alarm {alarm}" for alarm in flight["needless"]]
+        lines += [f"- {title}: false alarm {alarm}" for alarm in false_alarms]
     return lines or ["None."]
 
 

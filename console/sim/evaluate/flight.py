@@ -25,8 +25,9 @@ from .staged_faults import ACT_BY_NAME, choose_targets
 WARMUP_S = 40.0
 BEFORE_FAULT_S = (35.0, 50.0)
 AFTER_REVERT_S = 30.0
-DETECTION_MODES = ("host-aware", "data-plane")
-STALL_S = {"mild": 2.0, "full": 6.0}
+DATA_PLANE_MODE = "data-plane"  # diagnoses without the platform's events and statistics
+DETECTION_MODES = ("host-aware", DATA_PLANE_MODE)
+STALL_S = {"mild": 2.0, "full": 6.0}  # duration of an observer stall, by severity
 MAX_EARLY_S = 0.5  # an incident opened more than this before the injection is a false alarm
 
 Ranking = tuple[tuple[str, str, float], ...]  # (fault, component, confidence) for each hypothesis, best first
@@ -38,10 +39,10 @@ class FlightIncident(Struct, frozen=True):
     opened: float
     began: float
     ended: float | None
-    detected: dict[str, float]
+    detected: dict[str, float]  # detection time by source
     severity: str
     ranked: Ranking
-    rolled: str = ""  # components restarted so far, if the incident is part of a rolling restart
+    restarted_components: str = ""  # comma-separated: those restarted so far, if this is part of a rolling restart
 
     @property
     def alarm(self) -> bool:
@@ -60,9 +61,9 @@ class FlightResult(Struct, frozen=True):
     """A case with its ground truth and the results of each mode and baseline."""
 
     case: EvalCase
-    target: str  # the component that should be diagnosed; empty if none
-    views: dict[str, ModeResult]
-    baselines: dict[str, BaselineGuess]
+    target: str  # the component that should be diagnosed; comma-separated if several, and empty if none
+    results_by_mode: dict[str, ModeResult]
+    baselines: dict[str, BaselineGuess]  # the guesses of the naive detectors, for comparison
     simulated_s: float
     took_s: float = 0.0
     error: str = ""
@@ -74,11 +75,11 @@ class _Flight:
 
     def __init__(self, case: EvalCase, modes: Sequence[str]) -> None:
         self.case = case
-        self.chance = Random(f"flight/{case.seed}/{case.name}")
+        self.rng = Random(f"flight/{case.seed}/{case.name}")
         self.world = World(case.build_spec())
         self.world.advance(WARMUP_S)
-        self.sparse = case.style == "recorder"
-        self.pipelines = {mode: DiagnosisPipeline(blind=mode == "data-plane", sparse=self.sparse) for mode in modes}
+        self.sparse = case.style == "recorder"  # no ticks are emitted, so the pipelines must be advanced explicitly
+        self.pipelines = {mode: DiagnosisPipeline(blind=mode == DATA_PLANE_MODE, sparse=self.sparse) for mode in modes}
         self.baselines: dict[str, SimpleMethod] = {name: make(case.seed) for name, make in BASELINE_BY_NAME.items()}
         self.observer = SimObserver(self.world, self._feed, style=case.style)
 
@@ -90,20 +91,24 @@ class _Flight:
                 self.observer.note_input()
 
         # The baselines get the data-plane view of the cluster if that mode is running.
-        baseline_pipeline = self.pipelines.get("data-plane") or next(iter(self.pipelines.values()))
+        baseline_pipeline = self.pipelines.get(DATA_PLANE_MODE) or next(iter(self.pipelines.values()))
         for baseline in self.baselines.values():
             baseline.feed(obs, baseline_pipeline.cluster)
 
     def choose_targets(self) -> list[SimContainer]:
-        return choose_targets(self.world, self.case.target, self.chance)
+        return choose_targets(self.world, self.case.target, self.rng)
 
-    def name_component(self, targets: Sequence[SimContainer]) -> str:
+    def get_expected_component(self, targets: Sequence[SimContainer]) -> str:
         """Return the component that a correct diagnosis must name."""
-        if self.case.component == "target":
-            return ",".join(sorted(c.service for c in targets))
-        if self.case.component == "ycsb":
-            return find_load_service(self.world)
-        return "" if self.case.component == "none" else self.case.component
+        match self.case.component:
+            case "target":  # the containers that get the fault
+                return ",".join(sorted(container.service for container in targets))
+            case "ycsb":  # the load generator, whatever its service is called
+                return find_load_service(self.world)
+            case "none":
+                return ""
+            case group:  # all of `pd` or `tikv`
+                return group
 
     def stage_fault(self, targets: Sequence[SimContainer]) -> Undo:
         if self.case.act == "stall":
@@ -122,12 +127,16 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     """Run one case. The result is deterministic, except for `took_s`."""
     started = time.perf_counter()
     flight = _Flight(case, modes)
-    flight.advance(flight.chance.uniform(*BEFORE_FAULT_S))
-    baseline_history = BaselineHistory()
-    baseline_history.add_sample(flight.pipelines[modes[-1]].cluster)
+    flight.advance(flight.rng.uniform(*BEFORE_FAULT_S))
+
+    # The evidence for the model compares the incident with this sample of the healthy cluster.
+    data_plane_pipeline = flight.pipelines.get(DATA_PLANE_MODE)
+    healthy_history = BaselineHistory()
+    if data_plane_pipeline is not None:
+        healthy_history.add_sample(data_plane_pipeline.cluster)
 
     targets = flight.choose_targets()
-    component = flight.name_component(targets)
+    component = flight.get_expected_component(targets)
     fault_t = flight.observer.t
     for baseline in flight.baselines.values():
         baseline.mark_fault_start(fault_t)
@@ -137,24 +146,24 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     # Capture the diagnoses and the evidence while the fault is still active.
     live_rankings = {mode: _rank_first_incident(pipeline, fault_t) for mode, pipeline in flight.pipelines.items()}
     bundle = None
-    if "data-plane" in flight.pipelines:
-        bundle = _build_bundle(flight.pipelines["data-plane"], fault_t, baseline_history)
+    if data_plane_pipeline is not None:
+        bundle = _build_bundle(data_plane_pipeline, fault_t, healthy_history)
 
     undo()
     flight.advance(AFTER_REVERT_S)
 
-    views = {}
+    results_by_mode = {}
     for mode, pipeline in flight.pipelines.items():
         incidents = tuple(
             _build_incident(diagnosed, fault_t)
             for diagnosed in pipeline.diagnosed
-            if not is_hold_of_pd(diagnosed, flight.world)
+            if not is_pd_slow_store_eviction(diagnosed, flight.world)
         )
-        views[mode] = ModeResult(incidents, live_rankings[mode])
+        results_by_mode[mode] = ModeResult(incidents, live_rankings[mode])
     return FlightResult(
         case=case,
         target=component,
-        views=views,
+        results_by_mode=results_by_mode,
         baselines={name: baseline.get_guess() for name, baseline in flight.baselines.items()},
         simulated_s=flight.observer.t,
         took_s=time.perf_counter() - started,
@@ -162,7 +171,7 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     )
 
 
-def is_hold_of_pd(diagnosed_incident: DiagnosedIncident, world: World) -> bool:
+def is_pd_slow_store_eviction(diagnosed_incident: DiagnosedIncident, world: World) -> bool:
     """Return whether the incident correctly reports PD's own eviction of a slow store, which was not injected."""
     evicted_store = world.stores.get(world.pd.schedule.slow_hold.store or 0)
     if evicted_store is None:
@@ -179,9 +188,9 @@ def _find_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> Diagnos
     return None
 
 
-def _build_bundle(pipeline: DiagnosisPipeline, fault_t: float, baseline_history: BaselineHistory) -> Bundle | None:
+def _build_bundle(pipeline: DiagnosisPipeline, fault_t: float, healthy_history: BaselineHistory) -> Bundle | None:
     diagnosed = _find_first_incident(pipeline, fault_t)
-    return build_bundle(diagnosed.incident, pipeline.cluster, calm=baseline_history) if diagnosed else None
+    return build_bundle(diagnosed.incident, pipeline.cluster, calm=healthy_history) if diagnosed else None
 
 
 def _rank_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> Ranking:
@@ -207,5 +216,5 @@ def _build_incident(diagnosed_incident: DiagnosedIncident, fault_t: float) -> Fl
         detected=detected,
         severity=diagnosed_incident.diagnosis.severity,
         ranked=_list_hypotheses(diagnosed_incident),
-        rolled=restarted,
+        restarted_components=restarted,
     )

@@ -54,9 +54,9 @@ async def _diagnose_flight(
     usage: ModelUsage,
     report: Callable[[str], None],
 ) -> FlightResult:
-    view = flight.views["data-plane"]
-    if flight.bundle is None or not view.incidents:
-        return replace(flight, views={MODEL_MODE: view})
+    result = flight.results_by_mode["data-plane"]
+    if flight.bundle is None or not result.incidents:
+        return replace(flight, results_by_mode={MODEL_MODE: result})
     usage.requests += 1
     ranked: Ranking = ((FaultWord.UNKNOWN, "", 0.0),)
     try:
@@ -72,6 +72,6 @@ async def _diagnose_flight(
         usage.failures += 1
         report(f"{flight.case.title}: {error}")
 
-    first_incident, *later_incidents = view.incidents
+    first_incident, *later_incidents = result.incidents
     incidents = (replace(first_incident, ranked=ranked), *later_incidents)
-    return replace(flight, views={MODEL_MODE: ModeResult(incidents, ranked)})
+    return replace(flight, results_by_mode={MODEL_MODE: ModeResult(incidents, ranked)})

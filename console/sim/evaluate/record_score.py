@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 
 from msgspec import Struct
 
@@ -25,7 +25,7 @@ from console.model.vocabulary import FaultWord
 from console.observe.record_truth import RecordedInjection
 from console.util.structs import replace
 
-from .eval_report import format_left_out
+from .eval_report import format_excluded
 from .figures import (
     RecordFigures,
     RecordShares,
@@ -42,9 +42,8 @@ FAULT_POINTS = 0.6
 SECOND_FAULT_POINTS = 0.4
 PASS_SCORE = 0.8  # minimum passing score
 CONFIDENT_FROM = 0.7  # a false incident costs 1 point above this confidence, and 0.5 otherwise
-_FALSE_INCIDENT_FIELDS = ("fault", "component", "began_s", "over_s", "confidence", "severity")
-# Faults that stop or fully disconnect a process. All others count as gray failures.
-PLAIN_FAULTS = frozenset(
+# Hard failures stop, freeze or fully disconnect a process. All other faults count as gray failures.
+HARD_FAULTS = frozenset(
     (
         FaultWord.KILL,
         FaultWord.STOP,
@@ -63,6 +62,20 @@ class ExpectationError(Exception):
     """`expected.toml` is unreadable or invalid."""
 
 
+class ReportedIncident(TypedDict):
+    """The fields of a `replay --json` incident that are scored."""
+
+    fault: str
+    component: str  # comma-separated if there are several
+    began_s: float
+    over_s: float | None
+    detected_s: dict[str, float]  # by source
+    confidence: float
+    severity: str
+    hypotheses: list[dict[str, Any]]  # best first
+    restarted_before: NotRequired[list[str]]  # the earlier components of a rolling restart
+
+
 class ExpectedFault(Struct, frozen=True):
     """A fault that occurred during a recording.
 
@@ -70,17 +83,17 @@ class ExpectedFault(Struct, frozen=True):
     """
 
     faults: tuple[str, ...]
-    component: str
+    component: str  # one name, several separated by commas, `pd` for all of PD, or `cluster`
     began: float
     until: float
     why: str = "optional in expected.toml"  # why the fault is not scored
 
     @property
-    def plain(self) -> bool:
+    def is_hard_failure(self) -> bool:
         """Whether the fault stops, freezes or disconnects a component."""
-        return any(f in PLAIN_FAULTS for f in self.faults)
+        return any(f in HARD_FAULTS for f in self.faults)
 
-    def can_have_caused(self, incident: Mapping[str, Any]) -> bool:
+    def can_have_caused(self, incident: ReportedIncident) -> bool:
         """Return whether the fault could have caused the incident.
 
         The incident must be detected after the fault starts, and must begin during the fault or shortly after it. An
@@ -98,23 +111,23 @@ class RecordExpectation(Struct, frozen=True):
     unlisted: tuple[ExpectedFault, ...] = ()
 
 
-class FaultMark(Struct, frozen=True):
+class FaultScore(Struct, frozen=True):
     """The scored diagnosis for one expected fault."""
 
     expected: ExpectedFault
-    answer: str  # fault, component and confidence of the best diagnosis; empty if none
-    component_right: bool
-    fault_right: bool
-    second_fault_right: bool  # the fault type is in the top two hypotheses
+    diagnosis: str  # fault, component and confidence of the best diagnosis; empty if none
+    component_top1: bool  # the top hypothesis has the correct component
+    fault_top1: bool  # the top hypothesis has the correct fault type
+    fault_top2: bool  # the fault type is in the top two hypotheses
     detect_s: float | None
 
     @property
     def points(self) -> float:
         """The points earned, from 0 to 1."""
-        points = COMPONENT_POINTS if self.component_right else 0.0
-        if self.fault_right:
+        points = COMPONENT_POINTS if self.component_top1 else 0.0
+        if self.fault_top1:
             points += FAULT_POINTS
-        elif self.second_fault_right:
+        elif self.fault_top2:
             points += SECOND_FAULT_POINTS
         return points
 
@@ -124,9 +137,9 @@ class RecordScore(Struct, frozen=True):
 
     name: str
     seconds: float
-    marks: tuple[FaultMark, ...]
-    false_incidents: tuple[Mapping[str, Any], ...]  # incidents above `info` that match no expected fault
-    left_out: tuple[ExpectedFault, ...] = ()
+    fault_scores: tuple[FaultScore, ...]
+    false_incidents: tuple[ReportedIncident, ...]  # incidents above `info` that match no expected fault
+    excluded: tuple[ExpectedFault, ...] = ()
 
     @property
     def penalty(self) -> float:
@@ -134,14 +147,13 @@ class RecordScore(Struct, frozen=True):
         return sum(_get_penalty(incident) for incident in self.false_incidents)
 
 
-def _get_penalty(false_incident: Mapping[str, Any]) -> float:
+def _get_penalty(false_incident: ReportedIncident) -> float:
     return 1.0 if false_incident["confidence"] > CONFIDENT_FROM else 0.5
 
 
-def _get_detection_time(incident: Mapping[str, Any]) -> float:
+def _get_detection_time(incident: ReportedIncident) -> float:
     """Return when the first source detected the incident, or its start time if no source is listed."""
-    detected_s: float = min(incident["detected_s"].values(), default=incident["began_s"])
-    return detected_s
+    return min(incident["detected_s"].values(), default=incident["began_s"])
 
 
 def read_expectations(folder: Path) -> dict[str, RecordExpectation]:
@@ -180,13 +192,13 @@ def _parse_fault(path: Path, name: str, entry: Any) -> ExpectedFault:
 
 
 def build_expectation(
-    table: RecordExpectation | None, injections: Iterable[RecordedInjection], end: float
+    from_file: RecordExpectation | None, injections: Iterable[RecordedInjection], end: float
 ) -> RecordExpectation:
     """Return the expected faults for a recording.
 
-    Without a `table`, the logged injections are used, and faults that are usually invisible are optional.
-
     Args:
+        from_file: The recording's entry in `expected.toml`. If there is none, the logged injections are expected, and
+            those that are usually invisible are optional.
         end: The end time of the recording.
     """
     injected_faults = []
@@ -195,15 +207,13 @@ def build_expectation(
         until = end if injection.ended is None else injection.ended
         injected_faults.append(ExpectedFault(faults, injection.target or "", injection.began, until))
 
-    if table is None:
-        table = _derive_expectation(injected_faults)
-
-    listed = (*table.must, *table.may)
+    expectation = _derive_expectation(injected_faults) if from_file is None else from_file
+    listed = (*expectation.must, *expectation.may)
     unlisted = []
     for injected in injected_faults:
         if not any(_matches_injection(expected, injected) for expected in listed):
             unlisted.append(replace(injected, why="injected, and not in expected.toml"))
-    return replace(table, unlisted=tuple(unlisted))
+    return replace(expectation, unlisted=tuple(unlisted))
 
 
 def _derive_expectation(injected_faults: Sequence[ExpectedFault]) -> RecordExpectation:
@@ -220,39 +230,41 @@ def _derive_expectation(injected_faults: Sequence[ExpectedFault]) -> RecordExpec
 
 
 def _matches_injection(expected: ExpectedFault, injected: ExpectedFault) -> bool:
-    matches_component = (
-        not injected.component or expected.component == "pd" or injected.component in expected.component.split(",")
-    )
+    # An expectation about all of PD covers any injection in its period, whichever member that was aimed at.
+    matches_any_component = not injected.component or expected.component == "pd"
+    matches_component = matches_any_component or injected.component in expected.component.split(",")
     return matches_component and expected.began - LATE_S <= injected.began <= expected.until
 
 
 def score_record(
-    name: str, seconds: float, reading: RecordExpectation, incidents: Sequence[Mapping[str, Any]]
+    name: str, seconds: float, expectation: RecordExpectation, incidents: Sequence[ReportedIncident]
 ) -> RecordScore:
     """Score a recording's `replay --json` incidents against its expected faults.
 
     An incident that diagnoses one fault correctly cannot also be matched to a later fault.
     """
-    marks = []
+    fault_scores = []
     unmatched = list(incidents)
-    for expected_fault in reading.must:
+    for expected_fault in expectation.must:
         best = _find_best_incident(expected_fault, unmatched)
-        mark = _mark_fault(expected_fault, best)
-        marks.append(mark)
-        if mark.component_right and mark.fault_right:
+        fault_score = _score_fault(expected_fault, best)
+        fault_scores.append(fault_score)
+        if fault_score.component_top1 and fault_score.fault_top1:
             unmatched = [incident for incident in unmatched if incident is not best]
 
-    known_faults = (*reading.must, *reading.may)
+    known_faults = (*expectation.must, *expectation.may)
     false_incidents = []
     for incident in incidents:
-        if incident["severity"] != "info" and not any(_is_explanation(fault, incident) for fault in known_faults):
+        if incident["severity"] != "info" and not any(_explains_incident(fault, incident) for fault in known_faults):
             false_incidents.append(incident)
 
-    optional_faults = [fault for fault in reading.may if fault.faults]
-    return RecordScore(name, seconds, tuple(marks), tuple(false_incidents), (*optional_faults, *reading.unlisted))
+    optional_faults = [fault for fault in expectation.may if fault.faults]
+    return RecordScore(
+        name, seconds, tuple(fault_scores), tuple(false_incidents), (*optional_faults, *expectation.unlisted)
+    )
 
 
-def _is_explanation(expected_fault: ExpectedFault, incident: Mapping[str, Any]) -> bool:
+def _explains_incident(expected_fault: ExpectedFault, incident: ReportedIncident) -> bool:
     """Return whether the fault explains the incident by time and component. `cluster` matches any component.
 
     A side effect on another component that is reported as a separate fault counts as a false incident.
@@ -265,14 +277,14 @@ def _is_explanation(expected_fault: ExpectedFault, incident: Mapping[str, Any]) 
 
 
 def _find_best_incident(
-    expected_fault: ExpectedFault, incidents: Sequence[Mapping[str, Any]]
-) -> Mapping[str, Any] | None:
+    expected_fault: ExpectedFault, incidents: Sequence[ReportedIncident]
+) -> ReportedIncident | None:
     """Return the best match: prefer the correct component, then the correct fault type, then the earliest start."""
 
-    def rank(incident: Mapping[str, Any]) -> tuple[bool, bool, float]:
+    def rank(incident: ReportedIncident) -> tuple[bool, bool, float]:
         return (
-            _is_component_right(expected_fault, incident),
-            _is_fault_right(expected_fault, incident["fault"]),
+            _is_correct_component(expected_fault, incident),
+            _is_correct_fault(expected_fault, incident["fault"]),
             -incident["began_s"],
         )
 
@@ -280,29 +292,29 @@ def _find_best_incident(
     return max(candidates, key=rank, default=None)
 
 
-def _mark_fault(expected_fault: ExpectedFault, incident: Mapping[str, Any] | None) -> FaultMark:
+def _score_fault(expected_fault: ExpectedFault, incident: ReportedIncident | None) -> FaultScore:
     if incident is None:
-        return FaultMark(
+        return FaultScore(
             expected=expected_fault,
-            answer="",
-            component_right=False,
-            fault_right=False,
-            second_fault_right=False,
+            diagnosis="",
+            component_top1=False,
+            fault_top1=False,
+            fault_top2=False,
             detect_s=None,
         )
     detected_s = _get_detection_time(incident)
     top_two_faults = [hypothesis["fault"] for hypothesis in incident["hypotheses"][:2]]
-    return FaultMark(
+    return FaultScore(
         expected=expected_fault,
-        answer=f"{incident['fault']} {incident['component']} ({incident['confidence']:.2f})",
-        component_right=_is_component_right(expected_fault, incident),
-        fault_right=_is_fault_right(expected_fault, incident["fault"]),
-        second_fault_right=any(_is_fault_right(expected_fault, fault) for fault in top_two_faults),
+        diagnosis=f"{incident['fault']} {incident['component']} ({incident['confidence']:.2f})",
+        component_top1=_is_correct_component(expected_fault, incident),
+        fault_top1=_is_correct_fault(expected_fault, incident["fault"]),
+        fault_top2=any(_is_correct_fault(expected_fault, fault) for fault in top_two_faults),
         detect_s=round(max(0.0, detected_s - expected_fault.began), 2),
     )
 
 
-def _is_component_right(expected_fault: ExpectedFault, incident: Mapping[str, Any]) -> bool:
+def _is_correct_component(expected_fault: ExpectedFault, incident: ReportedIncident) -> bool:
     """Return whether the incident names the expected component.
 
     A rolling restart has several targets, and the incident for the last one lists the earlier ones.
@@ -313,7 +325,7 @@ def _is_component_right(expected_fault: ExpectedFault, incident: Mapping[str, An
     return len(restarted) > 1 and set(expected_fault.component.split(",")) <= restarted
 
 
-def _is_fault_right(expected_fault: ExpectedFault, fault: str) -> bool:
+def _is_correct_fault(expected_fault: ExpectedFault, fault: str) -> bool:
     accepted = expected_fault.faults
     if not accepted:
         return True
@@ -324,70 +336,81 @@ def _is_fault_right(expected_fault: ExpectedFault, fault: str) -> bool:
 
 
 def summarize_records(records: Sequence[RecordScore]) -> RecordFigures:
-    """Aggregate the scores of all recordings.
+    """Aggregate the scores of all recordings. The JSON keys are defined in `figures.py`.
 
     `score` is the points earned minus the false-incident penalties, as a fraction of the maximum. It is never negative.
     """
-    marks: list[FaultMark] = []
-    false_incidents: list[Mapping[str, Any]] = []
+    fault_scores: list[FaultScore] = []
+    false_incidents: list[ReportedIncident] = []
     excluded_by_reason = Counter[str]()
     for record in records:
-        marks += record.marks
+        fault_scores += record.fault_scores
         false_incidents += record.false_incidents
-        excluded_by_reason.update(fault.why for fault in record.left_out)
+        excluded_by_reason.update(fault.why for fault in record.excluded)
 
     hours = sum(record.seconds for record in records) / 3600
-    points = sum(mark.points for mark in marks) - sum(record.penalty for record in records)
-    score = points / len(marks) if marks else 1.0 + points  # without faults, only the penalties count
+    points = sum(fault_score.points for fault_score in fault_scores) - sum(record.penalty for record in records)
+    score = points / len(fault_scores) if fault_scores else 1.0 + points  # without faults, only the penalties count
     false_per_hour = round(len(false_incidents) / hours, 2) if hours else None
+    hard_failures = [each for each in fault_scores if each.expected.is_hard_failure]
+    gray_failures = [each for each in fault_scores if not each.expected.is_hard_failure]
+    confident_false_count = sum(incident["confidence"] > CONFIDENT_FROM for incident in false_incidents)
     return {
         "score": round(max(0.0, score), 3),
         "hours": round(hours, 2),
-        "plain": _calculate_shares([mark for mark in marks if mark.expected.plain]),
-        "grey": _calculate_shares([mark for mark in marks if not mark.expected.plain]),
+        "plain": _calculate_shares(hard_failures),
+        "grey": _calculate_shares(gray_failures),
         "left_out": dict(excluded_by_reason),
         "false": len(false_incidents),
-        "false_sure": sum(incident["confidence"] > CONFIDENT_FROM for incident in false_incidents),
+        "false_sure": confident_false_count,
         "false_per_hour": false_per_hour,
     }
 
 
-def _calculate_shares(marks: Sequence[FaultMark]) -> RecordShares:
-    if not marks:
+def _calculate_shares(fault_scores: Sequence[FaultScore]) -> RecordShares:
+    if not fault_scores:
         return {"n": 0}
-    n = len(marks)
-    times = sorted(m.detect_s for m in marks if m.detect_s is not None)
+    n = len(fault_scores)
+    times = sorted(score.detect_s for score in fault_scores if score.detect_s is not None)
     median_s = times[len(times) // 2] if times else None
     return {
         "n": n,
-        "component": round(sum(m.component_right for m in marks) / n, 3),
-        "kind": round(sum(m.fault_right for m in marks) / n, 3),
-        "kind_of_two": round(sum(m.second_fault_right for m in marks) / n, 3),
-        "both": round(sum(m.fault_right and m.component_right for m in marks) / n, 3),
+        "component": round(sum(score.component_top1 for score in fault_scores) / n, 3),
+        "kind": round(sum(score.fault_top1 for score in fault_scores) / n, 3),
+        "kind_of_two": round(sum(score.fault_top2 for score in fault_scores) / n, 3),
+        "both": round(sum(score.fault_top1 and score.component_top1 for score in fault_scores) / n, 3),
         "detect_median_s": median_s,
     }
 
 
 def to_json(record: RecordScore) -> dict[str, Any]:
     """Return a recording's scored faults and false incidents as a JSON-serializable dict."""
-    marks = [
+    fault_rows = [
         {
-            "expected": " or ".join(mark.expected.faults) + f" {mark.expected.component}",
-            "at_s": mark.expected.began,
-            "said": mark.answer or "nothing",
-            "points": round(mark.points, 2),
-            "detect_s": mark.detect_s,
+            "expected": " or ".join(fault_score.expected.faults) + f" {fault_score.expected.component}",
+            "at_s": fault_score.expected.began,
+            "said": fault_score.diagnosis or "nothing",
+            "points": round(fault_score.points, 2),
+            "detect_s": fault_score.detect_s,
         }
-        for mark in record.marks
+        for fault_score in record.fault_scores
     ]
     excluded = [
         {"injected": " ".join((*fault.faults, fault.component)), "at_s": fault.began, "why": fault.why}
-        for fault in record.left_out
+        for fault in record.excluded
     ]
-    false_incidents = []
-    for incident in record.false_incidents:
-        false_incidents.append({field: incident[field] for field in _FALSE_INCIDENT_FIELDS})
-    return {"file": record.name, "marks": marks, "left_out": excluded, "false": false_incidents}
+    false_incidents = [
+        {
+            "fault": incident["fault"],
+            "component": incident["component"],
+            "began_s": incident["began_s"],
+            "over_s": incident["over_s"],
+            "confidence": incident["confidence"],
+            "severity": incident["severity"],
+        }
+        for incident in record.false_incidents
+    ]
+    return {"file": record.name, "marks": fault_rows, "left_out": excluded, "false": false_incidents}
 
 
 def format_result(result: Mapping[str, RecordsResult]) -> str:
@@ -404,7 +427,7 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
             f"  false incidents: {totals['false']}, {totals['false_sure']} of them "
             f"with a confidence above {CONFIDENT_FROM}"
         )
-        lines.append(f"  injected faults excluded: {format_left_out(totals['left_out'])}")
+        lines.append(f"  injected faults excluded: {format_excluded(totals['left_out'])}")
         for record in totals["records"]:
             lines += _format_mistakes(record)
     return "\n".join(lines)
@@ -418,10 +441,11 @@ def _format_shares(shares: RecordShares) -> str:
 
 
 def _format_mistakes(record: Mapping[str, Any]) -> list[str]:
+    """List the mistakes in one recording, given as the output of `to_json`."""
     lines = []
-    for mark in record["marks"]:
-        if mark["points"] < 1:
-            lines.append(f"    {record['file']} {mark['at_s']:.0f}s: {mark['expected']}, diagnosed {mark['said']}")
+    for fault in record["marks"]:
+        if fault["points"] < 1:
+            lines.append(f"    {record['file']} {fault['at_s']:.0f}s: {fault['expected']}, diagnosed {fault['said']}")
     for incident in record["false"]:
         diagnosis = f"{incident['fault']} {incident['component']} ({incident['confidence']:.2f})"
         lines.append(f"    {record['file']} {incident['began_s']:.0f}s: false {diagnosis}")

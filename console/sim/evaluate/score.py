@@ -1,7 +1,7 @@
-"""Scores simulated runs against ground truth and aggregates the scores into metrics.
+"""Scores simulated runs ("flights") against ground truth and aggregates the scores into metrics.
 
-Calibration uses Platt scaling on the log odds, `p' = sigmoid(slope * logit(p) + intercept)`. A slope below 1 indicates
-overconfidence. The fit uses Platt's smoothed targets so that it converges even if there are no mistakes.
+A run has a fault to diagnose if its case accepts any fault type. Independently of that, a control is a run that must
+raise no alarm. For example, a planned operation is a control whose correct diagnosis has severity `info`.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ from statistics import median
 
 from msgspec import Struct
 
-from console.diagnose.rules import Platt, calculate_log_odds
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.incident import Vantage
 
+from .calibration import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
+from .eval_case import EvalCase
 from .figures import (
     BaselineFigures,
     Calibration,
@@ -25,117 +26,33 @@ from .figures import (
     TimeFigures,
     VantageFigures,
 )
-from .flight import MAX_EARLY_S, FlightIncident, FlightResult, Ranking
-
-MAX_STEPS = 50
-FOLD_COUNT = 5
-MIN_STEP = 1e-9
-MIN_ANSWERS = 20  # minimum sample size for a calibration fit
-
-EvaluatedAnswer = tuple[float, bool]  # (confidence, is correct)
-
-
-def fit_line(answers: Sequence[EvaluatedAnswer]) -> Platt:
-    """Fit Platt scaling by maximum likelihood, using Newton's method with step halving."""
-    correct_count = sum(is_correct for _, is_correct in answers)
-    wrong_count = len(answers) - correct_count
-    smoothed_targets = {True: (correct_count + 1) / (correct_count + 2), False: 1 / (wrong_count + 2)}
-    points = [(calculate_log_odds(confidence), smoothed_targets[is_correct]) for confidence, is_correct in answers]
-
-    slope = 1.0
-    intercept = 0.0
-    for _ in range(MAX_STEPS):
-        step = _calculate_newton_step(points, slope, intercept)
-        if step is None:
-            break
-        slope_step, intercept_step = step
-
-        # Halve the step until it no longer increases the loss.
-        loss = _calculate_loss(points, slope, intercept)
-        while (
-            abs(slope_step) + abs(intercept_step) >= MIN_STEP
-            and _calculate_loss(points, slope - slope_step, intercept - intercept_step) > loss
-        ):
-            slope_step /= 2
-            intercept_step /= 2
-        if abs(slope_step) + abs(intercept_step) < MIN_STEP:
-            break
-
-        slope -= slope_step
-        intercept -= intercept_step
-    return Platt(slope, intercept)
-
-
-def _calculate_newton_step(
-    points: Sequence[tuple[float, float]], slope: float, intercept: float
-) -> tuple[float, float] | None:
-    """Return the amounts to subtract from the slope and the intercept, or None if the Hessian is singular."""
-    slope_gradient = intercept_gradient = 1e-9
-    slope_hessian = mixed_hessian = intercept_hessian = 1e-9
-    for log_odds, target in points:
-        predicted = (1 + math.tanh((slope * log_odds + intercept) / 2)) / 2  # a sigmoid that cannot overflow
-        weight = predicted * (1 - predicted)
-        slope_gradient += (predicted - target) * log_odds
-        intercept_gradient += predicted - target
-        slope_hessian += weight * log_odds * log_odds
-        mixed_hessian += weight * log_odds
-        intercept_hessian += weight
-
-    determinant = slope_hessian * intercept_hessian - mixed_hessian * mixed_hessian
-    if abs(determinant) < 1e-12:
-        return None
-    slope_step = (intercept_hessian * slope_gradient - mixed_hessian * intercept_gradient) / determinant
-    intercept_step = (slope_hessian * intercept_gradient - mixed_hessian * slope_gradient) / determinant
-    return slope_step, intercept_step
-
-
-def _calculate_loss(points: Sequence[tuple[float, float]], slope: float, intercept: float) -> float:
-    """Return the negative log-likelihood of the (log odds, target) points."""
-    losses = []
-    for log_odds, target in points:
-        z = slope * log_odds + intercept
-        softplus = max(z, 0.0) + math.log1p(math.exp(-abs(z)))  # log(1 + e^z) without overflow
-        losses.append(softplus - target * z)
-    return sum(losses)
-
-
-def calculate_brier(answers: Sequence[EvaluatedAnswer]) -> float:
-    """Return the Brier score: the mean squared difference between confidence and outcome."""
-    return sum((confidence - is_correct) ** 2 for confidence, is_correct in answers) / len(answers)
-
-
-def cross_validate(answers: Sequence[EvaluatedAnswer]) -> float:
-    """Return the Brier score after Platt scaling, using five-fold cross-validation."""
-    corrected: list[EvaluatedAnswer] = []
-    for fold in range(FOLD_COUNT):
-        training_set = [answer for index, answer in enumerate(answers) if index % FOLD_COUNT != fold]
-        test_set = answers[fold::FOLD_COUNT]
-        calibrate = fit_line(training_set)
-        corrected += [(calibrate(confidence), is_correct) for confidence, is_correct in test_set]
-    return calculate_brier(corrected)
-
+from .flight import DATA_PLANE_MODE, MAX_EARLY_S, FlightIncident, FlightResult, Ranking
 
 AFTERMATH_S = 10.0  # an alarm up to this long after the revert is still attributed to the fault
 DAY_S = 86_400.0
 RELIABILITY_BINS = 5
+MIN_CALIBRATION_ANSWERS = 20
 
 
 class FlightScore(Struct, frozen=True):
-    """The score of one run in one mode. Times are in seconds since the injection."""
+    """The score of one run in one mode. Times are in seconds since the injection.
+
+    The field names are keys in the `eval --json` output.
+    """
 
     name: str
     family: str
     severity: str
     load: str
     seed: int
-    control: bool
+    control: bool  # the run must raise no alarm
     wanted: tuple[str, ...]  # fault types that count as correct
-    component: str
-    detected: float | None
-    per_vantage: dict[str, float]
-    onset_error: float | None
+    component: str  # the expected component
+    detected: float | None  # time to detect; None if the fault was missed
+    per_vantage: dict[str, float]  # time to detect, by source
+    onset_error: float | None  # estimated start minus actual start
     said: str  # the diagnosed fault type; empty if none
-    said_component: str
+    said_component: str  # the diagnosed component
     confidence: float
     fault_top1: bool
     fault_top3: bool
@@ -147,7 +64,7 @@ class FlightScore(Struct, frozen=True):
     busy: bool = False
 
     @property
-    def faulty(self) -> bool:
+    def has_fault(self) -> bool:
         """Whether the run has a fault to diagnose. An undetected fault that is usually invisible does not count."""
         if not self.wanted:
             return False
@@ -162,32 +79,18 @@ class FlightScore(Struct, frozen=True):
 def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     """Score one run in one mode."""
     case = flight.case
-    view = flight.views[mode]
-    accepted_faults = case.faults
-    if mode == "data-plane" and case.faults:
-        accepted_faults += case.data_plane
-    accepted_components = (flight.target, *case.elsewhere)
-    if any(step.rolled == flight.target for step in view.incidents):  # each step of a rolling restart has an incident
-        accepted_components += tuple(flight.target.split(","))
+    result = flight.results_by_mode[mode]
+    accepted_faults = _list_accepted_faults(case, mode)
+    accepted_components = _list_accepted_components(flight, result.incidents)
 
-    incident = _find_fault_incident(view.incidents, case.lasts_s) if accepted_faults else None
-    false_alarms = [other for other in view.incidents if other is not incident and other.alarm]
+    incident = _find_fault_incident(result.incidents, case.lasts_s) if accepted_faults else None
+    false_alarms = [other for other in result.incidents if other is not incident and other.alarm]
     if incident is not None and case.control and incident.alarm:
         false_alarms.append(incident)
 
-    ranked: Ranking = ()
-    detected = None
-    onset_error = None
-    detected_by_source = {}
-    if incident is not None:
-        ranked = incident.ranked
-        detected = incident.opened
-        onset_error = incident.began
-        # Ignore sources that detected something only after the revert, because they saw the recovery.
-        detected_by_source = {source: t for source, t in incident.detected.items() if t <= case.lasts_s}
-
+    ranked: Ranking = incident.ranked if incident else ()
     fault, component, confidence = _get_top_hypothesis(ranked)
-    live_fault, live_component, _ = _get_top_hypothesis(view.live_ranked)
+    live_fault, live_component, _ = _get_top_hypothesis(result.live_ranked)
     return FlightScore(
         name=case.name,
         family=case.family,
@@ -197,9 +100,9 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
         control=case.control,
         wanted=accepted_faults,
         component=flight.target,
-        detected=detected,
-        per_vantage=detected_by_source,
-        onset_error=onset_error,
+        detected=incident.opened if incident else None,
+        per_vantage=_select_detection_times(incident, case.lasts_s) if incident else {},
+        onset_error=incident.began if incident else None,
         said=fault,
         said_component=component,
         confidence=confidence,
@@ -212,6 +115,27 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
         simulated_s=flight.simulated_s,
         busy=case.busy,
     )
+
+
+def _list_accepted_faults(case: EvalCase, mode: str) -> tuple[str, ...]:
+    """Return the fault types that count as correct, or nothing if the case has no fault to diagnose."""
+    if mode == DATA_PLANE_MODE and case.faults:
+        return case.faults + case.data_plane  # also accept the types that look the same without platform events
+    return case.faults
+
+
+def _list_accepted_components(flight: FlightResult, incidents: Sequence[FlightIncident]) -> tuple[str, ...]:
+    """Return the target, and the alternatives that the case allows because no source can identify the target."""
+    accepted = (flight.target, *flight.case.elsewhere)
+    is_rolling_restart = any(incident.restarted_components == flight.target for incident in incidents)
+    if is_rolling_restart:  # each restarted component has its own incident
+        accepted += tuple(flight.target.split(","))
+    return accepted
+
+
+def _select_detection_times(incident: FlightIncident, lasts_s: float) -> dict[str, float]:
+    """Return the time to detect by source. A source that reacted only after the revert saw the recovery instead."""
+    return {source: t for source, t in incident.detected.items() if t <= lasts_s}
 
 
 def _find_fault_incident(incidents: Sequence[FlightIncident], lasts_s: float) -> FlightIncident | None:
@@ -242,61 +166,63 @@ def _describe_false_alarm(incident: FlightIncident) -> str:
 # -- aggregation ---------------------------------------------------------------------------------------------------
 
 
-def summarize_flights(rows: Sequence[FlightScore]) -> ModeFigures:
+def summarize_flights(scores: Sequence[FlightScore]) -> ModeFigures:
     """Aggregate the scores of one mode into metrics."""
-    faulty = [r for r in rows if r.faulty]
-    expected = [r for r in faulty if not r.control]
-    detected = [r for r in expected if r.detected is not None]
-    false_alarms = sum(r.false_alarms for r in rows)
+    with_fault = [score for score in scores if score.has_fault]
+    should_alarm = [score for score in with_fault if not score.control]
+    detected = [score for score in should_alarm if score.detected is not None]
+    false_alarms = sum(score.false_alarms for score in scores)
 
-    quiet = [r for r in rows if not r.faulty]
-    quiet_days = sum(r.simulated_s for r in quiet) / DAY_S
-    quiet_alarms = sum(r.false_alarms for r in quiet)
+    without_fault = [score for score in scores if not score.has_fault]
+    days_without_fault = sum(score.simulated_s for score in without_fault) / DAY_S
+    alarms_without_fault = sum(score.false_alarms for score in without_fault)
     alarms_per_day = None
     alarms_per_day_upper_95 = None
-    if quiet_days != 0:
-        alarms_per_day = round(quiet_alarms / quiet_days, 2)
-        alarms_per_day_upper_95 = round(calculate_poisson_bound(quiet_alarms) / quiet_days, 1)
+    if days_without_fault != 0:
+        alarms_per_day = round(alarms_without_fault / days_without_fault, 2)
+        alarms_per_day_upper_95 = round(calculate_poisson_bound(alarms_without_fault) / days_without_fault, 1)
 
     return {
-        "flights": len(rows),
-        "controls": sum(r.control for r in rows),
-        "left_out": {"usually invisible, and not detected": sum(bool(r.wanted) for r in quiet)},
+        "flights": len(scores),
+        "controls": sum(score.control for score in scores),
+        "left_out": {"usually invisible, and not detected": sum(bool(score.wanted) for score in without_fault)},
         "precision": _calculate_share(len(detected), len(detected) + false_alarms),
-        "recall": _calculate_share(len(detected), len(expected)),
+        "recall": _calculate_share(len(detected), len(should_alarm)),
         "false_alarms": false_alarms,
-        "false_alarms_in_controls": quiet_alarms,
-        "quiet_days": round(quiet_days, 3),
+        "false_alarms_in_controls": alarms_without_fault,
+        "quiet_days": round(days_without_fault, 3),
         "false_alarms_per_day": alarms_per_day,
         "false_alarms_per_day_upper_95": alarms_per_day_upper_95,
-        "fault_top1": _calculate_true_share(r.fault_top1 for r in faulty),
-        "fault_top3": _calculate_true_share(r.fault_top3 for r in faulty),
-        "component_top1": _calculate_true_share(r.component_top1 for r in faulty),
-        "both_top1": _calculate_true_share(r.right for r in faulty),
-        "both_while_it_lasts": _calculate_true_share(r.live_right for r in faulty),
-        "both_top1_interval_95": calculate_wilson_interval(sum(r.right for r in faulty), len(faulty)),
-        "time_to_detect_s": _summarize_times(expected),
-        "per_vantage_s": _summarize_vantages(expected),
-        "onset_error_s": _summarize_values([abs(r.onset_error) for r in expected if r.onset_error is not None]),
-        "brier": _calculate_brier(faulty),
-        "calibration": _fit_calibration(faulty),
-        "reliability": _build_reliability(faulty),
-        "confusion": _count_answers(faulty),
+        "fault_top1": _calculate_true_share(score.fault_top1 for score in with_fault),
+        "fault_top3": _calculate_true_share(score.fault_top3 for score in with_fault),
+        "component_top1": _calculate_true_share(score.component_top1 for score in with_fault),
+        "both_top1": _calculate_true_share(score.right for score in with_fault),
+        "both_while_it_lasts": _calculate_true_share(score.live_right for score in with_fault),
+        "both_top1_interval_95": calculate_wilson_interval(sum(score.right for score in with_fault), len(with_fault)),
+        "time_to_detect_s": _summarize_times(should_alarm),
+        "per_vantage_s": _summarize_sources(should_alarm),
+        "onset_error_s": _summarize_values(
+            [abs(score.onset_error) for score in should_alarm if score.onset_error is not None]
+        ),
+        "brier": _summarize_brier(with_fault),
+        "calibration": _fit_calibration(with_fault),
+        "reliability": _build_reliability(with_fault),
+        "confusion": _count_answers(with_fault),
     }
 
 
-def _summarize_times(rows: Sequence[FlightScore]) -> dict[str, TimeFigures]:
-    summaries = {"all": _summarize_detection_times(row.detected for row in rows)}
-    for family in sorted({row.family for row in rows}):
-        summaries[family] = _summarize_detection_times(row.detected for row in rows if row.family == family)
+def _summarize_times(scores: Sequence[FlightScore]) -> dict[str, TimeFigures]:
+    summaries = {"all": _summarize_detection_times(score.detected for score in scores)}
+    for family in sorted({score.family for score in scores}):
+        summaries[family] = _summarize_detection_times(score.detected for score in scores if score.family == family)
     return summaries
 
 
-def _summarize_vantages(rows: Sequence[FlightScore]) -> dict[str, VantageFigures]:
+def _summarize_sources(scores: Sequence[FlightScore]) -> dict[str, VantageFigures]:
     summaries: dict[str, VantageFigures] = {}
-    for vantage in Vantage:
-        times = [row.per_vantage[vantage] for row in rows if vantage in row.per_vantage]
-        summaries[vantage.value] = {**_summarize_values(times), "saw": _calculate_share(len(times), len(rows))}
+    for source in Vantage:
+        times = [score.per_vantage[source] for score in scores if source in score.per_vantage]
+        summaries[source.value] = {**_summarize_values(times), "saw": _calculate_share(len(times), len(scores))}
     return summaries
 
 
@@ -323,50 +249,50 @@ def _round_if_finite(seconds: float) -> float | None:
     return None if math.isinf(seconds) else round(seconds, 2)
 
 
-def _list_answers(rows: Sequence[FlightScore]) -> list[EvaluatedAnswer]:
-    return [(r.confidence, r.right) for r in rows if r.detected is not None]
+def _list_answers(scores: Sequence[FlightScore]) -> list[EvaluatedAnswer]:
+    return [(score.confidence, score.right) for score in scores if score.detected is not None]
 
 
-def _calculate_brier(rows: Sequence[FlightScore]) -> float | None:
-    answers = _list_answers(rows)
+def _summarize_brier(scores: Sequence[FlightScore]) -> float | None:
+    answers = _list_answers(scores)
     return round(calculate_brier(answers), 4) if answers else None
 
 
-def _fit_calibration(rows: Sequence[FlightScore]) -> Calibration | None:
+def _fit_calibration(scores: Sequence[FlightScore]) -> Calibration | None:
     """Return the Platt scaling parameters and cross-validated Brier score, or None if there are too few samples."""
-    answers = _list_answers(rows)
-    if len(answers) < MIN_ANSWERS:
+    answers = _list_answers(scores)
+    if len(answers) < MIN_CALIBRATION_ANSWERS:
         return None
     line = fit_line(answers)
     brier = cross_validate(answers)
     return {"slope": round(line.slope, 2), "intercept": round(line.intercept, 2), "brier": round(brier, 4)}
 
 
-def _build_reliability(rows: Sequence[FlightScore]) -> list[ReliabilityBin]:
+def _build_reliability(scores: Sequence[FlightScore]) -> list[ReliabilityBin]:
     """Group the detected runs by confidence, and compare each bin's mean confidence with its accuracy."""
-    detected = [row for row in rows if row.detected is not None]
+    detected = [score for score in scores if score.detected is not None]
     bins: list[ReliabilityBin] = []
     for index in range(RELIABILITY_BINS):
         low = index / RELIABILITY_BINS
         high = (index + 1) / RELIABILITY_BINS
-        in_bin = [row for row in detected if row.confidence >= low]
+        in_bin = [score for score in detected if score.confidence >= low]
         if index < RELIABILITY_BINS - 1:  # the last bin includes a confidence of 1
-            in_bin = [row for row in in_bin if row.confidence < high]
+            in_bin = [score for score in in_bin if score.confidence < high]
 
         mean_confidence = None
         if in_bin:
-            mean_confidence = round(sum(row.confidence for row in in_bin) / len(in_bin), 3)
-        accuracy = _calculate_true_share(row.right for row in in_bin)
+            mean_confidence = round(sum(score.confidence for score in in_bin) / len(in_bin), 3)
+        accuracy = _calculate_true_share(score.right for score in in_bin)
         bins.append({"from": low, "to": high, "n": len(in_bin), "said": mean_confidence, "right": accuracy})
     return bins
 
 
-def _count_answers(rows: Sequence[FlightScore]) -> dict[str, dict[str, int]]:
+def _count_answers(scores: Sequence[FlightScore]) -> dict[str, dict[str, int]]:
     counts_by_scenario: dict[str, Counter[str]] = {}
-    for row in rows:
-        label = row.said or "nothing"
-        suffix = " elsewhere" if row.said and not row.component_top1 else ""
-        counts = counts_by_scenario.setdefault(row.name, Counter())
+    for score in scores:
+        label = score.said or "nothing"
+        suffix = " elsewhere" if score.said and not score.component_top1 else ""
+        counts = counts_by_scenario.setdefault(score.name, Counter())
         counts[label + suffix] += 1
     return {name: dict(counts.most_common()) for name, counts in sorted(counts_by_scenario.items())}
 

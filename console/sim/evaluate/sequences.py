@@ -1,12 +1,15 @@
 """Evaluates diagnosis on seeded random fault sequences, paced like a live demo.
 
 Sequences include gaps of 0 to 30s, overlapping faults, repeated faults on one component, and unexpected crashes.
+
+An "act" is the name under which `ACT_BY_NAME` simulates a fault. It equals the fault type, except for `crash`.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from enum import Enum, auto
 from functools import partial
 from itertools import product
 from random import Random
@@ -28,7 +31,7 @@ from console.tikv.names import WHOLE_PD
 from .figures import (
     SequenceFigures,
 )
-from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S, is_hold_of_pd
+from .flight import AFTER_REVERT_S, BEFORE_FAULT_S, WARMUP_S, is_pd_slow_store_eviction
 from .simulated_observer import SimObserver
 from .staged_faults import ACT_BY_NAME
 
@@ -41,17 +44,25 @@ SAME_COMPONENT_SHARE = 0.4
 START_S = 2.0  # minimum time between a container start and the next fault
 MAX_START_ERROR_S = 1.0  # onset tolerance for faults that the engine reports
 MAX_POLLED_ERROR_S = 5.5  # onset tolerance for PD settings, which are polled every 5s in a healthy cluster
-MAX_GREY_ERROR_S = 12.0  # an incident with a larger onset error is not matched to the fault
-FELT_THROUGHPUT = 0.8  # client impact threshold, as a fraction of baseline throughput
-FELT_SLOWDOWN = 2.0  # client impact threshold, as a multiple of baseline latency
+MAX_MATCH_ERROR_S = 12.0  # an incident with a larger onset error is not matched to the fault
+IMPACT_THROUGHPUT = 0.8  # client impact threshold, as a fraction of baseline throughput
+IMPACT_SLOWDOWN = 2.0  # client impact threshold, as a multiple of baseline latency
 
-_END_ACTS = ("crash", FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART)
-_OUTAGE_ACTS = (*_END_ACTS, FaultWord.PAUSE, FaultWord.PARTITION)
+_EXIT_ACTS = ("crash", FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART)
+_OUTAGE_ACTS = (*_EXIT_ACTS, FaultWord.PAUSE, FaultWord.PARTITION)
 _SETTING_ACTS = (FaultWord.EVICTION, FaultWord.STORE_LIMIT)
-_STATED_ACTS = (*_OUTAGE_ACTS, FaultWord.CPU, *_SETTING_ACTS)  # explicit faults; all others are gray
-_CUT_ACTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ISOLATE_CLIENTS, FaultWord.FLAPPING)
+_EXPLICIT_ACTS = (*_OUTAGE_ACTS, FaultWord.CPU, *_SETTING_ACTS)
+_ISOLATION_ACTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ISOLATE_CLIENTS, FaultWord.FLAPPING)
 _SLOWDOWN_ACTS = (FaultWord.LATENCY, FaultWord.LOSS, FaultWord.BANDWIDTH, FaultWord.DISK_SLOW)
-_ALL_ACTS = (*_STATED_ACTS, *_CUT_ACTS, *_SLOWDOWN_ACTS, *LOAD_FAULTS)
+_ALL_ACTS = (*_EXPLICIT_ACTS, *_ISOLATION_ACTS, *_SLOWDOWN_ACTS, *LOAD_FAULTS)
+
+
+class FaultClass(Enum):
+    """How visible a fault is, which decides how strictly its diagnosis is scored."""
+
+    EXPLICIT = auto()  # the platform or PD reports it, so the onset must be accurate too
+    GRAY_WITH_IMPACT = auto()  # it must be inferred from symptoms, and it affects clients
+    GRAY_WITHOUT_IMPACT = auto()  # missing it is not a mistake
 
 
 class SequenceStep(Struct, frozen=True):
@@ -75,20 +86,21 @@ class SequenceResult(Struct, frozen=True):
     """The score of one sequence."""
 
     seed: int
-    # Fault counts: `stated` (explicit faults), `felt` (gray faults with client impact) and `unfelt` (without), each
-    # with a `_right` count of correct diagnoses. Incident counts: `without_cause` and `renamed` (diagnosis revised).
-    counts: Counter[str]
+    injected: Counter[FaultClass]
+    correct: Counter[FaultClass]  # faults that were diagnosed correctly
+    unexplained_count: int  # incidents that match no injected fault
+    revised_count: int  # incidents whose confident diagnosis changed later
     mistakes: tuple[str, ...]  # one description per mistake
     simulated_s: float
 
 
 def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], client: str) -> list[SequenceStep]:
     """Generate a random fault sequence. Overlapping faults never break quorum, which the guard would reject."""
-    chance = Random(f"sequence/{seed}")
+    rng = Random(f"sequence/{seed}")
     steps: list[SequenceStep] = []
-    t = chance.uniform(*BEFORE_FAULT_S)
+    t = rng.uniform(*BEFORE_FAULT_S)
     while len(steps) < FAULTS_PER_SEQUENCE:
-        act = chance.choice(_ALL_ACTS)
+        act = rng.choice(_ALL_ACTS)
         if act in LOAD_FAULTS:
             allowed = [client]
         elif act in _OUTAGE_ACTS:
@@ -97,21 +109,21 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
             allowed = list(stores)
 
         previous_component = steps[-1].component if steps else ""
-        if previous_component in allowed and chance.random() < SAME_COMPONENT_SHARE:
+        if previous_component in allowed and rng.random() < SAME_COMPONENT_SHARE:
             component = previous_component
         else:
-            component = chance.choice(allowed)
+            component = rng.choice(allowed)
 
-        group = [SequenceStep(act, component, t, t + chance.uniform(*LASTS_S))]
-        if chance.random() < PAIR_SHARE:
-            second_act, second_component = chance.choice(list(_list_partners(group[0], stores, members)))
-            began = t + chance.uniform(*PAIR_DELAYS_S)
-            group.append(SequenceStep(second_act, second_component, began, began + chance.uniform(*LASTS_S)))
+        group = [SequenceStep(act, component, t, t + rng.uniform(*LASTS_S))]
+        if rng.random() < PAIR_SHARE:
+            second_act, second_component = rng.choice(list(_list_partners(group[0], stores, members)))
+            began = t + rng.uniform(*PAIR_DELAYS_S)
+            group.append(SequenceStep(second_act, second_component, began, began + rng.uniform(*LASTS_S)))
         steps += group
 
-        starts_container = any(step.act in _END_ACTS for step in group)
+        starts_container = any(step.act in _EXIT_ACTS for step in group)
         min_gap_s = START_S if starts_container else 0.0
-        t = max(step.until for step in group) + max(chance.uniform(*GAPS_S), min_gap_s)
+        t = max(step.until for step in group) + max(rng.uniform(*GAPS_S), min_gap_s)
     return steps
 
 
@@ -169,32 +181,42 @@ def run_sequence(seed: int) -> SequenceResult:
     """Run and score one sequence. The result depends only on the seed."""
     steps, run = play_sequence(seed)
     unmatched = [diagnosed for diagnosed in run.pipeline.diagnosed if not diagnosed.incident.flicker]
-    counts = Counter[str]()
+    injected = Counter[FaultClass]()
+    correct = Counter[FaultClass]()
     mistakes = []
-    for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):  # explicit faults are matched first
+    for step in sorted(steps, key=lambda step: step.act not in _EXPLICIT_ACTS):  # explicit faults are matched first
         match = _find_matching_incident(unmatched, step)
         unmatched = [diagnosed for diagnosed in unmatched if diagnosed is not match]
 
-        if step.act in _STATED_ACTS:
-            category = "stated"
-        elif _affects_clients(step, steps[0].began, run.pipeline.cluster.workload.intervals):
-            category = "felt"
-        else:
-            category = "unfelt"
-        counts[category] += 1
-
+        fault_class = _classify_fault(step, steps[0].began, run.pipeline.cluster.workload.intervals)
+        injected[fault_class] += 1
         if match is not None and _is_diagnosed_correctly(match, step):
-            counts[f"{category}_right"] += 1
-        elif category != "unfelt":
+            correct[fault_class] += 1
+        elif fault_class is not FaultClass.GRAY_WITHOUT_IMPACT:
             description = _describe_incident(match) if match else "no incident"
             mistakes.append(f"{step}: {description}")
 
-    unexplained = [diagnosed for diagnosed in unmatched if not is_hold_of_pd(diagnosed, run.world)]
+    unexplained = [diagnosed for diagnosed in unmatched if not is_pd_slow_store_eviction(diagnosed, run.world)]
     revised = [history for history in run.confident_diagnoses.values() if len(history) > 1]
-    counts.update(without_cause=len(unexplained), renamed=len(revised))
     mistakes += [f"without a cause: {_describe_incident(diagnosed)}" for diagnosed in unexplained]
     mistakes += [f"confident diagnosis revised: {sorted(map(' '.join, history))}" for history in revised]
-    return SequenceResult(seed, counts, tuple(mistakes), run.observer.t)
+    return SequenceResult(
+        seed=seed,
+        injected=injected,
+        correct=correct,
+        unexplained_count=len(unexplained),
+        revised_count=len(revised),
+        mistakes=tuple(mistakes),
+        simulated_s=run.observer.t,
+    )
+
+
+def _classify_fault(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> FaultClass:
+    if step.act in _EXPLICIT_ACTS:
+        return FaultClass.EXPLICIT
+    if _affects_clients(step, first_fault_t, intervals):
+        return FaultClass.GRAY_WITH_IMPACT
+    return FaultClass.GRAY_WITHOUT_IMPACT
 
 
 def _find_matching_incident(incidents: Sequence[DiagnosedIncident], step: SequenceStep) -> DiagnosedIncident | None:
@@ -208,14 +230,14 @@ def _find_matching_incident(incidents: Sequence[DiagnosedIncident], step: Sequen
 
 def _matches_component_and_onset(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
     matches_component = diagnosed.diagnosis.component in (step.component, "cluster", WHOLE_PD)
-    return matches_component and abs(diagnosed.incident.began - step.began) <= MAX_GREY_ERROR_S
+    return matches_component and abs(diagnosed.incident.began - step.began) <= MAX_MATCH_ERROR_S
 
 
 def _is_diagnosed_correctly(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
     """Return whether the fault type is correct. An explicit fault also needs an accurate onset."""
     if not is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault):
         return False
-    if step.act not in _STATED_ACTS:
+    if step.act not in _EXPLICIT_ACTS:
         return True
     max_error_s = MAX_POLLED_ERROR_S if step.act in _SETTING_ACTS else MAX_START_ERROR_S
     return abs(diagnosed.incident.began - step.began) <= max_error_s
@@ -230,28 +252,34 @@ def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequen
     """Return whether throughput or latency in the second half of the fault was worse than the baseline."""
     before = [i for i in intervals if i.t < first_fault_t]
     during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]
-    is_throughput_low = fmean(i.ops for i in during) < FELT_THROUGHPUT * median(i.ops for i in before)
+    is_throughput_low = fmean(i.ops for i in during) < IMPACT_THROUGHPUT * median(i.ops for i in before)
     mean_us = median(interval.mean_us or 0.0 for interval in during)
     baseline_us = median(interval.mean_us or 0.0 for interval in before)
-    return is_throughput_low or mean_us > FELT_SLOWDOWN * baseline_us
+    return is_throughput_low or mean_us > IMPACT_SLOWDOWN * baseline_us
 
 
 def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:
-    """Aggregate the results of all sequences. Gray faults without client impact are excluded from `felt_named`."""
-    counts = Counter[str]()
+    """Aggregate the results of all sequences. The JSON keys are defined in `figures.py`."""
+    injected = Counter[FaultClass]()
+    correct = Counter[FaultClass]()
     mistakes = []
     for result in results:
-        counts += result.counts
+        injected += result.injected
+        correct += result.correct
         mistakes += [f"seed {result.seed}: {mistake}" for mistake in result.mistakes]
+
+    def calculate_accuracy(fault_class: FaultClass) -> float:
+        return round(correct[fault_class] / max(1, injected[fault_class]), 4)
+
     return {
         "sequences": len(results),
-        "stated": counts["stated"],
-        "stated_right": round(counts["stated_right"] / max(1, counts["stated"]), 4),
-        "felt": counts["felt"],
-        "felt_named": round(counts["felt_right"] / max(1, counts["felt"]), 4),
-        "left_out": {"no client impact": counts["unfelt"]},
-        "left_out_named": counts["unfelt_right"],
-        "without_cause": counts["without_cause"],
-        "renamed": counts["renamed"],
+        "stated": injected[FaultClass.EXPLICIT],
+        "stated_right": calculate_accuracy(FaultClass.EXPLICIT),
+        "felt": injected[FaultClass.GRAY_WITH_IMPACT],
+        "felt_named": calculate_accuracy(FaultClass.GRAY_WITH_IMPACT),
+        "left_out": {"no client impact": injected[FaultClass.GRAY_WITHOUT_IMPACT]},
+        "left_out_named": correct[FaultClass.GRAY_WITHOUT_IMPACT],
+        "without_cause": sum(result.unexplained_count for result in results),
+        "renamed": sum(result.revised_count for result in results),
         "mistakes": mistakes,
     }

@@ -9,21 +9,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from itertools import count
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal
 
 from msgspec import Struct
 
 from console.model.observation import CONSOLE, Observation
 from console.observe import direct_probe, pd, tikv, tikv_metrics
-from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll, PollRate
+from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
 from console.observe.supervised_source import HEALTH_REPEAT_S
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
 from console.sim.physics.store.numbers import STATUS_PORT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
-from console.sim.virtual_client import Outcome, VirtualClient
+from console.sim.virtual_client import Outcome, OutcomeHandler, VirtualClient
 from console.sim.wire.http import WireRequest
 from console.sim.wire.listener import PortState
 from console.sim.wire.pd.local import build_config
@@ -32,64 +31,11 @@ from console.tikv.address import PD_PING
 from console.tikv.pd_client import DEADLINE_S, decode_answer
 
 from .engine_view import EngineView, ObserverStalls
+from .repeated_actions import RepeatedActions
 from .simulated_reader import SimReader
 
-MIN_PAUSE_S = 0.01  # minimum pause between a response and the next poll
-
-
-class _ScheduledAction(NamedTuple):
-    began: float  # when the previous run started
-    get_period_s: Callable[[], float]
-    run: Callable[[], None]
-
-
-class RepeatedActions:
-    """Schedules periodic polls, and reschedules them when `pace` shortens their periods."""
-
-    def __init__(self, world: World, pace: Pace) -> None:
-        self._world = world
-        self._pace = pace
-        self._scheduled_actions: dict[int, _ScheduledAction] = {}
-        self._numbers = count()
-
-    def schedule_next(self, began: float, period_s: Callable[[], float], action: Callable[[], None]) -> None:
-        """Schedule `action` to run again one period after `began`."""
-        number = next(self._numbers)
-        self._scheduled_actions[number] = _ScheduledAction(began, period_s, action)
-        self._plan_action(number)
-
-    def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
-        """Pass a response to the adaptive poll rate (`Pace`), and reschedule pending polls if it rises to full."""
-        before = self._pace.poll_rate
-        self._pace.note_response(name, answer)
-        if before is not PollRate.FULL and self._pace.poll_rate is PollRate.FULL:
-            self._plan_all()
-
-    def set_operator_idle(self, idle: bool) -> None:
-        """Set whether the operator is idle, and reschedule pending polls when idle polling ends."""
-        before = self._pace.poll_rate
-        self._pace.set_operator_idle(idle)
-        if before is PollRate.IDLE and not idle:
-            self._plan_all()
-
-    def _plan_all(self) -> None:
-        for number in tuple(self._scheduled_actions):
-            self._plan_action(number)
-
-    def _plan_action(self, number: int) -> None:
-        scheduled = self._scheduled_actions[number]
-        delay_s = max(MIN_PAUSE_S, scheduled.began + scheduled.get_period_s() - self._world.now)
-        self._world.kernel.call_later(delay_s, lambda: self._run_action(number))
-
-    def _run_action(self, number: int) -> None:
-        """Run the action, unless it was rescheduled and has already run."""
-        scheduled = self._scheduled_actions.pop(number, None)
-        if scheduled is not None:
-            scheduled.run()
-
-
 Style = Literal["session", "at-rest", "recorder"]
-Emit = Callable[[Observation], None]
+ObservationHandler = Callable[[Observation], None]
 RECORDER_PERIOD_S = 0.25  # targets are polled sequentially; the deadline is from docs/flight-record.md
 RECORDER_DEADLINE_S = 2.0
 RECORDER_SLOW_PERIOD_S = 1.0
@@ -98,48 +44,60 @@ REST_AFTER_S = 15.0  # keep polling normally at first, then mark the operator as
 _SOURCE_NAMES = ("docker", "docker events", "ycsb", "probes")
 
 
-class _ObserverPoll(Struct, frozen=True):
-    """A poll definition: observation kind, request, response reducer and deadline."""
+class _PdRequest(Struct, frozen=True):
+    """A request to a PD member, and how its response becomes an observation."""
 
-    kind: str
-    request: WireRequest
-    reducer: pd.PdPoll | None
+    kind: str  # the observation kind
+    wire_request: WireRequest
+    real_poll: pd.PdPoll | None  # the real source's definition, which reduces the body; None to discard the body
     deadline_s: float
 
 
-def _build_request(path: str, headers: Mapping[str, str] | None = None, post: bool = False) -> WireRequest:
+class _PollRound(Struct, frozen=True):
+    """Requests that are sent to one PD member in sequence, once per period."""
+
+    member: PdMember
+    requests: tuple[_PdRequest, ...]
+    get_period_s: Callable[[], float]
+    direct: bool = False  # use the container address instead of the published port
+    leader_only: bool = False  # skip the round while another member is known to be the leader
+
+
+def _build_wire_request(path: str, headers: Mapping[str, str] | None = None, post: bool = False) -> WireRequest:
     lowercase_headers = {name.lower(): value for name, value in (headers or {}).items()}
     if post:
         return WireRequest("POST", path, {}, lowercase_headers, b"{}")
     return WireRequest("GET", path, {}, lowercase_headers, b"")
 
 
-def _build_polls(pd_polls: tuple[pd.PdPoll, ...]) -> tuple[_ObserverPoll, ...]:
-    polls = []
+def _build_pd_requests(pd_polls: tuple[pd.PdPoll, ...]) -> tuple[_PdRequest, ...]:
+    requests = []
     for pd_poll in pd_polls:
-        request = _build_request(pd_poll.path, pd_poll.headers, post=pd_poll.post is not None)
-        polls.append(_ObserverPoll(pd_poll.kind, request, pd_poll, DEADLINE_S))
-    return tuple(polls)
+        request = _build_wire_request(pd_poll.path, pd_poll.headers, post=pd_poll.post is not None)
+        requests.append(_PdRequest(pd_poll.kind, request, pd_poll, DEADLINE_S))
+    return tuple(requests)
 
 
-_PING_POLLS = (_ObserverPoll("ping", _build_request(PD_PING), None, pd.PING_DEADLINE_S),)
-_DIRECT_POLLS = (_ObserverPoll("direct", _build_request(PD_PING), None, direct_probe.DEADLINE_S),)
-_STATUS_REQUEST = _build_request("/status")
-_METRICS_REQUEST = _build_request("/metrics")
+_PING_REQUESTS = (_PdRequest("ping", _build_wire_request(PD_PING), None, pd.PING_DEADLINE_S),)
+_DIRECT_REQUESTS = (_PdRequest("direct", _build_wire_request(PD_PING), None, direct_probe.DEADLINE_S),)
+_STATUS_REQUEST = _build_wire_request("/status")
+_METRICS_REQUEST = _build_wire_request("/metrics")
 
 
 class SimObserver:
-    """Observes a simulated world and passes each observation to `emit`.
+    """Observes a simulated world and passes each observation to `on_observation`.
 
     Polling starts on construction and runs as the caller advances the world. Observation times are relative to the
     observer's creation.
     """
 
-    def __init__(self, world: World, emit: Emit, *, style: Style = "session", stalls: bool = True) -> None:
+    def __init__(
+        self, world: World, on_observation: ObservationHandler, *, style: Style = "session", stalls: bool = True
+    ) -> None:
         self.world = world
         self.style = style
         self.began = world.now
-        self._send = emit
+        self._on_observation = on_observation
         self._last_data: dict[tuple[str, str], Any] = {}
         self._client = VirtualClient(world)
         self._direct_client = VirtualClient(world, published=False)
@@ -147,9 +105,9 @@ class SimObserver:
         self._has_election_settings = False
         self._pace = FIXED_PACE if style == "recorder" else Pace(lambda: len(world.stores))
         self._repeated_actions = RepeatedActions(world, self._pace)
-        self._noise = world.kernel.chance("observer")
+        self._rng = world.kernel.chance("observer")
         has_random_stalls = stalls and world.spec.noise > 0 and style != "recorder"
-        self.stalls = ObserverStalls(self._noise, has_random_stalls)
+        self.stalls = ObserverStalls(self._rng, has_random_stalls)
         self._watch_cluster()
         if style == "at-rest":
             self._call_later(REST_AFTER_S, lambda: self._repeated_actions.set_operator_idle(idle=True))
@@ -160,7 +118,7 @@ class SimObserver:
         return self.world.now - self.began
 
     def emit(self, src: str, kind: str, data: Any) -> None:
-        """Emit an observation, delayed until the end of any observer stall."""
+        """Emit an observation in the observer's style, delayed until the end of any observer stall."""
         if self.style == "recorder":
             data = _reduce_as_recorder(kind, data)
             is_stream = kind in ("line", "event") or kind.startswith("stats/")
@@ -169,14 +127,22 @@ class SimObserver:
                     return
                 self._last_data[(src, kind)] = data
 
-        if kind == "members" and isinstance(data, dict) and isinstance(data.get("body"), dict):
-            self._pd_leader = data["body"].get("leader") or self._pd_leader
+        if kind == "members":
+            self._track_pd_leader(data)
 
-        wait = self.stalls.get_time_left(self.t)
-        if wait > 0:  # a stalled observer receives the backlog when it resumes
-            self._call_later(wait, lambda: self._send(Observation(round(self.t, 3), src, kind, data)))
+        def deliver() -> None:
+            self._on_observation(Observation(round(self.t, 3), src, kind, data))
+
+        stall_s = self.stalls.get_time_left(self.t)
+        if stall_s > 0:  # a stalled observer receives the backlog when it resumes
+            self._call_later(stall_s, deliver)
         else:
-            self._send(Observation(round(self.t, 3), src, kind, data))
+            deliver()
+
+    def _track_pd_leader(self, members_response: Any) -> None:
+        """Remember the last reported PD leader, which gets the leader-only rounds."""
+        if isinstance(members_response, dict) and isinstance(members_response.get("body"), dict):
+            self._pd_leader = members_response["body"].get("leader") or self._pd_leader
 
     def note_input(self) -> None:
         """Mark the operator as active."""
@@ -190,7 +156,7 @@ class SimObserver:
             self._watch_member(member)
         for node in self.world.stores.values():
             self._watch_store(node)
-        EngineView(self.world, self.emit, self.stalls, self._pace, full=is_session).start()
+        EngineView(self.world, self.emit, self.stalls, self._pace, is_session=is_session).start()
         if is_session:
             self._call_later(PERIODS[Poll.TICK].full, self._emit_tick)
             self._repeat(HEALTH_REPEAT_S, self._emit_source_health)
@@ -198,23 +164,29 @@ class SimObserver:
 
     def _watch_member(self, member: PdMember) -> None:
         if self.style == "recorder":
-            views = _build_polls((*pd.STORE_POLLS, *pd.VIEW_POLLS))
-            self._request_repeatedly(member, lambda: RECORDER_PERIOD_S, views)
-            if member.name == min(self.world.pd.members):
-                checks = _build_polls(tuple(poll for poll in pd.SLOW_POLLS if poll.kind.startswith("check")))
-                self._request_repeatedly(member, lambda: RECORDER_SLOW_PERIOD_S, checks)
+            self._watch_member_as_recorder(member)
             return
-        self._request_repeatedly(member, lambda: self._pace.get_period(Poll.PUBLISHED_PORT), _PING_POLLS)
-        self._request_repeatedly(member, lambda: self._get_own_address_period(member.name), _DIRECT_POLLS, direct=True)
+
+        ping_period = partial(self._pace.get_period, Poll.PUBLISHED_PORT)
+        direct_period = partial(self._get_own_address_period, member.name)
+        self._start_polling(_PollRound(member, _PING_REQUESTS, ping_period))
+        self._start_polling(_PollRound(member, _DIRECT_REQUESTS, direct_period, direct=True))
         _IdleConnectionWatch(self, member.container, CLIENT_PORT, partial(self._request_ping, member))
-        self._request_repeatedly(member, lambda: self._pace.get_period(Poll.PD_MEMBER), _build_polls(pd.LOCAL_POLLS))
-        for poll, pd_polls in (
-            (Poll.PD_STORES, pd.STORE_POLLS),
-            (Poll.PD_STORES, pd.VIEW_POLLS),
-            (Poll.PD_DETAILS, pd.SLOW_POLLS),
-        ):
-            period_s = partial(self._pace.get_period, poll, unit_s=POLL_PERIOD_S)
-            self._request_repeatedly(member, period_s, _build_polls(pd_polls), leader_only=pd_polls is pd.SLOW_POLLS)
+
+        member_period = partial(self._pace.get_period, Poll.PD_MEMBER)
+        stores_period = partial(self._pace.get_period, Poll.PD_STORES, unit_s=POLL_PERIOD_S)
+        details_period = partial(self._pace.get_period, Poll.PD_DETAILS, unit_s=POLL_PERIOD_S)
+        self._start_polling(_PollRound(member, _build_pd_requests(pd.LOCAL_POLLS), member_period))
+        self._start_polling(_PollRound(member, _build_pd_requests(pd.STORE_POLLS), stores_period))
+        self._start_polling(_PollRound(member, _build_pd_requests(pd.VIEW_POLLS), stores_period))
+        self._start_polling(_PollRound(member, _build_pd_requests(pd.SLOW_POLLS), details_period, leader_only=True))
+
+    def _watch_member_as_recorder(self, member: PdMember) -> None:
+        views = _build_pd_requests((*pd.STORE_POLLS, *pd.VIEW_POLLS))
+        self._start_polling(_PollRound(member, views, lambda: RECORDER_PERIOD_S))
+        if member.name == min(self.world.pd.members):  # only the first member gets the region checks
+            checks = _build_pd_requests(tuple(poll for poll in pd.SLOW_POLLS if poll.kind.startswith("check")))
+            self._start_polling(_PollRound(member, checks, lambda: RECORDER_SLOW_PERIOD_S))
 
     def _watch_store(self, node: StoreNode) -> None:
         if self.style == "recorder":
@@ -222,55 +194,45 @@ class SimObserver:
             return
         self._probe_repeatedly(node, "status", tikv.DEADLINE_S, PERIODS[Poll.PUBLISHED_PORT].full)
         self._probe_repeatedly(node, "direct", tikv.DEADLINE_S, PERIODS[Poll.OWN_ADDRESS].full)
-        first_delay_s = self._noise.uniform(0, PERIODS[Poll.STORE_METRICS].full * self._pace.get_share())
+        first_delay_s = self._rng.uniform(0, PERIODS[Poll.STORE_METRICS].full * self._pace.get_share())
         self._call_later(first_delay_s, lambda: self._read_metrics(node))
         _IdleConnectionWatch(self, node.container, STATUS_PORT, partial(self._request_status, node))
 
-    def _request_repeatedly(
-        self,
-        member: PdMember,
-        period_s: Callable[[], float],
-        polls: tuple[_ObserverPoll, ...],
-        leader_only: bool = False,
-        direct: bool = False,
-    ) -> None:
-        """Send the polls to a member in sequence, once per period.
+    def _start_polling(self, poll_round: _PollRound) -> None:
+        first_delay_s = self._rng.uniform(0, poll_round.get_period_s())
+        self._call_later(first_delay_s, partial(self._start_round, poll_round))
 
-        Requests go to the published port, or to the container address if `direct` is set.
-        """
-        client = self._direct_client if direct else self._client
+    def _start_round(self, poll_round: _PollRound) -> None:
+        is_follower = self._pd_leader not in (None, poll_round.member.name)
+        if poll_round.leader_only and is_follower:
+            self._schedule_next_round(poll_round, began=self.world.now)
+        else:
+            self._continue_round(poll_round, index=0, began=self.world.now)
 
-        def schedule_next(began: float) -> None:
-            self._repeated_actions.schedule_next(began, period_s, start_round)
+    def _continue_round(self, poll_round: _PollRound, index: int, began: float) -> None:
+        """Send the request at `index`. Its outcome triggers the next request, or schedules the next round."""
+        member = poll_round.member
+        request = poll_round.requests[index]
 
-        def start_round() -> None:
-            if leader_only and self._pd_leader not in (None, member.name):
-                schedule_next(self.world.now)
-                return
-            send_request(0, self.world.now)
+        def handle_outcome(outcome: Outcome) -> None:
+            if request.kind in ("ping", "direct"):
+                self._repeated_actions.note_response(member.name, outcome)
+            has_reached_leader = poll_round.leader_only and index == 0 and outcome.get("status") == 200
+            if has_reached_leader:
+                self._emit_election_settings(member, outcome["rtt_ms"])
+            self.emit(member.name, request.kind, _reduce_response(request, outcome))
 
-        def send_request(index: int, began: float) -> None:
-            poll = polls[index]
+            if index + 1 < len(poll_round.requests):
+                self._continue_round(poll_round, index + 1, began)
+            else:
+                self._schedule_next_round(poll_round, began)
 
-            def handle_outcome(outcome: Outcome) -> None:
-                if poll.kind in ("ping", "direct"):
-                    self._repeated_actions.note_response(member.name, outcome)
-                if leader_only and index == 0 and outcome.get("status") == 200:
-                    self._emit_election_settings(member, outcome["rtt_ms"])
-                self.emit(member.name, poll.kind, _reduce_response(poll, outcome))
-                if index + 1 < len(polls):
-                    send_request(index + 1, began)
-                else:
-                    schedule_next(began)
+        client = self._direct_client if poll_round.direct else self._client
+        on_end = partial(self._delay_by_stall, request.deadline_s, handle_outcome)
+        client.request_member(member, request.wire_request, request.deadline_s, on_end)
 
-            client.request_member(
-                member,
-                poll.request,
-                poll.deadline_s,
-                lambda o: self._delay_by_stall(poll.deadline_s, o, handle_outcome),
-            )
-
-        self._call_later(self._noise.uniform(0, period_s()), start_round)
+    def _schedule_next_round(self, poll_round: _PollRound, began: float) -> None:
+        self._repeated_actions.schedule_next(began, poll_round.get_period_s, partial(self._start_round, poll_round))
 
     def _emit_election_settings(self, member: PdMember, rtt_ms: float) -> None:
         """Emit PD's election settings once.
@@ -282,7 +244,7 @@ class SimObserver:
             body = pd.ELECTION_POLL.reduce(build_config(self.world, member))
             self.emit(member.name, pd.ELECTION_POLL.kind, {"status": 200, "body": body, "rtt_ms": rtt_ms})
 
-    def _probe_repeatedly(self, node: StoreNode, kind: str, deadline: float, first_s: float) -> None:
+    def _probe_repeatedly(self, node: StoreNode, kind: str, deadline_s: float, first_period_s: float) -> None:
         """Probe a store periodically. `status` uses the published port, and `direct` uses the container address."""
         is_direct = kind == "direct"
         client = self._direct_client if is_direct else self._client
@@ -292,17 +254,14 @@ class SimObserver:
             began = self.world.now
 
             def handle_outcome(outcome: Outcome) -> None:
-                if "status" in outcome:
-                    outcome["body"] = ""
-                self.emit(node.name, kind, outcome)
+                self.emit(node.name, kind, _discard_body(outcome))
                 self._repeated_actions.note_response(node.name, outcome)
                 self._repeated_actions.schedule_next(began, lambda: get_period(node.name), request_status)
 
-            client.request_store(
-                node, _STATUS_REQUEST, deadline, lambda o: self._delay_by_stall(deadline, o, handle_outcome)
-            )
+            on_end = partial(self._delay_by_stall, deadline_s, handle_outcome)
+            client.request_store(node, _STATUS_REQUEST, deadline_s, on_end)
 
-        self._call_later(self._noise.uniform(0, first_s * self._pace.get_share()), request_status)
+        self._call_later(self._rng.uniform(0, first_period_s * self._pace.get_share()), request_status)
 
     def _get_probe_period(self, name: str) -> float:
         if self.style == "recorder":
@@ -323,30 +282,31 @@ class SimObserver:
 
         self._client.request_store(node, _METRICS_REQUEST, tikv_metrics.DEADLINE_S, handle_outcome)
 
-    def _request_status(self, node: StoreNode, on_end: Callable[[Outcome], None]) -> None:
+    def _request_status(self, node: StoreNode, on_end: OutcomeHandler) -> None:
         self._client.request_store(node, _STATUS_REQUEST, tikv.DEADLINE_S, on_end)
 
-    def _request_ping(self, member: PdMember, on_end: Callable[[Outcome], None]) -> None:
-        self._client.request_member(member, _PING_POLLS[0].request, pd.PING_DEADLINE_S, on_end)
+    def _request_ping(self, member: PdMember, on_end: OutcomeHandler) -> None:
+        self._client.request_member(member, _PING_REQUESTS[0].wire_request, pd.PING_DEADLINE_S, on_end)
 
-    def _delay_by_stall(self, deadline: float, outcome: Outcome, on_end: Callable[[Outcome], None]) -> None:
+    def _delay_by_stall(self, deadline_s: float, on_end: OutcomeHandler, outcome: Outcome) -> None:
         """Delay a response that arrives during an observer stall, and turn it into a timeout if it is too late."""
-        wait = self.stalls.get_time_left(self.t)
-        if wait <= 0:
+        stall_s = self.stalls.get_time_left(self.t)
+        if stall_s <= 0:
             on_end(outcome)
             return
-        outcome["rtt_ms"] = round(outcome["rtt_ms"] + wait * 1000, 2)
-        if outcome["rtt_ms"] > deadline * 1000 and "error" not in outcome:
-            outcome = {"error": "ReadTimeout", "msg": "", "rtt_ms": outcome["rtt_ms"]}
-        self._call_later(wait, lambda: on_end(outcome))  # this also delays the next poll
+        rtt_ms = round(outcome["rtt_ms"] + stall_s * 1000, 2)
+        delayed: Outcome = {**outcome, "rtt_ms": rtt_ms}
+        if rtt_ms > deadline_s * 1000 and "error" not in outcome:
+            delayed = {"error": "ReadTimeout", "msg": "", "rtt_ms": rtt_ms}
+        self._call_later(stall_s, lambda: on_end(delayed))  # this also delays the next poll
 
     # -- observer health -----------------------------------------------------------------------------------------------
 
     def _emit_tick(self) -> None:
-        wait = self.stalls.get_time_left(self.t)
-        lag = wait + abs(self._noise.gauss(0.0, 0.0012)) + self.world.kernel.strain.draw_wait(self.world.now)
-        self._call_later(wait, lambda: self.emit(CONSOLE, "tick", {"lag_ms": round(lag * 1000, 1)}))
-        self._call_later(self._pace.get_period(Poll.TICK) + wait, self._emit_tick)
+        stall_s = self.stalls.get_time_left(self.t)
+        lag = stall_s + abs(self._rng.gauss(0.0, 0.0012)) + self.world.kernel.strain.draw_wait(self.world.now)
+        self._call_later(stall_s, lambda: self.emit(CONSOLE, "tick", {"lag_ms": round(lag * 1000, 1)}))
+        self._call_later(self._pace.get_period(Poll.TICK) + stall_s, self._emit_tick)
 
     def _emit_source_health(self) -> None:
         for name in (*_SOURCE_NAMES, *self.world.pd.members):
@@ -357,7 +317,7 @@ class SimObserver:
             self._call_later(period, run_again)
             action()
 
-        self._call_later(self._noise.uniform(0, period), run_again)
+        self._call_later(self._rng.uniform(0, period), run_again)
 
     def _call_later(self, delay: float, action: Callable[[], None]) -> None:
         self.world.kernel.call_later(delay, action)
@@ -383,13 +343,16 @@ def _reduce_store_row(row: Mapping[str, Any]) -> dict[str, Any]:
     return reduced
 
 
-def _reduce_response(poll: _ObserverPoll, outcome: Outcome) -> dict[str, Any]:
-    if "error" in outcome:
-        return outcome
-    if poll.reducer is None:
-        return {**outcome, "body": ""}
-    answer = pd.reduce_response(poll.reducer, decode_answer("", outcome["status"], outcome["body"]))
+def _reduce_response(request: _PdRequest, outcome: Outcome) -> dict[str, Any]:
+    if "error" in outcome or request.real_poll is None:
+        return _discard_body(outcome)
+    answer = pd.reduce_response(request.real_poll, decode_answer("", outcome["status"], outcome["body"]))
     return {**answer, "rtt_ms": outcome["rtt_ms"]}
+
+
+def _discard_body(outcome: Outcome) -> dict[str, Any]:
+    """Return the outcome as observation data, with an empty body if there was a response."""
+    return {**outcome, "body": ""} if "status" in outcome else dict(outcome)
 
 
 class _IdleConnectionWatch:
@@ -403,12 +366,12 @@ class _IdleConnectionWatch:
         observer: SimObserver,
         container: SimContainer,
         port: int,
-        send_request: Callable[[Callable[[Outcome], None]], None],
+        send_request: Callable[[OutcomeHandler], None],
     ) -> None:
         self._observer = observer
         self._container = container
         self._port = port
-        self._request = send_request
+        self._send_request = send_request
         self._port_state, _ = self._get_port_state()
         observer.world.kernel.refreshers.append(self._check_port)
 
@@ -416,15 +379,15 @@ class _IdleConnectionWatch:
         return find_port_state(self._observer.world, self._container, self._port, published=True)
 
     def _check_port(self) -> None:
-        state, linger = self._get_port_state()
+        state, linger_s = self._get_port_state()
         was_connected = self._port_state in (PortState.OPEN, PortState.FROZEN)
         self._port_state = state
         if was_connected and state in (PortState.REFUSED, PortState.RESET):
-            self._observer.world.kernel.call_later(linger + 0.002, lambda: self._request(self._emit_outcome))
+            self._observer.world.kernel.call_later(linger_s + 0.002, lambda: self._send_request(self._emit_outcome))
 
     def _emit_outcome(self, outcome: Outcome) -> None:
         if "status" in outcome:
-            data = {**outcome, "body": ""}
+            data = _discard_body(outcome)
         else:
             data = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": outcome["rtt_ms"]}
         self._observer.emit(self._container.service, "tcp", data)

@@ -24,7 +24,7 @@ class _ReadingClient(VirtualClient):
     """A client that samples CPU delays from a separate random stream, so read probes do not affect the simulation."""
 
     def _draw_host_wait(self) -> float:
-        return self.world.kernel.strain.draw_wait_apart(self.world.now, self.chance)
+        return self.world.kernel.strain.draw_wait_apart(self.world.now, self._rng)
 
 
 class SimReader:
@@ -52,7 +52,9 @@ class SimReader:
         self._world.kernel.call_later(SAMPLE_PERIOD_S, self._take_sample)
         if not self._rounds.is_waiting:
             self._regions = {region.start: region for region in self._world.raft.regions.values()}
-            self._rounds.set_sample(choose_sample({key: region.reported for key, region in self._regions.items()}))
+            self._rounds.set_sample(
+                choose_sample({key: region.reported_leader for key, region in self._regions.items()})
+            )
 
     def _begin_round(self) -> None:
         self._rounds.begin_round()

@@ -58,7 +58,7 @@ class Machine:
             kernel=self.kernel,
             raft=self.raft,
             routes=self.routes,
-            services=ServiceModel(self.spec, self.fabric, self.raft),
+            service_model=ServiceModel(self.spec, self.fabric, self.raft),
             pd=PdConnection(self.kernel, self.pd, lambda: self.load.container, self.load.write_log),
             usages=self.usages,
             client=lambda: self.load.container,

@@ -36,8 +36,14 @@ def panic(engine: SimEngine, container: SimContainer, message: str = _SNAPSHOT_E
         return
     if isinstance(container.process, StoreNode):
         backtrace = "".join(f"{frame:4}: <unknown>\n" for frame in range(BACKTRACE_FRAMES))
-        fields = f"[backtrace={json.dumps(backtrace)}] [location=raft-rs/src/raft.rs:701] [thread_name=raftstore-1-0"
-        container.process.write_log("FATAL", f"lib.rs:481] [{json.dumps(message)}] {fields}")
+        container.process.write_log(
+            "FATAL",
+            "lib.rs:481",
+            message,
+            backtrace=json.dumps(backtrace),
+            location="raft-rs/src/raft.rs:701",
+            thread_name="raftstore-1-0",
+        )
         engine.end_process(container, TIKV_PANIC_CODE)
         return
     for line in _GO_PANIC:

@@ -7,8 +7,8 @@ import errno
 import logging
 import ssl
 from collections.abc import Awaitable, Callable
-from functools import cache
 from random import SystemRandom
+from typing import Protocol
 
 from aiohttp import web
 
@@ -29,6 +29,9 @@ RequestHandler = Callable[[PortListener, web.BaseRequest], Awaitable[web.StreamR
 KEEPALIVE_S = 75.0
 HTTP2_PREFACE = b"PRI "
 SUBNET_TRIES = 40
+PUBLISHED_HOST = "127.0.0.1"
+# `allow_files_for` budgets 4 files per store. Serving one takes 12: four ports, each with two sockets and a connection.
+FILE_BUDGET_FACTOR = 3
 LOG = logging.getLogger("console.sim.wire")
 
 
@@ -37,9 +40,9 @@ def find_free_subnet() -> str:
 
     Returns an empty string if the system cannot bind such addresses (macOS).
     """
-    chance = SystemRandom()
+    rng = SystemRandom()
     for _ in range(SUBNET_TRIES):
-        subnet = f"127.{chance.randrange(16, 250)}.{chance.randrange(1, 250)}"
+        subnet = f"127.{rng.randrange(16, 250)}.{rng.randrange(1, 250)}"
         try:
             _try_bind(f"{subnet}.2", CLIENT_PORT)
             _try_bind(f"{subnet}.5", STATUS_PORT)
@@ -75,8 +78,73 @@ class _SniffingProtocol(asyncio.Protocol):
         protocol.data_received(data)
 
 
+class _GrpcService(Protocol):
+    def build_protocol(self) -> asyncio.Protocol: ...
+
+
+class _Port:
+    """A listener that serves HTTP, gRPC or both.
+
+    Args:
+        port: The port number, or 0 for any free port.
+        create_grpc_service: Called on the first gRPC connection, because importing grpclib is slow.
+    """
+
+    def __init__(
+        self,
+        host: str,
+        port: int,
+        tls: ssl.SSLContext | None,
+        *,
+        handle_http: RequestHandler | None = None,
+        create_grpc_service: Callable[[PortListener], _GrpcService] | None = None,
+    ) -> None:
+        self._http_server = None if handle_http is None else self._create_http_server(handle_http)
+        self._create_grpc_service = create_grpc_service
+        self._grpc_service: _GrpcService | None = None
+        if create_grpc_service is None:  # a store's status port
+            assert self._http_server is not None
+            self.listener = PortListener(self._http_server, host, port, tls, is_serial=True)
+        else:
+            self.listener = PortListener(lambda: _SniffingProtocol(self._choose_protocol), host, port, tls)
+
+    def _create_http_server(self, handle: RequestHandler) -> web.Server:
+        async def handle_request(request: web.BaseRequest) -> web.StreamResponse:
+            self.listener.note_request(request.transport)
+            try:
+                return await handle(self.listener, request)
+            except ConnectionResetError:  # the client disconnected, so this response is never read
+                return web.Response(status=503)
+
+        return web.Server(
+            handle_request, keepalive_timeout=KEEPALIVE_S, access_log=None, logger=LOG, handler_cancellation=True
+        )
+
+    def _choose_protocol(self, first_bytes: bytes, transport: asyncio.BaseTransport) -> asyncio.BaseProtocol:
+        if self._http_server is not None:
+            if not first_bytes.startswith(HTTP2_PREFACE):
+                return self._http_server()
+            self.listener.note_request(transport)
+
+        if self._grpc_service is None:
+            assert self._create_grpc_service is not None
+            self._grpc_service = self._create_grpc_service(self.listener)
+        return self._grpc_service.build_protocol()
+
+    async def stop_http(self) -> None:
+        """Shut down the HTTP server, if the port has one."""
+        if self._http_server is not None:
+            await self._http_server.shutdown(timeout=0.05)
+
+
 class Ports:
-    """Owns the PD and store ports, and keeps their states in sync with the world."""
+    """Owns the PD and store ports, and keeps their states in sync with the world.
+
+    Each port is published on 127.0.0.1 under a free port number.
+
+    Args:
+        direct: Also open each port on its container's own address, under the standard port number.
+    """
 
     def __init__(self, world: World, clock: SimClock, direct: bool, tls: ssl.SSLContext | None = None) -> None:
         self.world = world
@@ -84,11 +152,11 @@ class Ports:
         self.updater = PortUpdater(world, clock.speed)
         self._direct = direct
         self._tls = tls
-        self._servers: list[web.Server] = []
+        self._ports: list[_Port] = []
 
     def open_all(self) -> None:
         """Open all ports. Raises OSError if one is not available."""
-        allow_files_for(3 * len(self.world.stores))  # up to four ports of two sockets each, and their connections
+        allow_files_for(FILE_BUDGET_FACTOR * len(self.world.stores))
         for member in self.world.pd.members.values():
             self._open_member_ports(member)
         for node in self.world.stores.values():
@@ -96,9 +164,9 @@ class Ports:
 
     def _open_member_ports(self, member: PdMember) -> None:
         container = member.container
-        published_port = self._open_member_port(member, "127.0.0.1", 0)
-        container.ports[CLIENT_PORT] = published_port.port
-        listeners = [published_port]
+        published = self._open_member_port(member, PUBLISHED_HOST, 0)
+        container.ports[CLIENT_PORT] = published.port
+        listeners = [published]
         if self._direct:
             listeners.append(self._open_member_port(member, container.address, CLIENT_PORT))
 
@@ -110,73 +178,46 @@ class Ports:
     def _open_member_port(self, member: PdMember, host: str, port: int) -> PortListener:
         """Open a port that serves both HTTP and gRPC, like PD's client port."""
 
-        @cache
-        def load_protocol_factory() -> Callable[[], asyncio.Protocol]:
+        def create_service(listener: PortListener) -> _GrpcService:
             from console.sim.wire.pd.timestamp_service import TimestampService
 
-            return TimestampService(self.clock, member, listener).build_protocol
+            return TimestampService(self.clock, member, listener)
 
-        def choose_protocol(first_bytes: bytes, transport: asyncio.BaseTransport) -> asyncio.BaseProtocol:
-            if not first_bytes.startswith(HTTP2_PREFACE):
-                return server()
-            listener.note_request(transport)
-            build_grpc_protocol = load_protocol_factory()
-            return build_grpc_protocol()
-
-        server = self._create_server(PdPort(self.world, self.clock, member).handle, lambda: listener)
-        listener = PortListener(lambda: _SniffingProtocol(choose_protocol), host, port, self._tls)
-        self.updater.add_port(listener, member.container, CLIENT_PORT, published=host == "127.0.0.1")
-        return listener
+        handle = PdPort(self.world, self.clock, member).handle
+        opened = _Port(host, port, self._tls, handle_http=handle, create_grpc_service=create_service)
+        return self._register(opened, member.container, CLIENT_PORT)
 
     def _open_store_ports(self, node: StoreNode) -> None:
         handle = StatusPort(self.world, self.clock, node).handle
         container = node.container
-        published_port = self._open_status_port(handle, container, "127.0.0.1", 0)
-        container.ports[STATUS_PORT] = published_port.port
-        container.ports[STORE_PORT] = self._open_grpc_port(node, "127.0.0.1", 0).port
+        container.ports[STATUS_PORT] = self._open_status_port(handle, container, PUBLISHED_HOST, 0).port
+        container.ports[STORE_PORT] = self._open_grpc_port(node, PUBLISHED_HOST, 0).port
         if self._direct:
             self._open_status_port(handle, container, container.address, STATUS_PORT)
             self._open_grpc_port(node, container.address, STORE_PORT)
 
     def _open_grpc_port(self, node: StoreNode, host: str, port: int) -> PortListener:
-        @cache
-        def load_protocol_factory() -> Callable[[], asyncio.Protocol]:
+        def create_service(listener: PortListener) -> _GrpcService:
             from console.sim.wire.tikv.raw_service import RawService
 
-            return RawService(self.clock, node, listener).build_protocol
+            return RawService(self.clock, node, listener)
 
-        def choose_protocol(_first_bytes: bytes, _transport: asyncio.BaseTransport) -> asyncio.BaseProtocol:
-            build_grpc_protocol = load_protocol_factory()
-            return build_grpc_protocol()
-
-        listener = PortListener(lambda: _SniffingProtocol(choose_protocol), host, port, self._tls)
-        self.updater.add_port(listener, node.container, STORE_PORT, published=host == "127.0.0.1")
-        return listener
+        opened = _Port(host, port, self._tls, create_grpc_service=create_service)
+        return self._register(opened, node.container, STORE_PORT)
 
     def _open_status_port(self, handle: RequestHandler, container: SimContainer, host: str, port: int) -> PortListener:
-        server = self._create_server(handle, lambda: listener)
-        listener: PortListener = PortListener(server, host, port, self._tls, is_serial=True)
-        self.updater.add_port(listener, container, STATUS_PORT, published=host == "127.0.0.1")
+        opened = _Port(host, port, self._tls, handle_http=handle)
+        return self._register(opened, container, STATUS_PORT)
+
+    def _register(self, opened: _Port, container: SimContainer, container_port: int) -> PortListener:
+        """Make the port follow the state of the container's port, and return its listener."""
+        self._ports.append(opened)
+        listener = opened.listener
+        self.updater.add_port(listener, container, container_port, published=listener.host == PUBLISHED_HOST)
         return listener
-
-    def _create_server(self, handle: RequestHandler, get_listener: Callable[[], PortListener]) -> web.Server:
-        """Create an HTTP server. The listener is looked up lazily, because it is built from this server."""
-
-        async def handle_request(request: web.BaseRequest) -> web.StreamResponse:
-            get_listener().note_request(request.transport)
-            try:
-                return await handle(get_listener(), request)
-            except ConnectionResetError:  # the client disconnected, so this response is never read
-                return web.Response(status=503)
-
-        server = web.Server(
-            handle_request, keepalive_timeout=KEEPALIVE_S, access_log=None, logger=LOG, handler_cancellation=True
-        )
-        self._servers.append(server)
-        return server
 
     async def close(self) -> None:
         """Close every port and connection."""
         self.updater.close()
-        for server in self._servers:
-            await server.shutdown(timeout=0.05)
+        for port in self._ports:
+            await port.stop_http()

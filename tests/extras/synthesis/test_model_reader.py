@@ -26,7 +26,7 @@ class FakeReader(ScriptedEndpoint):
 
     answer: Any = None
 
-    def _write_text(self, body: dict[str, Any]) -> str:
+    def _build_response_text(self, body: dict[str, Any]) -> str:
         return json.dumps(self.answer)
 
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.diagnose.rules import Platt
-from console.sim.evaluate.score import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
+from console.sim.evaluate.calibration import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
 
 
 def build_answers(true: Platt, n: int = 4000) -> list[EvaluatedAnswer]:

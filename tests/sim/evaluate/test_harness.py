@@ -99,14 +99,14 @@ def test_poisson_bound_of_zero_events_is_three() -> None:
 @pytest.mark.thorough
 def test_flight_is_deterministic() -> None:
     one, two = run_flight(CRASH_CASE), run_flight(CRASH_CASE)
-    assert (one.views, one.baselines, one.target) == (two.views, two.baselines, two.target)
+    assert (one.results_by_mode, one.baselines, one.target) == (two.results_by_mode, two.baselines, two.target)
 
 
 @pytest.mark.thorough
 def test_another_name_for_the_same_seed_changes_no_physics() -> None:
     """Harmless rules raise no incident, like a control."""
     sham = run_flight(EvalCase("sham", "sham", "store", "full", "target", 4, 20.0, control=True))
-    assert all(view.incidents == () for view in sham.views.values())
+    assert all(view.incidents == () for view in sham.results_by_mode.values())
 
 
 @pytest.mark.thorough

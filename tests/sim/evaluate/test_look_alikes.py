@@ -33,8 +33,8 @@ def test_look_alike_is_diagnosed_by_its_word(fault: FaultWord) -> None:
 @pytest.mark.parametrize("fault", [FaultWord.DUPLICATE, FaultWord.CPU_STRESS])
 def test_invisible_fault_raises_no_incident(fault: FaultWord) -> None:
     flight = fly_fault(fault)
-    assert all(view.incidents == () for view in flight.views.values())
-    assert not any(score_flight(flight, mode).faulty for mode in MODES)
+    assert all(view.incidents == () for view in flight.results_by_mode.values())
+    assert not any(score_flight(flight, mode).has_fault for mode in MODES)
 
 
 @pytest.mark.thorough
@@ -45,6 +45,6 @@ def test_rolling_restart_is_a_planned_operation_in_every_mode() -> None:
 
 @pytest.mark.thorough
 def test_restored_store_limit_ends_the_incident() -> None:
-    (seen,) = fly_fault(FaultWord.STORE_LIMIT, lasts_s=20.0).views["data-plane"].incidents
+    (seen,) = fly_fault(FaultWord.STORE_LIMIT, lasts_s=20.0).results_by_mode["data-plane"].incidents
     assert seen.ended is not None
     assert seen.ended < 30.0

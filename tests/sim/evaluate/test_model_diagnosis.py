@@ -45,7 +45,7 @@ async def test_a_flight_is_explained_by_the_model(monkeypatch: pytest.MonkeyPatc
     assert bill.tokens_in > 0
     reported = score_flight(explained[0], model_diagnosis.MODEL_MODE)
     assert reported.component_top1
-    assert explained[1].views[model_diagnosis.MODEL_MODE].incidents == ()
+    assert explained[1].results_by_mode[model_diagnosis.MODEL_MODE].incidents == ()
 
 
 @pytest.mark.thorough

@@ -9,7 +9,7 @@ import pytest
 
 from console.sim.evaluate.eval_report import list_violations, render_markdown
 from console.sim.evaluate.harness import build_result
-from console.sim.evaluate.sequences import SequenceResult, plan_sequence, run_sequence, summarize_sequences
+from console.sim.evaluate.sequences import FaultClass, SequenceResult, plan_sequence, run_sequence, summarize_sequences
 from tests.marks import parametrize_first_quick
 
 STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
@@ -19,9 +19,8 @@ STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
 @parametrize_first_quick("seed", range(200, 212), longest=range(204, 212))
 def test_each_stated_fault_has_one_incident_and_no_incident_lacks_a_cause(seed: int) -> None:
     result = run_sequence(seed)
-    counts = result.counts
-    assert counts["stated_right"] == counts["stated"], result.mistakes
-    assert (counts["without_cause"], counts["renamed"]) == (0, 0), result.mistakes
+    assert result.correct[FaultClass.EXPLICIT] == result.injected[FaultClass.EXPLICIT], result.mistakes
+    assert (result.unexplained_count, result.revised_count) == (0, 0), result.mistakes
 
 
 def test_the_plans_have_short_gaps_pairs_repeats_and_crashes() -> None:
@@ -34,8 +33,10 @@ def test_the_plans_have_short_gaps_pairs_repeats_and_crashes() -> None:
 
 
 def test_the_report_says_what_it_left_out_and_a_floor_can_fail() -> None:
-    counts = Counter(stated=4, stated_right=3, felt=2, felt_right=2, unfelt=5, unfelt_right=1)
-    sequences = summarize_sequences([SequenceResult(7, counts, ("pause tikv0 from 9 to 30s: no incident",), 300.0)])
+    injected = Counter({FaultClass.EXPLICIT: 4, FaultClass.GRAY_WITH_IMPACT: 2, FaultClass.GRAY_WITHOUT_IMPACT: 5})
+    correct = Counter({FaultClass.EXPLICIT: 3, FaultClass.GRAY_WITH_IMPACT: 2, FaultClass.GRAY_WITHOUT_IMPACT: 1})
+    mistakes = ("pause tikv0 from 9 to 30s: no incident",)
+    sequences = summarize_sequences([SequenceResult(7, injected, correct, 0, 0, mistakes, 300.0)])
     result = {**build_result([], modes=()), "sequences": sequences}
     page = render_markdown(result)
     assert "| injected faults excluded | 5 (5: no client impact), 1 of them diagnosed |" in page

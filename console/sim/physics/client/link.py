@@ -52,6 +52,10 @@ FIRST_SILENT_STREAM_S = 4.0  # tests/records/go-ycsb/pause: first failed stream 
 VANISHED_HEALTH_CHECK_S = 1.2  # from the loss to the first failed health check
 VANISHED_NO_CONNECTIONS_S = 13.6 - 4.1  # from the first read error to "no available connections"
 SILENT_HEALTH_CHECK_S = 2.0  # from the keepalive failure to the next failed health check
+# "no available connections" is logged twice, this long after the client runs out of connections.
+FIRST_NO_CONNECTIONS_S = 0.06
+SECOND_NO_CONNECTIONS_S = 1.06
+HEALTH_CHECK_JITTER_S = (-0.01, 0.03)
 LOOKUP_ERROR_SHARE = 0.6  # of the failed health checks for a store whose name does not resolve
 FALLBACK_STORE_IP = "172.23.0.2"  # for log lines about a store that has no network endpoint
 
@@ -59,8 +63,14 @@ FALLBACK_STORE_IP = "172.23.0.2"  # for log lines about a store that has no netw
 class StoreLink:
     """The state of the client's connection to one store. `write_log` appends a line to the client's log.
 
-    A link goes through four states: up, lost but not yet noticed, lost and logging errors, and recovering. Scheduled
-    events carry the generation in which they were created, so incrementing `_generation` cancels all of them.
+    A link goes through four states:
+
+        up          `loss` is None.
+        unnoticed   `loss` is set, but the client keeps waiting until `noticed_at`.
+        noticed     `_is_loss_noticed`: the client logs failed streams and health checks.
+        recovering  `_is_recovering`: the store is reachable again, but the errors continue until the client reconnects.
+
+    A recovering link that is lost again returns to its previous state.
     """
 
     def __init__(
@@ -69,9 +79,7 @@ class StoreLink:
         self.kernel = kernel
         self.node = node
         self.loss: ConnectionLoss | None = None
-        self.since = 0.0
         self.noticed_at = 0.0
-        self.ready_at = 0.0  # time at which the connection recovers
         self._client_ip = client_ip
         self._write_log = write_log
         self._generation = 0
@@ -84,12 +92,12 @@ class StoreLink:
         return self.loss is None
 
     @property
-    def _chance(self) -> Random:
+    def _rng(self) -> Random:
         return self.kernel.chance("client")
 
-    def update_state(self, reach: ConnectionState) -> None:
+    def update_state(self, connection_state: ConnectionState) -> None:
         """Update the link from the state of the underlying network connection."""
-        loss = _LOSS_BY_STATE.get(reach)
+        loss = _LOSS_BY_STATE.get(connection_state)
         if loss is None:
             if self.loss is not None and not self._is_recovering:
                 self._begin_recovery()
@@ -97,37 +105,42 @@ class StoreLink:
 
         self._is_recovering = False
         if self.loss is None:
-            self._begin_loss(loss, reach)
+            self._begin_loss(loss, connection_state)
             return
         is_newly_refused = loss is ConnectionLoss.REFUSED and self.loss is not ConnectionLoss.REFUSED
         if is_newly_refused and self.kernel.now < self.noticed_at:
-            self._begin_loss(loss, reach)  # killed while frozen, which the socket reports immediately
+            self._begin_loss(loss, connection_state)  # killed while frozen, which the socket reports immediately
 
     def stop(self) -> None:
         """Cancel all pending events and log output because the client process has exited."""
-        self._generation += 1
+        self._cancel_events()
 
-    # -- connection loss -------------------------------------------------------------------------------------------
+    # -- events ----------------------------------------------------------------------------------------------------
 
-    def _begin_loss(self, loss: ConnectionLoss, reach: ConnectionState) -> None:
-        self._generation += 1
+    def _call_later(self, delay_s: float, action: Callable[[], None]) -> None:
+        """Run `action` after a delay, unless `_cancel_events` is called first."""
         generation = self._generation
-        now = self.kernel.now
-        if self.loss is None:
-            self.since = now
-        self.loss = loss
-        self._is_loss_noticed = False
-        self.noticed_at = now + self._chance.uniform(*LOSS_NOTICED_S[loss])
-        self._call_later(generation, self.noticed_at - now, lambda: self._notice_loss(generation, loss, reach))
-        if loss is ConnectionLoss.VANISHED:
-            self._call_later(generation, VANISHED_HEALTH_CHECK_S, lambda: self._fail_health_check(generation))
 
-    def _call_later(self, generation: int, delay: float, action: Callable[[], None]) -> None:
         def run_if_current() -> None:
             if generation == self._generation:
                 action()
 
-        self.kernel.call_later(max(0.0, delay), run_if_current)
+        self.kernel.call_later(max(0.0, delay_s), run_if_current)
+
+    def _cancel_events(self) -> None:
+        self._generation += 1
+
+    # -- connection loss -------------------------------------------------------------------------------------------
+
+    def _begin_loss(self, loss: ConnectionLoss, connection_state: ConnectionState) -> None:
+        self._cancel_events()
+        now = self.kernel.now
+        self.loss = loss
+        self._is_loss_noticed = False
+        self.noticed_at = now + self._rng.uniform(*LOSS_NOTICED_S[loss])
+        self._call_later(self.noticed_at - now, lambda: self._notice_loss(loss, connection_state))
+        if loss is ConnectionLoss.VANISHED:
+            self._call_later(VANISHED_HEALTH_CHECK_S, self._fail_health_check)
 
     def _get_address(self) -> str:
         return self.node.address
@@ -137,73 +150,74 @@ class StoreLink:
         return endpoints[0].reserved if endpoints else FALLBACK_STORE_IP
 
     def _draw_client_address(self) -> str:
-        return f"{self._client_ip()}:{self._chance.randrange(40000, 60000)}"
+        return f"{self._client_ip()}:{self._rng.randrange(40000, 60000)}"
 
     def _log_failed_streams(self, error: str = "") -> None:
         for _ in range(self.kernel.spec.connections):
             self._write_log(log_lines.format_recreate_failure(self._get_address(), error))
 
-    def _notice_loss(self, generation: int, loss: ConnectionLoss, reach: ConnectionState) -> None:
+    def _notice_loss(self, loss: ConnectionLoss, connection_state: ConnectionState) -> None:
         self._is_loss_noticed = True
         node = self.node
         address = self._get_address()
         if loss is ConnectionLoss.REFUSED:
             self._log_failed_streams()
-            if reach is ConnectionState.NO_NAME:
+            if connection_state is ConnectionState.NO_NAME:
                 error = log_lines.format_no_host(node.name)
             else:
                 error = log_lines.format_refused(self._get_ip())
             self._write_log(log_lines.format_health_error(address, error))
-            self._log_refill(log_lines.CONNECTION_RESET)
-            self._call_later(generation, HEALTH_CHECK_S, lambda: self._fail_health_check(generation))
-            self._schedule_stream_failure(generation)
+            self._log_cache_invalidation(log_lines.CONNECTION_RESET)
+            self._call_later(HEALTH_CHECK_S, self._fail_health_check)
+            self._schedule_stream_failure()
         elif loss is ConnectionLoss.VANISHED:
             self._log_failed_streams()
-            self._log_refill(log_lines.TIMED_OUT)
-            self._call_later(generation, VANISHED_NO_CONNECTIONS_S, lambda: self._log_no_connections(generation))
-            self._schedule_stream_failure(generation)
+            self._log_cache_invalidation(log_lines.TIMED_OUT)
+            self._call_later(VANISHED_NO_CONNECTIONS_S, self._schedule_no_connections_logs)
+            self._schedule_stream_failure()
         else:
             self._write_log(log_lines.format_health_error(address, log_lines.DEADLINE_EXCEEDED))
             error = log_lines.format_unavailable(log_lines.KEEPALIVE_FAILED)
             self._write_log(log_lines.format_refill(node.id, address, error))
-            self._log_no_connections(generation)
-            self._call_later(generation, SILENT_HEALTH_CHECK_S, lambda: self._fail_health_check(generation))
-            self._call_later(generation, FIRST_SILENT_STREAM_S, lambda: self._fail_first_stream(generation))
+            self._schedule_no_connections_logs()
+            self._call_later(SILENT_HEALTH_CHECK_S, self._fail_health_check)
+            self._call_later(FIRST_SILENT_STREAM_S, self._fail_first_stream)
 
-    def _log_refill(self, template: str) -> None:
+    def _log_cache_invalidation(self, template: str) -> None:
+        """Log that the client drops the store's regions from its region cache, which client-go calls a "refill"."""
         error = log_lines.format_unavailable(template.format(me=self._draw_client_address(), ip=self._get_ip()))
         self._write_log(log_lines.format_refill(self.node.id, self._get_address(), error))
 
-    def _log_no_connections(self, generation: int) -> None:
+    def _schedule_no_connections_logs(self) -> None:
         def log_no_connections() -> None:
             self._write_log(log_lines.format_no_connections(self._get_address()))
 
-        def log_with_refill() -> None:
+        def log_with_cache_invalidation() -> None:
             log_no_connections()
             self._write_log(log_lines.format_refill(self.node.id, self._get_address(), "no available connections"))
 
-        self._call_later(generation, 0.06, log_no_connections)
-        self._call_later(generation, 1.06, log_with_refill)
+        self._call_later(FIRST_NO_CONNECTIONS_S, log_no_connections)
+        self._call_later(SECOND_NO_CONNECTIONS_S, log_with_cache_invalidation)
 
-    def _schedule_stream_failure(self, generation: int) -> None:
-        self._call_later(generation, self._chance.uniform(*STREAM_DEADLINE_S), lambda: self._fail_stream(generation))
+    def _schedule_stream_failure(self) -> None:
+        self._call_later(self._rng.uniform(*STREAM_DEADLINE_S), self._fail_stream)
 
-    def _fail_first_stream(self, generation: int) -> None:
+    def _fail_first_stream(self) -> None:
         self._log_failed_streams()
-        self._schedule_stream_failure(generation)
+        self._schedule_stream_failure()
 
-    def _fail_stream(self, generation: int) -> None:
+    def _fail_stream(self) -> None:
         self._log_failed_streams("context deadline exceeded")
-        self._schedule_stream_failure(generation)
+        self._schedule_stream_failure()
 
-    def _fail_health_check(self, generation: int) -> None:
+    def _fail_health_check(self) -> None:
         """Log a failed health check, and repeat every second.
 
         A store whose name does not resolve produces a mix of lookup and deadline errors, as in tests/records/.
         """
         is_lookup_error = False
         if not self.node.container.address or self.loss is ConnectionLoss.VANISHED:
-            is_lookup_error = not self._is_loss_noticed or self._chance.random() < LOOKUP_ERROR_SHARE
+            is_lookup_error = not self._is_loss_noticed or self._rng.random() < LOOKUP_ERROR_SHARE
 
         if is_lookup_error:
             error = log_lines.format_no_host(self.node.name)
@@ -213,27 +227,26 @@ class StoreLink:
             error = log_lines.DEADLINE_EXCEEDED
         self._write_log(log_lines.format_health_error(self._get_address(), error))
 
-        delay = HEALTH_CHECK_S + self._chance.uniform(-0.01, 0.03)
-        self._call_later(generation, delay, lambda: self._fail_health_check(generation))
+        delay = HEALTH_CHECK_S + self._rng.uniform(*HEALTH_CHECK_JITTER_S)
+        self._call_later(delay, self._fail_health_check)
 
     # -- recovery --------------------------------------------------------------------------------------------------
 
     def _begin_recovery(self) -> None:
         now = self.kernel.now
         if now < self.noticed_at and self.loss is not ConnectionLoss.REFUSED:
-            self._generation += 1  # the loss was never noticed, so the connection survived
+            self._cancel_events()  # the loss was never noticed, so the connection survived
             self.loss = None
             return
         self._is_recovering = True
-        generation = self._generation
         loss = self.loss or ConnectionLoss.REFUSED
-        self.ready_at = max(now, self.noticed_at) + self._chance.uniform(*RECOVERY_S[loss])
-        self._call_later(generation, self.ready_at - now, self._finish_recovery)
+        ready_at = max(now, self.noticed_at) + self._rng.uniform(*RECOVERY_S[loss])
+        self._call_later(ready_at - now, self._finish_recovery)
 
     def _finish_recovery(self) -> None:
         if not self._is_recovering:
             return
-        self._generation += 1
+        self._cancel_events()
         self._is_recovering = False
         for _ in range(self.kernel.spec.connections):
             self._write_log(log_lines.format_recreated(self._get_address()))

@@ -78,7 +78,7 @@ class Routes:
         """Update connections and routes after the world has changed."""
         client = self._client()
         is_disturbed = bool(self.lost_regions)
-        clean = bool(client.address) and not len(client.netns)
+        clean = bool(client.address) and not client.netns.has_rules
         for node in self.raft.stores.values():
             link = self.get_link(node)
             if not (clean and node.undisturbed and link.up):

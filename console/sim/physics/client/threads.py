@@ -11,7 +11,7 @@ from console.sim.physics.kernel.kernel import SimKernel
 
 # docs/facts/tikv.md 0.4: client-go gives an operation 40 s; the first error was counted at +40.6 s.
 OPERATION_BUDGET_S = (40.3, 40.8)
-NO_TIMESTAMP_REGION = 0  # placeholder region ID for a transaction that is waiting for TSO
+NO_REGION = 0  # placeholder region ID for a blocked operation that waits for no particular region, such as for TSO
 
 
 class LoadThread:

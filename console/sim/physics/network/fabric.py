@@ -13,9 +13,14 @@ from .netns import Netns, Rule
 
 # docs/facts/tikv.md 4.4: 30% inbound loss on the leader reduces 5,000 ops/s to 120 with 8 threads, or 67ms per
 # operation. Reads incur the cost once and updates twice. A loss of a few percent shows up only in p99.
-LOSS_COST_S = 0.104
-LOSS_FULL = 0.3
-SHAKE_COST_S = 0.02  # delay caused by reordered or duplicated packets (estimated)
+LOSS_COST_S = 0.104  # delay per lost packet at full cost
+FULL_COST_LOSS = 0.3  # the cost rises linearly from MIN_COST_FACTOR without loss to the full cost at this loss
+MIN_COST_FACTOR = 0.05
+MAX_MODELED_LOSS = 0.97  # keeps the number of attempts finite
+RETRANSMITS_PER_LOSS = 1.5  # fraction of round trips with a retransmission, as a multiple of the packet loss
+MAX_RETRANSMIT_SHARE = 0.6
+REORDER_COST_S = 0.02  # delay caused by reordered or duplicated packets (estimated)
+MIN_IN_ORDER_SHARE = 0.03  # keeps that delay finite
 HOST_ID = "host"  # the host of the engine and the console, which containers see as the gateway
 
 
@@ -34,13 +39,13 @@ class ConnectionState(StrEnum):
 class NetworkPath(NamedTuple):
     """The combined properties of both directions between two endpoints."""
 
-    up: bool = True
-    rejected: bool = False
-    attached: bool = True
+    up: bool = True  # some packets pass in both directions
+    rejected: bool = False  # a rule answers every connection attempt with RST
+    attached: bool = True  # the endpoints share a network
     delay: float = 0.0  # added round-trip time in seconds
     jitter: float = 0.0
     loss: float = 0.0  # fraction of packets lost, both directions combined
-    shake: float = 0.0
+    reorder_share: float = 0.0  # fraction of packets that are reordered, duplicated or corrupted
     rate_out: float = float("inf")  # bytes/s from the first endpoint to the second; inf if unlimited
     rate_in: float = float("inf")  # bytes/s from the second endpoint to the first; inf if unlimited
 
@@ -50,54 +55,59 @@ _FREE_PATH = NetworkPath()
 
 def get_steady_delay(path: NetworkPath) -> float:
     """Return the seconds that traffic shaping adds to every round trip."""
-    return path.delay + path.jitter / 2 + SHAKE_COST_S * path.shake / max(0.03, 1 - path.shake)
+    in_order_share = max(MIN_IN_ORDER_SHARE, 1 - path.reorder_share)
+    return path.delay + path.jitter / 2 + REORDER_COST_S * path.reorder_share / in_order_share
 
 
 def estimate_retransmits(path: NetworkPath) -> tuple[float, float]:
     """Return the fraction of round trips that lose a packet, and their mean retransmission delay in seconds."""
-    loss = min(0.97, path.loss)
+    loss = min(MAX_MODELED_LOSS, path.loss)
     if loss <= 0:
         return 0.0, 0.0
-    mean = LOSS_COST_S * loss / (1 - loss) * min(1.0, 0.05 + loss * 0.95 / LOSS_FULL)
-    share = min(0.6, 1.5 * loss)
-    return share, mean / share
+    cost_factor = min(1.0, MIN_COST_FACTOR + loss * (1 - MIN_COST_FACTOR) / FULL_COST_LOSS)
+    # On average, a packet is lost loss / (1 - loss) times before it passes.
+    delay_per_round_trip_s = LOSS_COST_S * loss / (1 - loss) * cost_factor
+    retransmit_share = min(MAX_RETRANSMIT_SHARE, RETRANSMITS_PER_LOSS * loss)
+    return retransmit_share, delay_per_round_trip_s / retransmit_share
 
 
-def draw_wire_delay(path: NetworkPath, chance: Random) -> float:
+def draw_wire_delay(path: NetworkPath, rng: Random) -> float:
     """Sample the delay in seconds that traffic shaping adds to one round trip."""
-    share, wait = estimate_retransmits(path)
-    loss_delay_s = chance.expovariate(1 / wait) if share and chance.random() < share else 0.0
-    return max(0.0, get_steady_delay(path) + chance.uniform(-path.jitter, path.jitter)) + loss_delay_s
+    retransmit_share, retransmit_delay_s = estimate_retransmits(path)
+    loss_delay_s = 0.0
+    if retransmit_share and rng.random() < retransmit_share:
+        loss_delay_s = rng.expovariate(1 / retransmit_delay_s)
+    return max(0.0, get_steady_delay(path) + rng.uniform(-path.jitter, path.jitter)) + loss_delay_s
 
 
 def get_mean_wire_delay(path: NetworkPath) -> float:
     """Return the mean seconds that traffic shaping adds to a round trip, losses included."""
-    share, wait = estimate_retransmits(path)
-    return get_steady_delay(path) + share * wait
+    retransmit_share, retransmit_delay_s = estimate_retransmits(path)
+    return get_steady_delay(path) + retransmit_share * retransmit_delay_s
 
 
 class _PathDirection:
     """Accumulates the effect of packet rules on one direction of a path."""
 
     def __init__(self) -> None:
-        self.passes = 1.0
+        self.pass_probability = 1.0
         self.rejected = False
-        self.delay = self.jitter = self.shake = 0.0
+        self.delay = self.jitter = self.reorder_share = 0.0
         self.rate = float("inf")
 
     def add_rule(self, rule: Rule) -> None:
         if rule.action == "drop":
-            self.passes *= 1 - rule.probability
+            self.pass_probability *= 1 - rule.probability
         elif rule.action == "reject":
-            self.passes *= 1 - rule.probability
+            self.pass_probability *= 1 - rule.probability
             self.rejected = self.rejected or rule.probability >= 1
         elif rule.action == "delay":
             self.delay += rule.delay_s
             self.jitter += rule.jitter_s
         elif rule.action == "limit":
             self.rate = min(self.rate, rule.rate)
-        else:
-            self.shake = 1 - (1 - self.shake) * (1 - rule.probability)
+        elif rule.action == "shake":  # reorders, duplicates or corrupts packets
+            self.reorder_share = 1 - (1 - self.reorder_share) * (1 - rule.probability)
 
 
 class Fabric:
@@ -130,7 +140,7 @@ class Fabric:
         return owner.netns if owner else container.netns
 
     def _is_dns_blocked(self, container: SimContainer) -> bool:
-        return container.netns.is_dns_blocked() if len(container.netns) else False
+        return container.netns.has_rules and container.netns.is_dns_blocked()
 
     # -- packets -----------------------------------------------------------------------------------------------------
 
@@ -149,21 +159,22 @@ class Fabric:
             return NetworkPath(up=False, attached=False)
         netns_a = self.find_netns(a) if a is not None else None
         netns_b = self.find_netns(b)
-        if not netns_a and not netns_b:  # the common case in a large cluster
+        has_rules = netns_b.has_rules or (netns_a is not None and netns_a.has_rules)
+        if not has_rules:  # the common case in a large cluster
             return _FREE_PATH
         outward = _PathDirection()
         return_path = _PathDirection()
         if netns_a is not None:
             self._add_rules(netns_a, address_b, port, out=outward, into=return_path)
         self._add_rules(netns_b, address_a, port, out=return_path, into=outward)
-        passes = outward.passes * return_path.passes
+        pass_probability = outward.pass_probability * return_path.pass_probability
         return NetworkPath(
-            up=outward.passes > 0 and return_path.passes > 0,
+            up=outward.pass_probability > 0 and return_path.pass_probability > 0,
             rejected=outward.rejected,
             delay=outward.delay + return_path.delay,
             jitter=outward.jitter + return_path.jitter,
-            loss=1 - passes,
-            shake=1 - (1 - outward.shake) * (1 - return_path.shake),
+            loss=1 - pass_probability,
+            reorder_share=1 - (1 - outward.reorder_share) * (1 - return_path.reorder_share),
             rate_out=outward.rate,
             rate_in=return_path.rate,
         )
@@ -188,21 +199,21 @@ class Fabric:
 
     # -- names -------------------------------------------------------------------------------------------------------
 
-    def resolve_name(self, asker: SimContainer, name: str) -> SimContainer | None:
-        """Resolve a name as Docker's embedded DNS would for `asker`, or return None if the lookup fails."""
+    def resolve_name(self, client: SimContainer, name: str) -> SimContainer | None:
+        """Resolve a name as Docker's embedded DNS would for `client`, or return None if the lookup fails."""
         self._clear_outdated()
-        if asker.id in self._dns_lost_at:
+        if client.id in self._dns_lost_at:
             return None
         if name not in self._names:
             self._names[name] = self._find_by_name(name)
         container = self._names[name]
-        if container is None or not any(self._list_common_networks(asker, container)):
+        if container is None or not any(self._list_common_networks(client, container)):
             return None
         return container
 
     @staticmethod
-    def _list_common_networks(asker: SimContainer, other_container: SimContainer) -> list[str]:
-        own_networks = {n for n, e in asker.endpoints.items() if e.address}
+    def _list_common_networks(client: SimContainer, other_container: SimContainer) -> list[str]:
+        own_networks = {n for n, e in client.endpoints.items() if e.address}
         return [n for n, e in other_container.endpoints.items() if e.address and n in own_networks]
 
     def _find_by_name(self, name: str) -> SimContainer | None:
@@ -233,18 +244,19 @@ class Fabric:
 
     def _must_reconnect(self, client: SimContainer, server: SimContainer) -> bool:
         """Return whether either side restarted or reattached after the server's name stopped resolving."""
-        nameless_since = self._find_name_loss(client, server)
-        if nameless_since is None:
+        name_lost_at = self._find_name_lost_at(client, server)
+        if name_lost_at is None:
             return False
         ready_at = max(client.started_at or 0.0, server.started_at or 0.0, client.attached_at, server.attached_at)
-        return ready_at >= nameless_since
+        return ready_at >= name_lost_at
 
-    def _find_name_loss(self, client: SimContainer, server: SimContainer) -> float | None:
+    def _find_name_lost_at(self, client: SimContainer, server: SimContainer) -> float | None:
+        """Return the time since which the client cannot resolve the server's name, or None if it can."""
         lost_at = self._dns_lost_at.get(client.id)
         if lost_at is not None:
             return lost_at
-        is_named = any(e.address and server.service in (*e.aliases, server.name) for e in server.endpoints.values())
-        return None if is_named else server.attached_at
+        has_name = any(e.address and server.service in (*e.aliases, server.name) for e in server.endpoints.values())
+        return None if has_name else server.attached_at
 
     def is_connected_both_ways(self, a: SimContainer, b: SimContainer, port: int) -> bool:
         """Return whether both containers are running and can reach each other on `port`."""

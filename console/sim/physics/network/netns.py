@@ -72,6 +72,11 @@ class Netns:
     def __len__(self) -> int:
         return len(self._rules)
 
+    @property
+    def has_rules(self) -> bool:
+        """Whether the namespace has any packet rule."""
+        return bool(self._rules)
+
     def list_matching(self, peer: str, port: int | None) -> list[Rule]:
         """Return the rules for packets to or from this address and port, in order.
 

@@ -17,6 +17,9 @@ from .config import PdConfig
 from .stores import SLOW_STORE_SCHEDULER, PdStores, SlowStoreHold, StoreMeta
 
 KIND_BITS = {"leader": 8, "region": 16, "admin": 2, "replica": 4, "split": 32}
+STATUS_STARTED = 1  # values of PD's `OpStatus`
+STATUS_SUCCESS = 2
+NOT_PAUSED = 0.0  # a pause deadline that has always passed
 
 
 class PdOperator(Struct):
@@ -37,6 +40,7 @@ class PdOperator(Struct):
     uptime: float  # PD leader uptime in seconds
     finished: float | None = None
     ok: bool = True
+    leader_target: int | None = None  # for a leader transfer, the store that gets the leader
 
     def format_text(self) -> str:
         """Format the operator as in the default `/operators` response (tests/records/pd-api-samples)."""
@@ -64,7 +68,7 @@ class PdOperator(Struct):
             "region_epoch": {"conf_ver": self.conf_ver, "version": self.version},
             "kind": KIND_BITS.get(self.kind.split(",")[0], 0),
             "timeout": "1m0s",
-            "status": 1 if self.finished is None else 2,
+            "status": STATUS_STARTED if self.finished is None else STATUS_SUCCESS,
         }
 
 
@@ -118,11 +122,12 @@ class Scheduling:
         self.stores = stores
         self.config = config
         self.get_leader_uptime = get_leader_uptime  # uptime of the serving PD leader in s, or None
-        self.schedulers: dict[str, float] = dict.fromkeys(DEFAULT_SCHEDULERS, 0.0)  # name -> time the pause ends
-        self.checkers: dict[str, float] = dict.fromkeys(CHECKER_NAMES, 0.0)
+        # Each existing scheduler and checker, with the time until which it is paused.
+        self.schedulers: dict[str, float] = dict.fromkeys(DEFAULT_SCHEDULERS, NOT_PAUSED)
+        self._checkers: dict[str, float] = dict.fromkeys(CHECKER_NAMES, NOT_PAUSED)
         self.evicted_stores: set[int] = set()
         self.slow_hold = SlowStoreHold()
-        self.operators: dict[int, PdOperator] = {}
+        self.operators: dict[int, PdOperator] = {}  # running operators by region ID
         self.finished_operators: deque[PdOperator] = deque(maxlen=200)
         self.event_counts: dict[tuple[str, str], int] = {}  # (type, event) -> pd_schedule_operators_count
         self._timer: SimTimer = kernel.call_later(IDLE_PERIOD_S, self._run_round)
@@ -131,25 +136,25 @@ class Scheduling:
 
     def is_paused(self, name: str) -> bool:
         """Return whether a scheduler or checker is paused."""
-        until = self.schedulers.get(name, self.checkers.get(name, 0.0))
-        return until > self.kernel.now
+        paused_until = self.schedulers.get(name, self._checkers.get(name, NOT_PAUSED))
+        return paused_until > self.kernel.now
 
     def pause_scheduler(self, name: str, seconds: float) -> bool:
         """Pause a scheduler or checker for `seconds`, or resume it if `seconds` is 0.
 
         The name `all` selects every scheduler. Returns False if the name is unknown.
         """
-        table = self.checkers if name in self.checkers else self.schedulers
+        paused_until = self._checkers if name in self._checkers else self.schedulers
         names = list(self.schedulers) if name == "all" else [name]
-        if any(n not in table for n in names):
+        if any(selected not in paused_until for selected in names):
             return False
-        for n in names:
-            table[n] = self.kernel.now + seconds if seconds > 0 else 0.0
+        for selected in names:
+            paused_until[selected] = self.kernel.now + seconds if seconds > 0 else NOT_PAUSED
         return True
 
     def evict_leaders(self, store: int) -> None:
         """Add a store to evict-leader-scheduler and trigger a scheduling round."""
-        self.schedulers.setdefault("evict-leader-scheduler", 0.0)
+        self.schedulers.setdefault("evict-leader-scheduler", NOT_PAUSED)
         self.evicted_stores.add(store)
         self.wake()
 
@@ -176,23 +181,29 @@ class Scheduling:
     def _run_round(self) -> None:
         moved_count = 0
         if self.get_leader_uptime() is not None and self.kernel.now >= self.stores.ready_at:
-            moved_count = self._move_leaders()
+            moved_count = self._run_schedulers()
         self._timer = self.kernel.call_later(BUSY_PERIOD_S if moved_count else IDLE_PERIOD_S, self._run_round)
 
-    def _move_leaders(self) -> int:
+    def _run_schedulers(self) -> int:
+        """Update the slow store detection, and return how many leader transfers were started.
+
+        The schedulers run in order of priority, and the first one that starts a transfer ends the round.
+        """
         now = self.kernel.now
         if self.config.is_enabled("halt-scheduling", now):
             return 0
         if self._is_running(SLOW_STORE_SCHEDULER):
             self.slow_hold.follow_scores(self.stores.metas, now)
+
         limit = int(self.config.get_number("leader-schedule-limit", now))
-        free = limit - sum(op.kind.startswith("leader") for op in self.operators.values())
-        if free <= 0:
+        free_slots = limit - sum(op.kind.startswith("leader") for op in self.operators.values())
+        if free_slots <= 0:
             return 0
+
         for desc, store in self._list_evictions():
-            started = self._drain_store(desc, store, min(free, EVICTION_BATCH))
-            if started:
-                return started
+            started_count = self._drain_store(desc, store, min(free_slots, EVICTION_BATCH))
+            if started_count:
+                return started_count
         if self._is_running("shuffle-leader-scheduler") and self._shuffle_leader():
             return 1
         if self.kernel.spec.bug is PlantedBug.LEADERS_STAY_AWAY:
@@ -202,59 +213,64 @@ class Scheduling:
     def _shuffle_leader(self) -> bool:
         """Move the leader of a random region to a random follower."""
         region = self.kernel.chance("shuffle").choice(list(self.raft.regions.values()))
-        to = [
-            m.id
-            for m in self._list_targets()
-            if m.id in region.peers and m.id not in (region.reported, *region.pending)
+        candidates = [
+            meta.id
+            for meta in self._list_targets()
+            if meta.id in region.peers and meta.id not in (region.reported_leader, *region.pending)
         ]
-        if not to or region.id in self.operators:
+        if not candidates or region.id in self.operators:
             return False
-        self.transfer_leader(region, self.kernel.chance("shuffle").choice(to), "shuffle-leader")
+        self.transfer_leader(region, self.kernel.chance("shuffle").choice(candidates), "shuffle-leader")
         return True
 
     def _list_evictions(self) -> Iterable[tuple[str, int]]:
+        """Yield the operator description and store ID for each store that must give up its leaders."""
         if self._is_running("evict-stopping-store-scheduler"):
-            yield from (("evict-stopping-store", m.id) for m in self.stores.metas.values() if m.stopping)
+            yield from (("evict-stopping-store", meta.id) for meta in self.stores.metas.values() if meta.stopping)
         if self._is_running("evict-leader-scheduler"):
-            yield from (("evict-leader", s) for s in sorted(self.evicted_stores))
+            yield from (("evict-leader", store_id) for store_id in sorted(self.evicted_stores))
         if self._is_running(SLOW_STORE_SCHEDULER) and self.slow_hold.store is not None:
             yield "evict-slow-store", self.slow_hold.store
 
     def _list_targets(self) -> list[StoreMeta]:
+        """Return the stores that may receive leaders."""
         evicted_ids = {*self.evicted_stores, self.slow_hold.store}
-        weighted_stores = (m for m in self.stores.metas.values() if m.leader_weight)
-        return [m for m in weighted_stores if self.stores.is_available(m) and m.id not in evicted_ids]
+        weighted_stores = (meta for meta in self.stores.metas.values() if meta.leader_weight)
+        return [meta for meta in weighted_stores if self.stores.is_available(meta) and meta.id not in evicted_ids]
 
     def _drain_store(self, desc: str, store: int, limit: int) -> int:
         """Move up to `limit` leaders away from a store."""
-        started = 0
-        target_ids = {m.id for m in self._list_targets()} - {store}
+        started_count = 0
+        target_ids = {meta.id for meta in self._list_targets()} - {store}
         for region in self.raft.regions.values():
-            if started >= limit:
+            if started_count >= limit:
                 break
-            if region.reported != store or region.id in self.operators:
+            if region.reported_leader != store or region.id in self.operators:
                 continue
-            to = [s for s in region.peers if s in target_ids and s not in region.pending]
-            if to:
-                self.transfer_leader(region, min(to, key=lambda s: (self._count_leaders(s), s)), desc)
-                started += 1
-        return started
+            candidates = [
+                store_id for store_id in region.peers if store_id in target_ids and store_id not in region.pending
+            ]
+            if candidates:
+                least_loaded = min(candidates, key=lambda store_id: (self._count_leaders(store_id), store_id))
+                self.transfer_leader(region, least_loaded, desc)
+                started_count += 1
+        return started_count
 
     def _count_leaders(self, store: int) -> int:
         """Return how many leaders a store has, including those that are being moved to it."""
-        incoming_count = sum(1 for op in self.operators.values() if op.brief.endswith(f" to {store}"))
+        incoming_count = sum(1 for op in self.operators.values() if op.leader_target == store)
         return self.stores.leader_counts[store] + incoming_count
 
     def _balance_leaders(self) -> int:
         """Move one leader from the store with the most to the store with the fewest, if they differ by 2 or more."""
-        targets = sorted(self._list_targets(), key=lambda m: (self._count_leaders(m.id), m.id))
+        targets = sorted(self._list_targets(), key=lambda meta: (self._count_leaders(meta.id), meta.id))
         if len(targets) < 2 or self._count_leaders(targets[-1].id) - self._count_leaders(targets[0].id) < 2:
             return 0
         source = targets[-1].id
         target = targets[0].id
         for region in self.raft.regions.values():
-            fits = region.reported == source and target in region.peers and target not in region.pending
-            if fits and region.id not in self.operators:
+            can_move = region.reported_leader == source and target in region.peers and target not in region.pending
+            if can_move and region.id not in self.operators:
                 self.transfer_leader(region, target, "balance-leader")
                 return 1
         return 0
@@ -263,7 +279,7 @@ class Scheduling:
 
     def transfer_leader(self, region: Region, target_id: int, desc: str) -> PdOperator:
         """Start an operator that moves the region's leader."""
-        source = region.reported
+        source = region.reported_leader
         op = self.open_operator(
             region,
             desc,
@@ -271,6 +287,7 @@ class Scheduling:
             f"transfer leader: store {source} to {target_id}",
             f"transfer leader from store {source} to store {target_id}",
         )
+        op.leader_target = target_id
         self.raft.transfer_leader(region, target_id, lambda ok: self.close_operator(op, ok))
         return op
 

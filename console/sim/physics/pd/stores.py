@@ -196,16 +196,16 @@ class PdStores:
     def receive_region_report(self, region: Region) -> None:
         """Update a region's reported leader and pending peers from its heartbeat."""
         self.unreported.discard(region.id)
-        if region.leader and region.leader != region.reported:
-            if region.reported:
-                self.leader_counts[region.reported] -= 1
+        if region.leader and region.leader != region.reported_leader:
+            if region.reported_leader:
+                self.leader_counts[region.reported_leader] -= 1
             self.leader_counts[region.leader] += 1
-            region.reported = region.leader
+            region.reported_leader = region.leader
         region.reported_pending = frozenset(region.pending)
 
     def add_region(self, region: Region) -> None:
         """Add a region to the per-store leader and region counts."""
-        self.leader_counts[region.reported] += 1
+        self.leader_counts[region.reported_leader] += 1
         for store in region.peers:
             self.region_counts[store] += 1
 
@@ -224,7 +224,7 @@ class PdStores:
             return
         self.leader_counts.clear()
         for region in self.raft.regions.values():
-            region.reported = 0
+            region.reported_leader = 0
             region.reported_pending = frozenset()
             self.unreported.add(region.id)
         self.ready_at = self.kernel.now + REGION_REPORT_WAIT_S
@@ -242,9 +242,9 @@ class PdStores:
     def find_down_peers(self, region: Region) -> dict[int, int]:
         """Return store ID -> seconds down, for peers unreachable longer than `max-peer-down-duration` (10 minutes)."""
         down_peers = {}
-        after_s = self._read_down_peer_s(region.reported)
+        after_s = self._read_down_peer_s(region.reported_leader)
         for store in region.peers:
-            if store == region.reported or store not in self.metas:
+            if store == region.reported_leader or store not in self.metas:
                 continue
             since = self.metas[store].unreachable_since
             if since is not None and self.kernel.now - since >= after_s:

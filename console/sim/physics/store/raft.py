@@ -199,8 +199,14 @@ class Raft:
         region.leader = store
         region.term += 1
 
-        log_fields = f"[term={region.term}] [raft_id={region.peers[store]}] [region_id={region.id}"
-        self.stores[store].write_log("INFO", f'raft.rs:1223] ["became leader at term {region.term}"] {log_fields}')
+        self.stores[store].write_log(
+            "INFO",
+            "raft.rs:1223",
+            f"became leader at term {region.term}",
+            term=region.term,
+            raft_id=region.peers[store],
+            region_id=region.id,
+        )
 
         region.pending = {peer for peer in region.peers if not self._can_copy(store, peer)}
         self._mark_healthy(region)
@@ -232,7 +238,7 @@ class Raft:
     def add_region(self, region: Region, leader: int) -> None:
         """Add a region with a leader that PD already knows about."""
         self.regions[region.id] = region
-        region.leader = region.reported = leader
+        region.leader = region.reported_leader = leader
         self.leaders[leader] += 1
 
     def split_region(self, region: Region, key: bytes) -> Region:

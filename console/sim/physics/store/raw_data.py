@@ -1,4 +1,8 @@
-"""Models RawKV data: committed values, follower lag and planted consistency bugs."""
+"""Models RawKV data: committed values, follower lag and planted consistency bugs.
+
+There is one copy of the data, `committed`. A replica is modeled only by how it differs from that copy. Code that tests
+`self.bug` runs only if the cluster spec plants that bug.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,12 @@ class RegionError(StrEnum):
     DISK_FULL = "disk_full"
 
 
+class Swap(Struct, frozen=True):
+    """The condition of a compare-and-swap."""
+
+    expected_value: bytes | None  # None if the key must not exist
+
+
 class RawRequest(Struct, frozen=True):
     """A RawKV request: a read of the range [`start`, `end`), or a write of `changes`, where None deletes a key."""
 
@@ -42,8 +52,8 @@ class RawRequest(Struct, frozen=True):
     start: bytes
     end: bytes = b""
     changes: Mapping[bytes, bytes | None] | None = None
-    expected: tuple[bytes | None, ...] = ()  # for compare-and-swap, a 1-tuple with the expected value at `start`
-    is_stale: bool = False
+    swap: Swap | None = None  # if set, the changes apply only if the value at `start` is the expected one
+    is_stale: bool = False  # any replica may respond with the data that it has
     is_replica_read: bool = False  # a follower may respond once it has caught up with the leader
     is_load: bool = True  # false for checksums and probes that are not counted as client requests
 
@@ -75,9 +85,10 @@ class RawData:
         # Stale values held by each lagging store.
         self._outdated_values: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)
         self._newest_writes: dict[int, _Write] = {}  # by region
-        self._deposed_leaders: dict[int, int] = {}  # region -> former leader that is unaware of the election
-        self._unreplicated_writes: dict[int, deque[_Write]] = defaultdict(deque)  # by region
-        self._lost_keys: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # missing keys by store
+        # State of the planted bugs:
+        self._deposed_leaders: dict[int, int] = {}  # DEPOSED_READ: region -> former leader, unaware of the election
+        self._unreplicated_writes: dict[int, deque[_Write]] = defaultdict(deque)  # LOST_WRITE: by region
+        self._lost_keys: dict[int, set[bytes]] = defaultdict(set)  # LOST_ROW: by store
         raft.on_leader.append(self._handle_new_leader)
 
     def serve(self, store: int, request: RawRequest, reply: Callable[[RawResponse], None]) -> None:
@@ -110,8 +121,13 @@ class RawData:
 
     def _serve_read_locally(self, region: Region, store: int, request: RawRequest) -> RawResponse | None:
         """Return the response to a read, or None if it has to go through Raft."""
-        if request.is_stale or self._reads_as_deposed(region, store):
+        if request.is_stale:
             return self._read_own_data(region, store, request)
+        if self.bug is PlantedBug.DEPOSED_READ and self._deposed_leaders.get(region.id) == store:
+            if not self._can_reach_leader(region, store):
+                return self._read_own_data(region, store, request)
+            self._catch_up(region, store)
+
         if region.leader != store:
             if request.is_replica_read:
                 return self._read_as_follower(region, store, request)
@@ -188,13 +204,12 @@ class RawData:
 
     def _apply(self, region: Region, request: RawRequest) -> RawResponse:
         if request.changes is None:
-            return RawResponse(found=_select_range(self.committed, region, request, self._lost_keys[region.leader]))
+            return self._read_committed(region, region.leader, request)
         current_value = self.committed.get(request.start)
-        is_swap = bool(request.expected)
-        if not is_swap or request.expected == (current_value,):
+        if request.swap is None or request.swap.expected_value == current_value:
             for key, value in request.changes.items():
                 self._commit(region, key, value)
-            may_double = is_swap and self.bug is PlantedBug.DOUBLE_SWAP
+            may_double = request.swap is not None and self.bug is PlantedBug.DOUBLE_SWAP
             if may_double and self.kernel.chance("raw").random() < DOUBLED_SHARE:
                 return self._apply(region, request)  # the client receives the second response
         return RawResponse(found={} if current_value is None else {request.start: current_value})
@@ -202,16 +217,15 @@ class RawData:
     def _commit(self, region: Region, key: bytes, value: bytes | None) -> None:
         old_value = self.committed.get(key)
         for store in region.peers:
-            if not self._catch_up(region, store):
+            if self._can_reach_leader(region, store):
+                self._catch_up(region, store)
+            else:
                 self._outdated_values[store].setdefault(key, old_value)
 
         write = _Write(self.kernel.now, key, old_value)
         self._newest_writes[region.id] = write
         if self.bug is PlantedBug.LOST_WRITE:
-            unreplicated = self._unreplicated_writes[region.id]
-            unreplicated.append(write)
-            while region.healthy and unreplicated[0].at < self.kernel.now - LATE_COPY_S:
-                unreplicated.popleft()
+            self._replicate_late(region, write)
         self._set_value(key, value)
 
     def set_back(self, region: Region, earlier_values: Mapping[bytes, bytes]) -> None:
@@ -222,46 +236,64 @@ class RawData:
 
     def _set_value(self, key: bytes, value: bytes | None) -> None:
         for lost_keys in self._lost_keys.values():
-            lost_keys.pop(key, None)
+            lost_keys.discard(key)
         if value is None:
             self.committed.pop(key, None)
         else:
             self.committed[key] = value
 
-    def _catch_up(self, region: Region, store: int) -> bool:
-        """Bring a store's replica up to date, or return False if it cannot reach the leader."""
-        if not region.leader or not self.raft.is_linked(region.leader, store):
-            return False
+    # -- replicas --------------------------------------------------------------------------------------------------
+
+    def _can_reach_leader(self, region: Region, store: int) -> bool:
+        return bool(region.leader) and self.raft.is_linked(region.leader, store)
+
+    def _catch_up(self, region: Region, store: int) -> None:
+        """Bring the replica of a store that can reach the leader up to date. The store also learns who leads."""
         missed_keys = [key for key in self._outdated_values[store] if region.holds(key)]
         for key in missed_keys:
             del self._outdated_values[store][key]
         if missed_keys and self.bug is PlantedBug.LOST_ROW:
-            region_keys = [key for key in self.committed if region.holds(key)]
-            if region_keys:
-                self._lost_keys[store][region_keys[0]] = None
+            self._lose_oldest_key(region, store)
         if self._deposed_leaders.get(region.id) == store:
             del self._deposed_leaders[region.id]
-        return True
 
     def _read_as_follower(self, region: Region, store: int, request: RawRequest) -> RawResponse:
         if self.bug is PlantedBug.STALE_FOLLOWER and request.is_load:
             return self._read_own_data(region, store, request)
-        if not region.healthy or not self._catch_up(region, store):
+        if not region.healthy or not self._can_reach_leader(region, store):
             return RawResponse(RegionError.NOT_LEADER)
-        return RawResponse(found=_select_range(self.committed, region, request, self._lost_keys[store]))
+        self._catch_up(region, store)
+        return self._read_committed(region, store, request)
+
+    def _read_committed(self, region: Region, store: int, request: RawRequest) -> RawResponse:
+        """Read the latest values, except for the keys that the store has lost."""
+        overrides: dict[bytes, bytes | None] = dict.fromkeys(self._lost_keys[store])
+        return RawResponse(found=_select_range(self.committed, region, request, overrides))
 
     def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawResponse:
         """Read from the local replica. A follower sees the latest write only after the next write or heartbeat."""
         outdated_values = self._outdated_values[store]
-        if self._catch_up(region, store) and store != region.leader and region.id in self._newest_writes:
-            write = self._newest_writes[region.id]
-            is_before_heartbeat = self.kernel.now < write.at + self.kernel.raft_settings.heartbeat_s
-            outdated_values = {write.key: write.old_value} if is_before_heartbeat else {}
+        if self._can_reach_leader(region, store):
+            self._catch_up(region, store)
+            write = self._newest_writes.get(region.id)
+            if store != region.leader and write is not None:
+                is_before_heartbeat = self.kernel.now < write.at + self.kernel.raft_settings.heartbeat_s
+                outdated_values = {write.key: write.old_value} if is_before_heartbeat else {}
         return RawResponse(found=_select_range(self.committed, region, request, outdated_values))
 
-    def _reads_as_deposed(self, region: Region, store: int) -> bool:
-        is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed_leaders.get(region.id) == store
-        return is_deposed and not self._catch_up(region, store)
+    # -- planted bugs ----------------------------------------------------------------------------------------------
+
+    def _lose_oldest_key(self, region: Region, store: int) -> None:
+        region_keys = [key for key in self.committed if region.holds(key)]
+        if region_keys:
+            self._lost_keys[store].add(region_keys[0])
+
+    def _replicate_late(self, region: Region, write: _Write) -> None:
+        """Remember a write that only the leader has, and forget those that have reached the followers by now."""
+        unreplicated = self._unreplicated_writes[region.id]
+        unreplicated.append(write)
+        while region.healthy and unreplicated[0].at < self.kernel.now - LATE_COPY_S:
+            unreplicated.popleft()
 
     def _handle_new_leader(self, region: Region, old_leader: int) -> None:
         """With a planted bug, remember an unreachable old leader and roll back the writes that only it had."""
@@ -278,14 +310,13 @@ def _select_range(
     committed_values: Mapping[bytes, bytes],
     region: Region,
     request: RawRequest,
-    outdated_values: Mapping[bytes, bytes | None] | None = None,
+    overrides: Mapping[bytes, bytes | None],
 ) -> dict[bytes, bytes]:
-    """Return the requested key-value pairs in key order. `outdated_values` override the committed values."""
+    """Return the requested key-value pairs in key order. `overrides` replace committed values, and None hides a key."""
     start = request.start
     end = request.end
-    outdated_values = outdated_values or {}
     is_single_key = end == start + b"\0"
-    known_keys = [start] if is_single_key else {*committed_values, *outdated_values}
+    known_keys = [start] if is_single_key else {*committed_values, *overrides}
 
     keys = [key for key in known_keys if start <= key and region.holds(key)]
     if end:
@@ -293,7 +324,7 @@ def _select_range(
 
     pairs = {}
     for key in sorted(keys):
-        value = outdated_values.get(key, committed_values.get(key))
+        value = overrides.get(key, committed_values.get(key))
         if value is not None:
             pairs[key] = value
     return pairs

@@ -20,7 +20,7 @@ class Region:
         "lost_at",
         "peers",
         "pending",
-        "reported",
+        "reported_leader",
         "reported_pending",
         "size",
         "start",
@@ -35,7 +35,7 @@ class Region:
         self.end = end
         self.peers = peers  # store ID -> peer ID
         self.leader = 0  # store ID, or 0 if there is no leader
-        self.reported = 0  # the leader last reported to PD
+        self.reported_leader = 0  # store ID of the leader last reported to PD, or 0
         self.term = 6
         self.conf_ver = 2 * len(peers) - 1
         self.version = 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from typing import Protocol
 
@@ -71,9 +72,11 @@ class StoreNode:
         self.meters = Meters()
         self.counters = StoreCounters()
         self.labels: dict[str, str] = {}  # labels from the config file
-        self.pd_failures = 0
+        self.pd_failures = 0  # failed heartbeats since the process started
+        # Incremented on each start and exit. Scheduled callbacks of an earlier generation do nothing.
         self._generation = 0
-        self._next_heartbeat = 0.0
+        # Scheduling a heartbeat changes this time, which cancels the previous heartbeat and its retries.
+        self._heartbeat_due_at = 0.0
         self.on_join: list[Callable[[StoreNode], None]] = []
 
     # -- state -----------------------------------------------------------------------------------------------------
@@ -92,7 +95,7 @@ class StoreNode:
     def undisturbed(self) -> bool:
         """Whether the store is replicating and has no network faults, so connection checks can be skipped."""
         container = self.container
-        if not self.replicating or len(container.netns) > 0:
+        if not self.replicating or container.netns.has_rules:
             return False
         return any(endpoint.address and self.name in endpoint.aliases for endpoint in container.endpoints.values())
 
@@ -117,19 +120,24 @@ class StoreNode:
         self.meters.reset(now)
         self.counters.reset()
         self.pd_failures = 0
-        boot = self.kernel.chance("store").uniform(*BOOT_S)
-        self.kernel.call_later(boot, lambda: self._join_cluster(generation))
+        boot_s = self.kernel.chance("store").uniform(*BOOT_S)
+        self.kernel.call_later(boot_s, lambda: self._join_cluster(generation))
 
-    def start_joined(self, phase: float) -> None:
-        """Mark the store as already running when the simulation begins, with its first heartbeat after `phase`."""
+    def start_joined(self, first_heartbeat_s: float) -> None:
+        """Mark the store as already running when the simulation begins.
+
+        `first_heartbeat_s` also offsets the other periodic tasks, so that the stores do not run them in step.
+        """
         self._generation += 1
         generation = self._generation
         self.joined = True
         self.started_wall = int(self.kernel.get_wall_time())
-        self.kernel.call_later(phase, lambda: self._write_gauges(generation))
+        self.kernel.call_later(first_heartbeat_s, lambda: self._write_gauges(generation))
         self._log_start()
-        self._schedule_heartbeat(generation, phase)
-        self.kernel.call_later(CHECK_PERIOD_S * phase / HEARTBEAT_PERIOD_S, lambda: self._check_disk(generation))
+        self._schedule_heartbeat(generation, first_heartbeat_s)
+        self.kernel.call_later(
+            CHECK_PERIOD_S * first_heartbeat_s / HEARTBEAT_PERIOD_S, lambda: self._check_disk(generation)
+        )
 
     def _join_cluster(self, generation: int) -> None:
         if generation != self._generation:
@@ -158,14 +166,14 @@ class StoreNode:
             write_gauges(self, self.raft, self.pd.count_regions(self.id), self.kernel.spec, self.kernel.now)
 
     def _log_start(self) -> None:
-        self.write_log("INFO", 'lib.rs:93] ["Welcome to TiKV"')
-        self.write_log("INFO", f'server.rs:412] ["TiKV is ready to serve"] [store_id={self.id}')
+        self.write_log("INFO", "lib.rs:93", "Welcome to TiKV")
+        self.write_log("INFO", "server.rs:412", "TiKV is ready to serve", store_id=self.id)
 
     def handle_signal(self, number: int) -> None:
         """Drain leaders and exit on SIGTERM, or exit without draining on SIGINT and SIGHUP. Ignore other signals."""
         if number == SIGTERM and self.joined and not self.stopping:
             self.stopping = True
-            self.write_log("INFO", 'signal_handler.rs:20] ["receive signal Terminated, shutting down"')
+            self.write_log("INFO", "signal_handler.rs:20", "receive signal Terminated, shutting down")
             self.send_heartbeat_now()
             self._drain_leaders(self._generation, self.kernel.now + GRACEFUL_SHUTDOWN_S)
         elif number in (SIGTERM, SIGINT, SIGHUP) and not self.stopping:
@@ -174,11 +182,9 @@ class StoreNode:
     def _drain_leaders(self, generation: int, deadline: float) -> None:
         if generation != self._generation or not self.container.alive:
             return
-        if not self.container.running:
-            self.kernel.call_later(0.1, lambda: self._drain_leaders(generation, deadline))
-        elif self.raft.leaders[self.id] <= 0 or self.kernel.now >= deadline:
+        if self.container.running and (self.raft.leaders[self.id] <= 0 or self.kernel.now >= deadline):
             self._schedule_exit(generation)
-        else:
+        else:  # still draining, or paused
             self.kernel.call_later(0.1, lambda: self._drain_leaders(generation, deadline))
 
     def _schedule_exit(self, generation: int) -> None:
@@ -197,44 +203,33 @@ class StoreNode:
 
     def handle_pause(self, paused: bool) -> None:
         """Send any missed heartbeat shortly after an unpause."""
-        if not paused and self.joined and self._next_heartbeat <= self.kernel.now:
+        if not paused and self.joined and self._heartbeat_due_at <= self.kernel.now:
             self._schedule_heartbeat(self._generation, self.kernel.chance("store").uniform(0.05, 0.5))
 
     # -- heartbeat -------------------------------------------------------------------------------------------------
 
-    def _schedule_heartbeat(self, generation: int, wait: float) -> None:
-        self._next_heartbeat = when = self.kernel.now + wait
-        self.kernel.timeline.call_at(when, lambda: self._send_heartbeat(generation, when))
+    def _schedule_heartbeat(self, generation: int, delay_s: float) -> None:
+        due_at = self.kernel.now + delay_s
+        self._heartbeat_due_at = due_at
+        self.kernel.timeline.call_at(due_at, lambda: self._send_heartbeat(generation, due_at, is_retry=False))
 
-    def _send_heartbeat(self, generation: int, due_time: float) -> None:
-        if generation != self._generation or due_time != self._next_heartbeat or not self.container.running:
+    def _send_heartbeat(self, generation: int, due_at: float, *, is_retry: bool) -> None:
+        """Try to deliver the heartbeat that was due at `due_at`, and schedule a retry or the next heartbeat."""
+        is_canceled = generation != self._generation or due_at != self._heartbeat_due_at
+        if is_canceled or not self.container.running:
             return
-        if self._report_to_pd():
-            self._schedule_heartbeat(
-                generation, HEARTBEAT_PERIOD_S + self.kernel.strain.draw_wait(self.kernel.now) * HEARTBEAT_THREADS
-            )
-        elif self.kernel.now - due_time < HEARTBEAT_RETRY_LIMIT_S:
-            self._retry_heartbeat(generation, due_time)
+        is_delivered = self.pd.receive_heartbeat(self)
+        if not is_delivered:
+            self.pd_failures += 1
+
+        now = self.kernel.now
+        if not is_delivered and now - due_at < HEARTBEAT_RETRY_LIMIT_S:
+            self.kernel.call_later(HEARTBEAT_RETRY_S, lambda: self._send_heartbeat(generation, due_at, is_retry=True))
+        elif is_retry:  # retries do not shift the schedule
+            self._schedule_heartbeat(generation, max(0.1, due_at + HEARTBEAT_PERIOD_S - now))
         else:
-            self._schedule_heartbeat(generation, HEARTBEAT_PERIOD_S - (self.kernel.now - due_time))
-
-    def _retry_heartbeat(self, generation: int, due_time: float) -> None:
-        def try_again() -> None:
-            if generation != self._generation or due_time != self._next_heartbeat or not self.container.running:
-                return
-            if self._report_to_pd():
-                self._schedule_heartbeat(generation, max(0.1, due_time + HEARTBEAT_PERIOD_S - self.kernel.now))
-            elif self.kernel.now - due_time < HEARTBEAT_RETRY_LIMIT_S:
-                self._retry_heartbeat(generation, due_time)
-            else:
-                self._schedule_heartbeat(generation, max(0.1, due_time + HEARTBEAT_PERIOD_S - self.kernel.now))
-
-        self.kernel.call_later(HEARTBEAT_RETRY_S, try_again)
-
-    def _report_to_pd(self) -> bool:
-        ok = self.pd.receive_heartbeat(self)
-        self.pd_failures += not ok
-        return ok
+            cpu_wait_s = self.kernel.strain.draw_wait(now) * HEARTBEAT_THREADS
+            self._schedule_heartbeat(generation, HEARTBEAT_PERIOD_S + cpu_wait_s)
 
     def send_heartbeat_now(self) -> None:
         """Send PD an extra heartbeat."""
@@ -251,8 +246,8 @@ class StoreNode:
         if full != self.disk.full and self.container.running:
             with self.kernel.change():
                 self.disk.full = full
-            states = ("Normal", "AlmostFull") if full else ("AlmostFull", "Normal")
-            self.write_log("WARN", f'server.rs:1550] ["disk usage {states[0]}->{states[1]}"')
+            transition = "Normal->AlmostFull" if full else "AlmostFull->Normal"
+            self.write_log("WARN", "server.rs:1550", f"disk usage {transition}")
 
     def set_disk(self, **changes: float | int | bool) -> None:
         """Set attributes on the store's `Disk` to simulate a disk fault."""
@@ -272,14 +267,17 @@ class StoreNode:
 
     def _end_if_still_hung(self) -> None:
         if self.disk.hung and self.container.running and self.kernel.now - self.hung_since >= DISK_HANG_TIMEOUT_S:
-            words = "fail-fast: disk probe timed out, shutting down to avoid serving on an unhealthy disk"
-            self.write_log("FATAL", f'fail_fast.rs:222] ["{words}"] [timeout=60s] [disk=raft')
+            message = "fail-fast: disk probe timed out, shutting down to avoid serving on an unhealthy disk"
+            self.write_log("FATAL", "fail_fast.rs:222", message, timeout="60s", disk="raft")
             self.engine.end_process(self.container, 1)
 
     # -- log -------------------------------------------------------------------------------------------------------
 
-    def write_log(self, level: str, text: str) -> None:
-        """Write a line to the store's log."""
+    def write_log(self, level: str, source_line: str, message: str, **fields: object) -> None:
+        """Write `[time] [LEVEL] [source_line] ["message"] [name=value] ...` to the store's log."""
+        parts = [source_line, json.dumps(message)]
+        parts += [f"{name}={value}" for name, value in fields.items()]
+        text = "] [".join(parts)  # `format_log_line` adds the outer brackets
         self.container.log.write(
             self.kernel.get_wall_time_ns(),
             format_log_line(self.container.read_clock(self.kernel), level, text),

@@ -33,15 +33,19 @@ _TEXT_BY_FIELD = {
 
 def fill_schema(schema: Any, prompt: str) -> Any:
     """Build a value that satisfies the JSON schema. Enums use the first value mentioned in the prompt."""
+    return _fill_value(schema, name="", prompt=prompt, component=_find_component(prompt), depth=0)
+
+
+def _find_component(prompt: str) -> str:
     match = _COMPONENT_PATTERN.search(prompt)
-    return _fill_value(schema, "", prompt, match[0] if match else "tikv1", 0)
+    return match[0] if match else "tikv1"
 
 
 def _fill_value(schema: Any, name: str, prompt: str, component: str, depth: int) -> Any:
     if not isinstance(schema, Mapping) or depth > MAX_DEPTH:
         return ""
     if "enum" in schema and isinstance(schema["enum"], list) and schema["enum"]:
-        return component if component in schema["enum"] else _choose_value(schema["enum"], prompt)
+        return component if component in schema["enum"] else _choose_enum_value(schema["enum"], prompt)
     kind = schema.get("type")
     if kind == "object" or "properties" in schema:
         properties = schema.get("properties", {})
@@ -53,10 +57,10 @@ def _fill_value(schema: Any, name: str, prompt: str, component: str, depth: int)
         return 0.9 if kind == "number" else 1
     if kind == "boolean":
         return True
-    return _write_text(name, component)
+    return _build_placeholder(name, component)
 
 
-def _choose_value(values: list[Any], prompt: str) -> Any:
+def _choose_enum_value(values: list[Any], prompt: str) -> Any:
     """Return the first value that appears in the prompt, falling back to the first value."""
     lowered_prompt = prompt.lower()
     for value in values:
@@ -65,7 +69,8 @@ def _choose_value(values: list[Any], prompt: str) -> Any:
     return values[0]
 
 
-def _write_text(name: str, component: str) -> str:
+def _build_placeholder(name: str, component: str) -> str:
+    """Return a plausible value for the string field `name`."""
     if name == "narrative":
         return NARRATIVE_TEXT.format(component=component, when="a moment after the incident began")
     if name in ("component", "location", "affected_components"):
@@ -96,27 +101,28 @@ class ModelEndpoint:
 
     def __init__(self, pace_s: float = 0.01, write_text: Callable[[dict[str, Any]], str] | None = None) -> None:
         self._pace_s = pace_s
-        self._write_plain_text = write_text
-        self._count = 0
+        self._build_plain_text = write_text
+        self._request_count = 0
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Validate a request and send a JSON or streamed response."""
         try:
-            question = await read_request(request)
-            body = json.loads(question.body or b"{}")
+            wire_request = await read_request(request)
+            body = json.loads(wire_request.body or b"{}")
         except (BodyTooLongError, ValueError):
             return self._build_error(400, "invalid_request_error", "The request body is not valid JSON")
-        if question.path == "/v1/messages/count_tokens" and question.method == "POST":
-            return web.json_response({"input_tokens": max(1, len(question.body) // 4)})
-        if question.path not in ("/v1/messages", CHAT_PATH) or question.method != "POST":
+        if wire_request.path == "/v1/messages/count_tokens" and wire_request.method == "POST":
+            return web.json_response({"input_tokens": max(1, len(wire_request.body) // 4)})
+        if wire_request.path not in ("/v1/messages", CHAT_PATH) or wire_request.method != "POST":
             return self._build_error(404, "not_found_error", "Not found")
         if not isinstance(body, dict) or not isinstance(body.get("messages"), list) or "model" not in body:
             return self._build_error(400, "invalid_request_error", "messages: Field required")
-        return await self._answer_request(request, question.headers, body)
+        return await self._answer_request(request, wire_request.headers, body)
 
     async def _answer_request(
         self, request: web.BaseRequest, _headers: dict[str, str], body: dict[str, Any]
     ) -> web.StreamResponse:
+        """Respond to a valid request. `_headers` is for subclasses that choose their behavior by header."""
         if not body.get("stream"):
             return web.json_response(self._build_answer(body))
         response = await self._begin_stream(request)
@@ -125,27 +131,27 @@ class ModelEndpoint:
         return response
 
     def _build_error(self, status: int, kind: str, message: str) -> web.Response:
-        self._count += 1
-        headers = {"request-id": f"req_sim_{self._count}"}
+        self._request_count += 1
+        headers = {"request-id": f"req_sim_{self._request_count}"}
         body = {"type": "error", "error": {"type": kind, "message": message}, "request_id": headers["request-id"]}
         return web.json_response(body, status=status, headers=headers)
 
     # -- streaming -------------------------------------------------------------------------------------------------
 
     async def _begin_stream(self, request: web.BaseRequest) -> web.StreamResponse:
-        self._count += 1
+        self._request_count += 1
         response = web.StreamResponse(
             headers={
                 "Content-Type": "text/event-stream; charset=utf-8",
                 "Cache-Control": "no-cache",
-                "request-id": f"req_sim_{self._count}",
+                "request-id": f"req_sim_{self._request_count}",
             }
         )
         await response.prepare(request)
         return response
 
     async def _generate_answer(self, body: dict[str, Any]) -> AsyncIterator[Event]:
-        text = self._write_text(body)
+        text = self._build_response_text(body)
         for event in self._list_opening_events(body):
             yield event
         async for event in self._generate_text(text, 0):
@@ -166,24 +172,21 @@ class ModelEndpoint:
 
     # -- content ---------------------------------------------------------------------------------------------------
 
-    def _write_text(self, body: dict[str, Any]) -> str:
-        config = body.get("output_config")
-        output_format = config.get("format") if isinstance(config, dict) else body.get("output_format")
-        if isinstance(chat_format := body.get("response_format"), dict):
-            output_format = chat_format.get("json_schema")
-        schema = output_format.get("schema") if isinstance(output_format, dict) else None
+    def _build_response_text(self, body: dict[str, Any]) -> str:
+        """Return JSON if the request has a schema, and plain text otherwise."""
+        schema = _find_schema(body)
         messages = [m for m in body["messages"] if not (isinstance(m, dict) and m.get("role") == "system")]
         prompt = json.dumps(messages, ensure_ascii=False)
         if schema:
             return json.dumps(fill_schema(schema, prompt), ensure_ascii=False)
-        if self._write_plain_text is not None:
-            return self._write_plain_text(body)
-        return str(fill_schema({}, prompt) or "All is well.")
+        if self._build_plain_text is not None:
+            return self._build_plain_text(body)
+        return f"text of {_find_component(prompt)}"
 
     def _build_message(self, body: dict[str, Any]) -> dict[str, Any]:
         tokens = max(1, len(json.dumps(body)) // 4)
         return {
-            "id": f"msg_sim_{self._count}",
+            "id": f"msg_sim_{self._request_count}",
             "type": "message",
             "role": "assistant",
             "model": str(body.get("model")),
@@ -198,10 +201,21 @@ class ModelEndpoint:
         }
 
     def _build_answer(self, body: dict[str, Any]) -> dict[str, Any]:
-        text = self._write_text(body)
+        text = self._build_response_text(body)
         message = self._build_message(body)
         usage = {**message["usage"], "output_tokens": len(text) // 4}
         return {**message, "content": [{"type": "text", "text": text}], "stop_reason": "end_turn", "usage": usage}
+
+
+def _find_schema(body: dict[str, Any]) -> Any:
+    """Return the JSON schema that the response must satisfy, or None."""
+    if isinstance(body.get("response_format"), dict):  # Chat Completions API
+        output_format = body["response_format"].get("json_schema")
+    elif isinstance(body.get("output_config"), dict):  # Messages API
+        output_format = body["output_config"].get("format")
+    else:  # older form of the Messages API
+        output_format = body.get("output_format")
+    return output_format.get("schema") if isinstance(output_format, dict) else None
 
 
 def list_closing_events(index: int, reason: str, tokens: int) -> list[Event]:

@@ -30,7 +30,7 @@ RECOVERY_RETRY_S = 5.0
 MAX_KEPT_EVENTS = 100
 KBIT_PER_BYTE = 0.008
 WRITE_BLOCK_BYTES = 4096  # an I/O delay is simulated as a throttle of one block per delay
-HOLD_S = "86400"
+HOLD_S = "86400"  # in effect, until the controller recovers the fault
 Recover = Callable[[], object]
 
 
@@ -44,32 +44,34 @@ class ChaosController:
     def __init__(self, state: KubeState) -> None:
         self._state = state
         self._world = state.world
-        self.recoveries: dict[tuple[str, str], list[Recover]] = {}
-        self._queue: list[Callable[[], object]] = []
-        self.failure = ""  # if set, recovery fails with this message (for tests)
-        self.apply_failure = ""  # if set, network and disk faults fail to apply, as without netem
-        self.is_daemon_down = False  # if true, recovery fails even after the desired state is cleared
+        self.recoveries: dict[tuple[str, str], list[Recover]] = {}  # by (resource, name), one per pod
+        self._queued_work: list[Callable[[], object]] = []
         self._half_injected: set[tuple[str, str]] = set()  # objects whose desired state failed to apply
-        self.is_down = False  # if true, the webhook is unreachable for new objects
 
-    def check(self, value: dict[str, Any]) -> None:
+        # Failures of Chaos Mesh itself, which tests can turn on.
+        self.apply_error = ""  # network and disk faults fail to apply with this message, as without netem
+        self.recovery_error = ""  # recovery fails with this message
+        self.is_daemon_down = False  # a half-injected object cannot recover even after its desired state is cleared
+        self.is_webhook_down = False  # new objects are rejected
+
+    def check(self, chaos_object: dict[str, Any]) -> None:
         """Validate a new object like the admission webhooks. Raises `ChaosRefusalError` if it is invalid."""
-        spec = value.get("spec") or {}
+        spec = chaos_object.get("spec") or {}
         action = spec.get("action")
         if spec.get("mode") not in ("one", "all", "fixed", "fixed-percent", "random-max-percent"):
             raise ChaosRefusalError('spec.mode: Unsupported value: supported values: "one", "all", "fixed"')
         if action == "container-kill" and not spec.get("containerNames"):
             raise ChaosRefusalError("the name of container is required on container-kill action")
-        if value.get("kind") == "StressChaos" and not spec.get("stressors"):
+        if chaos_object.get("kind") == "StressChaos" and not spec.get("stressors"):
             raise ChaosRefusalError("missing stressors")
-        if value.get("kind") == "TimeChaos" and not re.search(r"\d", str(spec.get("timeOffset", ""))):
+        if chaos_object.get("kind") == "TimeChaos" and not re.search(r"\d", str(spec.get("timeOffset", ""))):
             raise ChaosRefusalError(
                 'spec.timeOffset: Invalid value: parse timeOffset field error: time: invalid duration ""'
             )
 
     def handle_created(self, resource: str, name: str) -> None:
         """Schedule the injection of a new object, and its recovery if it has a duration."""
-        self._set_status(resource, name, phase="Run", record="Not Injected")
+        self._set_status(resource, name, desired_phase="Run", pod_phase="Not Injected")
         self._schedule_reaction(partial(self._inject, resource, name))
         duration = self._state.objects[resource][name]["spec"].get("duration")
         if duration:
@@ -85,14 +87,14 @@ class ChaosController:
 
     def _schedule_reaction(self, work: Callable[[], object]) -> None:
         """Queue work for the next reconcile. Work is batched because each change to a large world is slow."""
-        if not self._queue:
-            self._world.kernel.call_later(REACTION_S, self._empty_queue)
-        self._queue.append(work)
+        if not self._queued_work:
+            self._world.kernel.call_later(REACTION_S, self._run_queued_work)
+        self._queued_work.append(work)
 
-    def _empty_queue(self) -> None:
+    def _run_queued_work(self) -> None:
         with self._world.kernel.change():
-            while self._queue:
-                self._queue.pop(0)()
+            while self._queued_work:
+                self._queued_work.pop(0)()
 
     def _recover_later(self, delay_s: float, resource: str, name: str) -> None:
         def recover() -> None:
@@ -114,35 +116,42 @@ class ChaosController:
         self._world.kernel.call_later(REACTION_S, finish)
 
     def _inject(self, resource: str, name: str) -> None:
-        value = self._state.objects.get(resource, {}).get(name)
-        if value is None or "deletionTimestamp" in value["metadata"]:
+        chaos_object = self._state.objects.get(resource, {}).get(name)
+        if chaos_object is None or "deletionTimestamp" in chaos_object["metadata"]:
             return
-        targets = self._select_pods(value["spec"])
-        if self.apply_failure and resource in POD_STATE_RESOURCES:
+        targets = self._select_pods(chaos_object["spec"])
+        if self.apply_error and resource in POD_STATE_RESOURCES:
             for target in targets:
                 self._add_desired_state(resource, name, target.service)
             self._half_injected.add((resource, name))
             self._set_status(
-                resource, name, phase="Run", record="Not Injected/Wait", operation="Apply", message=self.apply_failure
+                resource,
+                name,
+                desired_phase="Run",
+                pod_phase="Not Injected/Wait",
+                operation="Apply",
+                message=self.apply_error,
             )
             return
         try:
-            recoveries = [self._apply(resource, name, value["spec"], target) for target in targets]
+            recoveries = [self._apply(resource, name, chaos_object["spec"], target) for target in targets]
         except ChaosRefusalError as error:
-            self._set_status(resource, name, phase="Run", record="Not Injected", operation="Apply", message=str(error))
+            self._set_status(
+                resource, name, desired_phase="Run", pod_phase="Not Injected", operation="Apply", message=str(error)
+            )
             return
         self.recoveries[resource, name] = recoveries
-        record = "Injected" if targets else "Not Injected"
-        self._set_status(resource, name, phase="Run", record=record, operation="Apply")
+        pod_phase = "Injected" if targets else "Not Injected"
+        self._set_status(resource, name, desired_phase="Run", pod_phase=pod_phase, operation="Apply")
 
     def _add_desired_state(self, resource: str, name: str, pod: str) -> None:
         """Record in the pod's own Chaos Mesh object that the fault should be active."""
-        pod_resource, key = POD_STATE_RESOURCES[resource]
+        pod_resource, list_name = POD_STATE_RESOURCES[resource]
         pod_object = self._state.objects.get(pod_resource, {}).get(pod)
         if not pod_object:
             pod_object = {"metadata": {"name": pod}, "spec": {}}
-        desired_states = [*pod_object["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
-        spec = {**pod_object["spec"], key: desired_states}
+        desired_states = [*pod_object["spec"].get(list_name, ()), {"source": f"{NAMESPACE}/{name}"}]
+        spec = {**pod_object["spec"], list_name: desired_states}
         self._state.put(pod_resource, {**pod_object, "spec": spec})
 
     def recover(self, resource: str, name: str) -> bool:
@@ -151,17 +160,27 @@ class ChaosController:
             return True
         if self._is_injection_stuck(resource, name):
             self._set_status(
-                resource, name, phase="Stop", record="Not Injected/Wait", operation="Apply", message=self.apply_failure
+                resource,
+                name,
+                desired_phase="Stop",
+                pod_phase="Not Injected/Wait",
+                operation="Apply",
+                message=self.apply_error,
             )
             return False  # Chaos Mesh must finish an injection before it can recover it
-        if self.failure:
+        if self.recovery_error:
             self._set_status(
-                resource, name, phase="Stop", record="Injected/Wait", operation="Recover", message=self.failure
+                resource,
+                name,
+                desired_phase="Stop",
+                pod_phase="Injected/Wait",
+                operation="Recover",
+                message=self.recovery_error,
             )
             return False
         for undo in self.recoveries.pop((resource, name), []):
             undo()
-        self._set_status(resource, name, phase="Stop", record="Not Injected", operation="Recover")
+        self._set_status(resource, name, desired_phase="Stop", pod_phase="Not Injected", operation="Recover")
         return True
 
     def _is_injection_stuck(self, resource: str, name: str) -> bool:
@@ -170,9 +189,9 @@ class ChaosController:
         return self.is_daemon_down or self._has_desired_state(resource, name)
 
     def _has_desired_state(self, resource: str, name: str) -> bool:
-        pod_resource, key = POD_STATE_RESOURCES[resource]
+        pod_resource, list_name = POD_STATE_RESOURCES[resource]
         for pod_object in self._state.objects[pod_resource].values():
-            for desired_state in pod_object["spec"].get(key, ()):
+            for desired_state in pod_object["spec"].get(list_name, ()):
                 if desired_state["source"] == f"{NAMESPACE}/{name}":
                     return True
         return False
@@ -190,17 +209,17 @@ class ChaosController:
         return containers[: _count_selected(spec, len(containers))]
 
     def _set_status(
-        self, resource: str, name: str, phase: str, record: str, operation: str = "", message: str = ""
+        self, resource: str, name: str, desired_phase: str, pod_phase: str, operation: str = "", message: str = ""
     ) -> None:
         """Rewrite the object's status.
 
         Args:
-            phase: The desired phase, `Run` or `Stop`.
-            record: The actual phase of each selected pod.
+            desired_phase: `Run` or `Stop`.
+            pod_phase: The actual phase of each selected pod.
             operation: If set, an event is added for this operation. It counts as failed if there is a `message`.
         """
-        value = self._state.objects[resource][name]
-        experiment = (value.get("status") or {}).get("experiment") or {}
+        chaos_object = self._state.objects[resource][name]
+        experiment = (chaos_object.get("status") or {}).get("experiment") or {}
         events = []
         for old_record in experiment.get("containerRecords", ()):
             events += old_record["events"]
@@ -210,27 +229,27 @@ class ChaosController:
             kind = "Failed" if message else "Succeeded"
             events.append({"type": kind, "operation": operation, "message": message, "timestamp": stamp})
 
-        pods = [container.service for container in self._select_pods(value["spec"])]
+        pods = [container.service for container in self._select_pods(chaos_object["spec"])]
         records = [
             {
                 "id": f"{NAMESPACE}/{pod}",
                 "selectorKey": ".",
-                "phase": record,
+                "phase": pod_phase,
                 "events": events,
-                "injectedCount": int(record.startswith("Injected")),
-                "recoveredCount": int(phase == "Stop"),
+                "injectedCount": int(pod_phase.startswith("Injected")),
+                "recoveredCount": int(desired_phase == "Stop"),
             }
             for pod in pods
         ]
         flags = {
             "Selected": bool(pods),
-            "AllInjected": record == "Injected",
-            "AllRecovered": record == "Not Injected",
-            "Paused": phase == "Stop",
+            "AllInjected": pod_phase == "Injected",
+            "AllRecovered": pod_phase == "Not Injected",
+            "Paused": desired_phase == "Stop",
         }
         conditions = [{"type": condition, "status": str(is_true)} for condition, is_true in flags.items()]
-        status = {"conditions": conditions, "experiment": {"desiredPhase": phase, "containerRecords": records}}
-        self._state.put(resource, {**value, "status": status})
+        status = {"conditions": conditions, "experiment": {"desiredPhase": desired_phase, "containerRecords": records}}
+        self._state.put(resource, {**chaos_object, "status": status})
 
     # -- fault types --------------------------------------------------------------------------------------------------
 
@@ -242,8 +261,9 @@ class ChaosController:
             return partial(target.set_clock, self._world.kernel, 0.0)
         if resource == "iochaos" and spec["action"] == "fault":
             return self._fail_writes(target)
-        args = self._build_chx_args(resource, spec, target)
-        result = run_chx(self._world, target, ["chx", "hold", name.removeprefix("cc-")[:12], HOLD_S, *args])
+        fault_id = name.removeprefix("cc-")[:12]
+        fault_args = self._build_chx_args(resource, spec, target)
+        result = run_chx(self._world, target, ["chx", "hold", fault_id, HOLD_S, *fault_args])
         if result.code or result.on_finish is None:
             raise ChaosRefusalError(result.err.strip() or "the daemon refused")
         return result.on_finish
@@ -254,27 +274,33 @@ class ChaosController:
         return crash.cancel
 
     def _apply_pod_action(self, spec: dict[str, Any], target: SimContainer) -> Recover:
-        state = self._state
-        calls = self._world.calls
+        """Kill a container or pod, which needs no recovery, or keep a pod down until it is recovered."""
         if spec["action"] == "container-kill":
             if not target.alive:
                 raise ChaosRefusalError("no running task found")
-            calls.kill(target)
-        elif spec["action"] == "pod-kill":
-            state.replace_pod(target, float(spec.get("gracePeriod") or 0))
-        else:
-            state.failed.add(target.id)
-            calls.kill(target)
+            self._world.calls.kill(target)
+            return lambda: None
+        if spec["action"] == "pod-kill":
+            self._state.replace_pod(target, float(spec.get("gracePeriod") or 0))
+            return lambda: None
+        return self._apply_pod_failure(target)
 
-            def start() -> None:
-                state.failed.discard(target.id)
-                calls.start(target)
+    def _apply_pod_failure(self, target: SimContainer) -> Recover:
+        self._state.failed.add(target.id)
+        self._world.calls.kill(target)
 
-            return start
-        return lambda: None
+        def restart() -> None:
+            self._state.failed.discard(target.id)
+            self._world.calls.start(target)
+
+        return restart
 
     def _build_chx_args(self, resource: str, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
-        """Translate a chaos spec into arguments for the simulated `chx` helper."""
+        """Translate a chaos spec into the `FAULT ARGS` of `chx hold`.
+
+        The faults used are `drop DIRECTION ADDRESSES`, `rate KBIT`, `netem OPTIONS`, `loss DIRECTION PERCENT`,
+        `burn WORKERS`, `dns`, `hang SECONDS` and `write FILE ON OFF`.
+        """
         action = spec.get("action")
         if action == "partition":
             return self._build_partition_args(spec, target)
@@ -294,12 +320,12 @@ class ChaosController:
         raise ChaosRefusalError(f"not simulated: {json.dumps(spec)[:80]}")
 
     def _build_partition_args(self, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
-        side = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
+        direction = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
         if not spec.get("target"):  # this also blocks the API server's proxy
-            return ["drop", side, "all"]
+            return ["drop", direction, "all"]
         peers = self._select_pods(spec["target"])
         addresses = sorted({peer.address for peer in peers if peer.address and peer is not target})
-        return ["drop", side, ",".join(addresses)]
+        return ["drop", direction, ",".join(addresses)]
 
     def _build_throttle_args(self, spec: dict[str, Any], target: SimContainer) -> Sequence[str]:
         """Return the arguments that write a disk throttle to the cgroup file, and the value that reverts it."""

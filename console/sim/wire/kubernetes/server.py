@@ -299,7 +299,7 @@ class KubeServer:
         name = str((value.get("metadata") or {}).get("name", ""))
         if name in self.state.objects.get(resource, {}):
             raise KubeRefusalError(409, "AlreadyExists", f'{resource}.{CHAOS_GROUP} "{name}" already exists')
-        if self.chaos.is_down:
+        if self.chaos.is_webhook_down:
             raise KubeRefusalError(500, "InternalError", f'failed calling webhook "m{kind.lower()}.kb.io"')
         try:
             self.chaos.check(value)

@@ -45,7 +45,9 @@ def _build_peer(region: Region, store: int) -> dict[str, Any]:
 def build_region(world: World, region: Region) -> dict[str, Any]:
     """Build a region object from the state last reported to PD."""
     reads, writes = measure_flow(world, region)
-    leader = _build_peer(region, region.reported) if region.reported in region.peers else {"role_name": ""}
+    leader = (
+        _build_peer(region, region.reported_leader) if region.reported_leader in region.peers else {"role_name": ""}
+    )
     view: dict[str, Any] = {
         "id": region.id,
         "start_key": format_key(region.start),
@@ -117,9 +119,9 @@ def list_store_regions(world: World, store: int, kind: str) -> list[Region] | No
     if kind in ("", "all"):
         return regions
     if kind == "leader":
-        return [region for region in regions if region.reported == store]
+        return [region for region in regions if region.reported_leader == store]
     if kind == "follower":
-        return [region for region in regions if region.reported != store]
+        return [region for region in regions if region.reported_leader != store]
     if kind == "pending":
         return [region for region in regions if store in region.reported_pending]
     if kind in ("learner", "witness"):
@@ -188,7 +190,7 @@ def build_hot_regions(world: World, kind: str) -> dict[str, Any]:
         listed_regions = [] if role == "as_peer" and kind == "read" else hot_regions
         rows: dict[str, Any] = {}
         for store in world.stores:
-            led_regions = [region for region in listed_regions if region.reported == store]
+            led_regions = [region for region in listed_regions if region.reported_leader == store]
             rows[str(store)] = {
                 "store_bytes": rates[f"bytes-{kind}-rate"][str(store)],
                 "store_keys": rates[f"keys-{kind}-rate"][str(store)],
@@ -219,7 +221,7 @@ def _build_hot_region(world: World, region: Region, store: int, kind: str) -> di
         "store_id": store,
         "region_id": region.id,
         "stores": list(region.peers),
-        "is_leader": region.reported == store,
+        "is_leader": region.reported_leader == store,
         "hot_degree": 3,
         "flow_bytes": int(rate * BYTES_IN),
         "flow_keys": rate,

@@ -33,6 +33,7 @@ PING_TIMEOUT_S = 3.0
 ETCD_TIMEOUT_S = 10.0
 DEAD_IP_S = (2.0, 3.0)  # dial time to a dead leader, from tests/records/kill_pd_leader
 DEAD_IP_AFTER_S = 2.0
+DEAD_PING_TIMEOUT_SHARE = 0.08  # pings to a dead member that take the full timeout, from the same recording
 POLL_PERIOD_S = 0.05
 REDIRECT_FAILED = "[PD:apiutil:ErrRedirect]redirect failed"
 NOT_BOOTSTRAPPED = "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped, please start TiKV first"
@@ -40,6 +41,7 @@ PANIC_TEXT = (
     "runtime error: invalid memory address or nil pointer dereference\n\ngoroutine 1 [running]:\n"
     "github.com/tikv/pd/server/api.(*hotStatusHandler).GetHotStores(...)\n"
 )
+_PLAIN_GET = WireRequest("GET", "", {}, {})  # for handlers that get the path separately and need no query or body
 
 
 class PdPort:
@@ -49,64 +51,65 @@ class PdPort:
         self.world = world
         self.clock = clock
         self.member = member
-        self.chance = world.kernel.chance("wire")
+        self._rng = world.kernel.chance("wire")
 
-    async def handle(self, door: PortListener, request: web.BaseRequest) -> web.StreamResponse:
+    async def handle(self, listener: PortListener, http_request: web.BaseRequest) -> web.StreamResponse:
         """Handle an HTTP request, applying the simulated network delay and port state."""
         try:
-            question = await read_request(request)
+            wire_request = await read_request(http_request)
         except BodyTooLongError as error:
             return build_response(answer_text(413, str(error)), self.member.container.read_clock(self.world.kernel))
-        await door.wait_until_open(request.transport)
+        await listener.wait_until_open(http_request.transport)
         self.clock.sync()
-        wire = draw_wire_delay(self.world.fabric.find_path(None, self.member.container, CLIENT_PORT), self.chance)
-        if wire:
-            await self.clock.sleep(wire)
-        response = await self.answer_request(question, request)
-        await door.wait_until_open(request.transport)
+        delay_s = draw_wire_delay(self.world.fabric.find_path(None, self.member.container, CLIENT_PORT), self._rng)
+        if delay_s:
+            await self.clock.sleep(delay_s)
+        response = await self.answer_request(wire_request, http_request)
+        await listener.wait_until_open(http_request.transport)
         self.clock.wake()
         return build_response(response, self.member.container.read_clock(self.world.kernel))
 
-    async def answer_request(self, question: WireRequest, request: web.BaseRequest) -> WireResponse:
-        """Return the member's response to a request, after any simulated processing or forwarding delay."""
+    async def answer_request(self, wire_request: WireRequest, http_request: web.BaseRequest) -> WireResponse:
+        """Return the member's response to a request, after any simulated processing or forwarding delay.
+
+        `wire_request` is the parsed request. `http_request` only serves to detect that the client has disconnected.
+        """
         member = self.member
         if member.phase is MemberPhase.STARTING:
             return answer_text(500, "[PD:server:ErrServerNotStarted]server not started")
-        if question.path == "/metrics":
+        if wire_request.path == "/metrics":
             self.world.update_counters()
             return WireResponse(
                 200, render_pd_metrics(self.world, member).encode(), "text/plain; version=0.0.4; charset=utf-8"
             )
-        if question.path == "/v3/maintenance/status":
-            return (
-                answer_etcd_status(self.world, member)
-                if question.method == "POST"
-                else answer_text(405, "Method Not Allowed")
-            )
-        if question.path == "/v3/kv/range":
-            request_body = parse_body(question)
-            return (
-                request_body if isinstance(request_body, WireResponse) else answer_etcd_range(self.world, request_body)
-            )
-        if question.path.startswith("/pd/api/v2/"):
-            return self._answer_v2(question)
-        if not question.path.startswith(API_PREFIX + "/"):
+        if wire_request.path == "/v3/maintenance/status":
+            if wire_request.method != "POST":
+                return answer_text(405, "Method Not Allowed")
+            return answer_etcd_status(self.world, member)
+        if wire_request.path == "/v3/kv/range":
+            body_or_error = parse_body(wire_request)
+            if isinstance(body_or_error, WireResponse):
+                return body_or_error
+            return answer_etcd_range(self.world, body_or_error)
+        if wire_request.path.startswith("/pd/api/v2/"):
+            return self._answer_v2(wire_request)
+        if not wire_request.path.startswith(API_PREFIX + "/"):
             return answer_not_found()
-        path = question.path[len(API_PREFIX) :].rstrip("/") or "/"
+        path = wire_request.path[len(API_PREFIX) :].rstrip("/") or "/"
         if path == "/health":
             return await self._answer_health()
-        if is_local(question, path):
-            return answer_locally(self.world, member, question, path)
-        if question.headers.get("pd-allow-follower-handle") and member.leader != member.name:
+        if is_local(wire_request, path):
+            return answer_locally(self.world, member, wire_request, path)
+        if wire_request.headers.get("pd-allow-follower-handle") and member.leader != member.name:
             return await self._answer_as_follower(path)
-        return await self._answer_through_leader(question, path, request)
+        return await self._answer_through_leader(wire_request, path, http_request)
 
-    def _answer_v2(self, question: WireRequest) -> WireResponse:
-        if question.path != "/pd/api/v2/ready":
+    def _answer_v2(self, wire_request: WireRequest) -> WireResponse:
+        if wire_request.path != "/pd/api/v2/ready":
             return answer_not_found()
         if self.member.leader is None:
             return answer_text(503, "[PD:server:ErrLeaderNil]leader is nil")
-        body = b'{"region_loaded":true}' if "verbose" in question.query else b""
+        body = b'{"region_loaded":true}' if "verbose" in wire_request.query else b""
         return WireResponse(200, body)
 
     # -- local endpoints -------------------------------------------------------------------------------------------
@@ -121,13 +124,13 @@ class PdPort:
     async def _ping_member(self, other_member: PdMember) -> bool:
         remaining_s = PING_TIMEOUT_S
         while remaining_s > 0:
-            reach = check_member_connection(self.world.fabric, self.member, other_member)
-            if reach is ConnectionState.OK:
+            connection_state = check_member_connection(self.world.fabric, self.member, other_member)
+            if connection_state is ConnectionState.OK:
                 return other_member.phase is MemberPhase.SERVING
-            if reach in (ConnectionState.GONE, ConnectionState.REFUSED, ConnectionState.NO_NAME):
-                # In tests/records/kill_pd_leader, about one ping in twelve ran into the full timeout.
-                slow = reach is ConnectionState.GONE and remaining_s == PING_TIMEOUT_S and self.chance.random() < 0.08
-                await self.clock.sleep(PING_TIMEOUT_S if slow else 0.02)
+            if connection_state in (ConnectionState.GONE, ConnectionState.REFUSED, ConnectionState.NO_NAME):
+                is_gone_from_start = connection_state is ConnectionState.GONE and remaining_s == PING_TIMEOUT_S
+                times_out = is_gone_from_start and self._rng.random() < DEAD_PING_TIMEOUT_SHARE
+                await self.clock.sleep(PING_TIMEOUT_S if times_out else 0.02)
                 return False
             await self.clock.sleep(POLL_PERIOD_S)
             self.clock.sync()
@@ -138,12 +141,9 @@ class PdPort:
         """Serve a `PD-Allow-follower-handle` request from the follower's limited local state."""
         member = self.member
         if path == "/leader":
-            leader = self.world.pd.members.get(member.leader or "")
-            return (
-                answer_as_leader(self.world, member, _GET_REQUEST, "/leader", self.chance)
-                if leader
-                else build_pretty_response(None)
-            )
+            if member.leader not in self.world.pd.members:
+                return build_pretty_response(None)
+            return answer_as_leader(self.world, member, _PLAIN_GET, "/leader", self._rng)
         if path == "/members":
             if member.etcd_leader is None:
                 await self.clock.sleep(ETCD_TIMEOUT_S)
@@ -155,21 +155,23 @@ class PdPort:
         if path.startswith("/hotspot/"):
             return answer_text(500, PANIC_TEXT)
         if path.startswith("/config/"):
-            return answer_as_leader(self.world, member, _GET_REQUEST, path, self.chance)
+            return answer_as_leader(self.world, member, _PLAIN_GET, path, self._rng)
         return build_pretty_response(NOT_BOOTSTRAPPED, 500)
 
     # -- forwarding to the leader ------------------------------------------------------------------------------------
 
-    async def _answer_through_leader(self, question: WireRequest, path: str, request: web.BaseRequest) -> WireResponse:
+    async def _answer_through_leader(
+        self, wire_request: WireRequest, path: str, http_request: web.BaseRequest
+    ) -> WireResponse:
         member = self.member
         if member.leader == member.name:
-            return answer_as_leader(self.world, member, question, path, self.chance)
+            return answer_as_leader(self.world, member, wire_request, path, self._rng)
         if not await self._wait_for_leader():
             return answer_text(503, "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader")
-        if member.leader == member.name:
-            return answer_as_leader(self.world, member, question, path, self.chance)
-        target = self.world.pd.members[member.leader or ""]
-        return await self._redirect_to_leader(target, question, path, request)
+        if member.leader == member.name:  # this member won the election during the wait
+            return answer_as_leader(self.world, member, wire_request, path, self._rng)
+        leader = self.world.pd.members[member.leader or ""]
+        return await self._forward_to_leader(leader, wire_request, path, http_request)
 
     async def _wait_for_leader(self) -> bool:
         """Wait up to 3s for a known leader, and return whether there is one."""
@@ -180,40 +182,38 @@ class PdPort:
             remaining_s -= POLL_PERIOD_S
         return self.member.leader is not None
 
-    async def _redirect_to_leader(
-        self, target: PdMember, question: WireRequest, path: str, request: web.BaseRequest
+    async def _forward_to_leader(
+        self, leader: PdMember, wire_request: WireRequest, path: str, http_request: web.BaseRequest
     ) -> WireResponse:
         """Forward the request to the presumed leader. As in PD, forwarding has no timeout."""
-        turn = target.generation
+        generation = leader.generation  # changes if the process restarts
         while True:
-            reach = check_member_connection(self.world.fabric, self.member, target)
-            if target.generation != turn or reach in (ConnectionState.REFUSED, ConnectionState.NO_NAME):
+            connection_state = check_member_connection(self.world.fabric, self.member, leader)
+            is_refused = connection_state in (ConnectionState.REFUSED, ConnectionState.NO_NAME)
+            if is_refused or leader.generation != generation:
                 return answer_text(500, REDIRECT_FAILED)
-            if reach in (ConnectionState.GONE, ConnectionState.NO_NETWORK):
-                await self._wait_for_dead_address(target)
+            if connection_state in (ConnectionState.GONE, ConnectionState.NO_NETWORK):
+                await self._wait_for_dead_address(leader)
                 return answer_text(500, REDIRECT_FAILED)
-            if reach is ConnectionState.OK:
+            if connection_state is ConnectionState.OK:
                 break
-            if request.transport is None or request.transport.is_closing():
+            if http_request.transport is None or http_request.transport.is_closing():
                 raise ConnectionResetError("hung up")
             await self.clock.sleep(POLL_PERIOD_S)
             self.clock.sync()
-        if target.phase is MemberPhase.STARTING:
+        if leader.phase is MemberPhase.STARTING:
             return answer_text(500, "[PD:server:ErrServerNotStarted]server not started")
-        if target.leader != target.name:
+        if leader.leader != leader.name:  # it no longer considers itself the leader
             return answer_text(500, "[PD:apiutil:ErrRedirectToNotLeader]redirect to not leader")
-        return answer_as_leader(self.world, target, question, path, self.chance)
+        return answer_as_leader(self.world, leader, wire_request, path, self._rng)
 
-    async def _wait_for_dead_address(self, target: PdMember) -> None:
+    async def _wait_for_dead_address(self, leader: PdMember) -> None:
         """Wait as long as dialing a dead member takes.
 
         Just after the member exits, the DNS lookup fails immediately. Later, the dial hangs for a few seconds.
         """
-        since = target.container.finished_at or self.world.now
-        if target.container.alive or self.world.now - since > DEAD_IP_AFTER_S:
-            await self.clock.sleep(self.chance.uniform(*DEAD_IP_S))
+        exited_at = leader.container.finished_at or self.world.now
+        if leader.container.alive or self.world.now - exited_at > DEAD_IP_AFTER_S:
+            await self.clock.sleep(self._rng.uniform(*DEAD_IP_S))
         else:
             await self.clock.sleep(0.004)
-
-
-_GET_REQUEST = WireRequest("GET", "", {}, {})

@@ -19,7 +19,7 @@ from grpclib.server import Server, Stream
 from console.boundary.protobuf import build_messages
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STORE_PORT
-from console.sim.physics.store.raw_data import RawRequest, RawResponse
+from console.sim.physics.store.raw_data import RawRequest, RawResponse, Swap
 from console.sim.physics.store.store import StoreNode
 from console.sim.wire.clock import SimClock
 from console.sim.wire.listener import PortListener
@@ -95,7 +95,7 @@ _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[byt
     ),
     "RawPut": (lambda asked: {"start": asked.key, "changes": {asked.key: asked.value}}, lambda _asked, _found: {}),
     "RawCompareAndSwap": (
-        lambda asked: {"start": asked.key, "changes": {asked.key: asked.value}, "expected": (_get_expected(asked),)},
+        lambda asked: {"start": asked.key, "changes": {asked.key: asked.value}, "swap": Swap(_get_expected(asked))},
         _format_swap,
     ),
     "RawScan": (lambda asked: {"start": asked.start_key, "end": asked.end_key}, _format_scan),
