@@ -85,7 +85,7 @@ class BaseApp(TerminalApp, inherit_bindings=False):
 
     def is_key_enabled(self, key: Key) -> bool:
         """Return whether a key is enabled. Fault keys are disabled in read-only mode."""
-        return not (key.fault and self.read_only)
+        return not (key.changes_cluster and self.read_only)
 
     def show_notice(self, text: str, tone: str = "info", *, keep: bool = False) -> None:
         """Show a message in the footer. Its duration depends on `tone`. With `keep`, it stays until it is replaced."""

@@ -138,14 +138,21 @@ def choose_glyph(view: View, name: str) -> Span:
     status = build_cluster_status(view)
     if (component_status := status.unhealthy_components.get(name)) is not None:
         return choose_status_glyph(component_status)
+    return ("●", "ok") if is_confirmed_healthy(view, name) else ("○", "dim")
+
+
+def is_confirmed_healthy(view: View, name: str) -> bool:
+    """Return whether a server has no known problem and current observations show that it is healthy."""
+    status = build_cluster_status(view)
+    if status.is_unknown or name in status.unhealthy_components:
+        return False
     if name in view.cluster.members:
         role = Role.PD
     elif name in view.cluster.instances:
         role = view.cluster.instances[name].role
     else:
         role = Role.STORE
-    is_healthy = not status.is_unknown and evaluate_component(view.cluster, name, role).condition is Condition.WELL
-    return ("●", "ok") if is_healthy else ("○", "dim")
+    return evaluate_component(view.cluster, name, role).condition is Condition.WELL
 
 
 def list_injected_kinds(view: View) -> dict[str, str]:

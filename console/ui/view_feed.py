@@ -1,6 +1,12 @@
 """Decides when the UI draws a new view, to keep idle CPU usage low.
 
-Events are drawn immediately. Metrics are drawn once a second during activity, and less often when the cluster is idle.
+Events, such as a new incident, are drawn immediately. How often new metrics are drawn depends on the state:
+
+    active   a fault, incident, experiment, replay or demo is in progress   every second
+    calm     nothing is in progress                                         every CALM_FRAME_PERIOD_S
+    idle     calm, and no events or input for IDLE_AFTER_S                  every IDLE_FRAME_PERIOD_S
+
+Between those frames, only the clock advances. When idle, the session also polls the cluster less often.
 """
 
 from __future__ import annotations
@@ -16,10 +22,10 @@ from console.util.structs import replace
 from .last_known import LastKnownState, StaleView
 
 SILENCE_NOTICE_S = 3.0  # Probes run twice a second, so a longer silence is reported.
-CALM_FRAME_PERIOD_S = 2.0  # Frame period when nothing is happening.
-IDLE_AFTER_S = 10.0  # Time without events or input before switching to idle.
-IDLE_FRAME_PERIOD_S = 4.0  # Frame period when idle.
-INPUT_FOLLOW_S = 1.0  # For this long after an operator action, metrics are drawn immediately.
+CALM_FRAME_PERIOD_S = 2.0
+IDLE_AFTER_S = 10.0
+IDLE_FRAME_PERIOD_S = 4.0
+RECENT_INPUT_S = 1.0  # For this long after an operator action, metrics are drawn immediately.
 
 
 CHECK_PERIOD_S = BEAT_S  # How often to check for a new view.
@@ -58,12 +64,12 @@ class ViewFeed:
         self._view: View | None = None  # The latest view from the session.
         self._last_known = LastKnownState()
         self._last_view_at = 0.0  # Session time of the latest view.
-        self._last_frame_at = -IDLE_FRAME_PERIOD_S  # Session time of the latest frame.
-        self._drawn_second = 0
-        self._event_version: int | None = None  # The session's `news` counter at the latest view.
-        self._last_input_at = -INPUT_FOLLOW_S  # Session time of the operator's last action.
-        self._last_change_at = 0.0  # Session time of the last event.
-        self._relaxed = False  # Whether the session has been asked to poll less often.
+        self._last_full_frame_at = -IDLE_FRAME_PERIOD_S  # Session time of the latest frame with new data.
+        self._drawn_second = 0  # The clock second of the latest frame.
+        self._event_count: int | None = None  # The session's event counter (`news`) at the latest view.
+        self._last_input_at = -RECENT_INPUT_S  # Session time of the operator's last action.
+        self._last_active_at = 0.0  # Session time of the last event or activity.
+        self._is_idle = False
 
     def note_input(self) -> None:
         """Record an operator action so that its effects are drawn immediately."""
@@ -74,84 +80,89 @@ class ViewFeed:
 
         This takes one period. When idle, it lasts until the clock's next second or the next event.
         """
-        if self._relaxed and period_s < REST_BEAT_S:
+        if self._is_idle and period_s < REST_BEAT_S:
             await self._session.wait_for_news(calculate_beat_delay(REST_BEAT_S))
-        else:
-            await asyncio.sleep(calculate_beat_delay(period_s) if period_s >= CHECK_PERIOD_S else period_s)
+        elif period_s >= BEAT_S:  # Wake up together with the other periodic tasks, on a multiple of `BEAT_S`.
+            await asyncio.sleep(calculate_beat_delay(period_s))
+        else:  # The frame rate is too high for that.
+            await asyncio.sleep(period_s)
 
     def poll_frame(self) -> Frame | None:
         """Return the next frame, or None if the screen is up to date."""
         now = self._session.now()
-        if self._view is None or self._session.news != self._event_version:
-            has_events = is_active = True
-        else:
-            has_events = False
-            is_active = _is_active(self._view)
-        self._relax_polling(now, is_active)
+        frame = self._choose_frame(now)
+        if frame is not None:
+            self._drawn_second = _get_clock_second(now)
+        return frame
+
+    def _choose_frame(self, now: float) -> Frame | None:
+        view = self._view
+        has_events = view is None or self._session.news != self._event_count
+        is_active = has_events or (view is not None and _is_active(view))
+        self._update_idle_state(now, is_active)
 
         version = self._session.version
-        if version == self._version and self._view is not None:
-            return self._build_aged_frame(self._view, now)
-        if not is_active and self._can_wait(now):
-            return self._build_clock_frame(now)
-        if not has_events and _find_clock_second(now) == self._drawn_second and not self._follows_input(now):
-            return None  # During activity, metrics are drawn with the clock, once a second.
-        return self._fetch_frame(version, now)
+        if view is not None and version == self._version:
+            return self._build_aged_frame(view, now)
+        if has_events or self._has_recent_input(now):
+            return self._fetch_frame(version, now)
+
+        # Only metrics have changed. They are drawn together with the clock.
+        if not self._is_new_second(now):
+            return None
+        if is_active or not self._has_recent_full_frame(now):
+            return self._fetch_frame(version, now)
+        return self._build_clock_frame(now)
 
     def _fetch_frame(self, version: int, now: float) -> Frame | None:
         """Fetch the session's new view. If little has changed since a recent frame, advance only the clock."""
         previous = self._view
         self._view = self._last_known.attach_to(self._session.view())
         self._version = version
-        self._event_version = self._session.news
+        self._event_count = self._session.news
         self._last_view_at = now
-        if previous is not None and self._is_recently_drawn(now) and not _has_changed(previous, self._view):
+        if previous is not None and self._has_recent_full_frame(now) and not _has_changed(previous, self._view):
             return self._build_clock_frame(now)
-        self._last_frame_at = now
-        self._drawn_second = _find_clock_second(now)
+        self._last_full_frame_at = now
         return Frame(self._view, quiet=0)
 
     def _build_aged_frame(self, view: View, now: float) -> Frame | None:
         """Return the unchanged view with its time advanced, once a second."""
-        if _find_clock_second(now) == self._drawn_second or not _is_time_running(view):
+        if not self._is_new_second(now) or not _is_time_running(view):
             return None
-        self._drawn_second = _find_clock_second(now)
         silence_s = now - self._last_view_at
         quiet = int(silence_s) if silence_s >= SILENCE_NOTICE_S else 0
         return Frame(_advance_time(view, now), quiet)
 
-    def _relax_polling(self, now: float, is_active: bool) -> None:
+    def _update_idle_state(self, now: float, is_active: bool) -> None:
         """Slow down the session's polling when idle, and restore it on an event or input."""
         if is_active:
-            self._last_change_at = now
-        is_idle = now - max(self._last_change_at, self._last_input_at) >= IDLE_AFTER_S
-        if is_idle != self._relaxed:
-            self._relaxed = is_idle
+            self._last_active_at = now
+        is_idle = now - max(self._last_active_at, self._last_input_at) >= IDLE_AFTER_S
+        if is_idle != self._is_idle:
+            self._is_idle = is_idle
             self._session.relax_polling(is_idle)
 
     def _build_clock_frame(self, now: float) -> Frame | None:
         """Return a frame that advances the clock, or None if the displayed second has not changed."""
-        if self._view is None or _find_clock_second(now) == self._drawn_second:
+        if self._view is None or not self._is_new_second(now):
             return None
-        self._drawn_second = _find_clock_second(now)
         is_aging = isinstance(self._view, StaleView)  # The panes show the age of a stale view.
         return Frame(_advance_time(self._view, now), 0, clock_only=not is_aging)
 
-    def _can_wait(self, now: float) -> bool:
-        """Return whether drawing new metrics can be deferred because the last frame is recent and there is no input."""
-        # Update metrics together with the clock.
-        due = not self._is_recently_drawn(now) and _find_clock_second(now) != self._drawn_second
-        return not due and not self._follows_input(now)
+    def _is_new_second(self, now: float) -> bool:
+        return _get_clock_second(now) != self._drawn_second
 
-    def _follows_input(self, now: float) -> bool:
-        return 0 <= now - self._last_input_at < INPUT_FOLLOW_S
+    def _has_recent_input(self, now: float) -> bool:
+        return 0 <= now - self._last_input_at < RECENT_INPUT_S
 
-    def _is_recently_drawn(self, now: float) -> bool:
-        period_s = IDLE_FRAME_PERIOD_S if self._relaxed else CALM_FRAME_PERIOD_S
-        return 0 <= now - self._last_frame_at < period_s - CHECK_PERIOD_S / 2
+    def _has_recent_full_frame(self, now: float) -> bool:
+        period_s = IDLE_FRAME_PERIOD_S if self._is_idle else CALM_FRAME_PERIOD_S
+        tolerance_s = CHECK_PERIOD_S / 2  # A check that comes slightly early must not defer the frame.
+        return 0 <= now - self._last_full_frame_at < period_s - tolerance_s
 
 
-def _find_clock_second(now: float) -> int:
+def _get_clock_second(now: float) -> int:
     """Return the second to display, offset so that it changes between source polls."""
     return int(now - BEAT_S / 2)
 

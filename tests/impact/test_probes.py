@@ -19,7 +19,7 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.ui.host import BLANK_VIEW
 from console.ui.styled_text import get_plain_text
-from console.ui.widgets.header import build_header_parts, compose_header
+from console.ui.widgets.header import build_header_fields, compose_header
 from console.util.structs import replace
 
 from .clusters import build_stall, fold_rounds, summarize
@@ -142,7 +142,7 @@ def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
         view = replace(BLANK_VIEW, cluster=run.pipeline.cluster, now=run.observer.t, starting="")
         return get_plain_text(
             compose_header(
-                build_header_parts(view, connected=True, failed=False, quiet=0, read_only=False), "kill", 160
+                build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False), "kill", 160
             )
         )
 

@@ -17,7 +17,7 @@ from console.model.view import ChartMark
 from console.ui.panes.check_line import draw_check_legend, draw_check_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.terminal.plain_characters import make_plain
-from console.ui.widgets.chart import AXIS_WIDTH, draw_chart, draw_latencies, fill_columns
+from console.ui.widgets.chart import AXIS_WIDTH, average_by_column, draw_chart, draw_latencies
 from console.ui.widgets.chart_marks import MAX_SHIFT_COLUMNS, draw_mark
 from console.ui.widgets.time_axis import TimeAxis, fit_time_axis, scroll_time_axis
 
@@ -195,7 +195,7 @@ def test_every_line_has_the_width_asked_for(values, now, width, rows, marks) -> 
 @given(st.lists(st.floats(1, 1e6), min_size=1, max_size=100), st.integers(1, 80))
 def test_a_column_stays_within_what_it_covers(values: list[float], columns: int) -> None:
     intervals = build_intervals(values)
-    for value in fill_columns(intervals, fit_time_axis(intervals, (), columns)):
+    for value in average_by_column(intervals, fit_time_axis(intervals, (), columns)):
         assert min(values) * 0.999 <= value <= max(values) * 1.001
 
 

@@ -18,7 +18,7 @@ from console.model.view import View
 from console.observe.record import read_record
 from console.ui.panes.faults import list_shown_injections
 from console.ui.panes.regions import RegionTable
-from console.ui.panes.timer import format_figure
+from console.ui.panes.timer import format_detection_time
 from console.ui.widgets.header import Header
 from console.util.structs import replace
 from tests.conftest import RECORDS
@@ -172,17 +172,17 @@ async def check_views(views: Sequence[View]) -> None:
             assert [pane.region for pane in panes] == places
             for timer in view.fault_records:
                 key = timer.key
-                if format_figure(timer, view.now) == "--":
+                if format_detection_time(timer, view.now) == "--":
                     assert key not in figures or not timer.incident, "a detection was taken back"
                     continue
-                figure = float(format_figure(timer, view.now))
+                figure = float(format_detection_time(timer, view.now))
                 assert figure >= figures.get(key, 0.0), "a timer ran back"
                 figures[key] = figure
     assert figures
 
 
 def list_fault_figures(view: View) -> list[tuple[str, str]]:
-    return [(timer.title, format_figure(timer, view.now)) for timer in view.fault_records if timer.injection]
+    return [(timer.title, format_detection_time(timer, view.now)) for timer in view.fault_records if timer.injection]
 
 
 def starve(view: View) -> View:

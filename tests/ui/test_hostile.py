@@ -15,7 +15,7 @@ from console.ui.keys import Where
 from console.ui.panes.strip import build_event_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.widgets.board import Board, find_changed_cells
-from console.ui.widgets.header import build_header_parts, compose_header
+from console.ui.widgets.header import build_header_fields, compose_header
 from console.util.structs import replace
 
 from . import fakes
@@ -72,7 +72,7 @@ def test_event_lines_are_sanitized(text: str, source: str) -> None:
 def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int, state: str) -> None:
     view = replace(fakes.STATES[state], project=project)
     row = compose_header(
-        build_header_parts(view, connected=True, failed=False, quiet=0, read_only=True), "kill", columns
+        build_header_fields(view, connected=True, failed=False, quiet=0, read_only=True), "kill", columns
     )
     assert measure_width(row) == columns
     assert row[-1][1] == "kill"

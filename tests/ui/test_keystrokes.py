@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.ui.terminal.driver import MAX_PASTED, MAX_SILENT_LOOKS, PASTE_END, PASTE_START, Keystrokes
+from console.ui.terminal.driver import MAX_PASTE_IDLE_POLLS, MAX_PASTED, PASTE_END, PASTE_START, Keystrokes
 
 CTRL_R = (
     b"\x12",
@@ -25,7 +25,7 @@ def parse_keys(*sent: bytes) -> tuple[int, str]:
     """Return how often the kill switch was pressed, and the text for Textual's parser."""
     calls: list[None] = []
     keys = Keystrokes(lambda: calls.append(None))
-    return len(calls), "".join([*map(keys.read_input, sent), keys.note_silence()]) if not calls else ""
+    return len(calls), "".join([*map(keys.read_input, sent), keys.note_idle_poll()]) if not calls else ""
 
 
 def count_kills(*sent: bytes) -> int:
@@ -60,7 +60,9 @@ def test_no_other_key_is_taken_for_the_kill_switch(key: bytes) -> None:
 )
 def test_any_bytes_are_text_and_nothing_waits_for_ever(parts: list[bytes]) -> None:
     keys = Keystrokes(lambda: None)
-    text = "".join(map(keys.read_input, parts)) + "".join(keys.note_silence() for _ in range(MAX_SILENT_LOOKS + 1))
+    text = "".join(map(keys.read_input, parts)) + "".join(
+        keys.note_idle_poll() for _ in range(MAX_PASTE_IDLE_POLLS + 1)
+    )
     assert text.count(PASTE_START) == text.count(PASTE_END) or PASTE_END.encode() in b"".join(parts)
     assert keys.read_input(b"x") == "x"
 
@@ -81,13 +83,13 @@ def test_a_paste_is_cut() -> None:
 def test_a_paste_whose_end_is_lost_ends_by_itself() -> None:
     keys = Keystrokes(lambda: None)
     assert keys.read_input(START_BYTES + b"abc") == ""
-    said = [keys.note_silence() for _ in range(MAX_SILENT_LOOKS)]
-    assert said == [""] * (MAX_SILENT_LOOKS - 1) + [f"{PASTE_START}abc{PASTE_END}"]
+    said = [keys.note_idle_poll() for _ in range(MAX_PASTE_IDLE_POLLS)]
+    assert said == [""] * (MAX_PASTE_IDLE_POLLS - 1) + [f"{PASTE_START}abc{PASTE_END}"]
     assert keys.read_input(b"q") == "q"
 
 
 def test_lone_escape_is_emitted_when_nothing_follows() -> None:
     keys = Keystrokes(lambda: None)
     assert keys.read_input(b"\x1b") == ""
-    assert keys.waiting
-    assert keys.note_silence() == "\x1b"
+    assert keys.has_partial_escape
+    assert keys.note_idle_poll() == "\x1b"

@@ -13,7 +13,7 @@ from console.model.fault_record import FaultRecord
 from console.model.view import TimelineEvent, View
 from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_test
 from console.ui.panes.strip import filter_events
-from console.ui.panes.timer import compare_with_pd, format_figure, list_lanes
+from console.ui.panes.timer import compare_with_pd, format_detection_time, list_timings
 from console.ui.panes.topology_table import draw_share_bar
 from console.ui.status_words import LoadState, find_load_state
 from console.ui.styled_text import get_plain_text
@@ -165,13 +165,13 @@ async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
 
 def test_the_large_figure_is_the_time_to_detect_and_stops_there() -> None:
     timer = fakes.build_detected().latest_record
-    assert format_figure(replace(timer, lanes=()), FAULT_AT + 7.9) == "7"
-    assert format_figure(timer, NOW) == format_figure(timer, NOW + 1000) == "0.3"
+    assert format_detection_time(replace(timer, lanes=()), FAULT_AT + 7.9) == "7"
+    assert format_detection_time(timer, NOW) == format_detection_time(timer, NOW + 1000) == "0.3"
 
 
 def test_lanes_are_times_since_zero() -> None:
     view = fakes.build_diagnosed()
-    assert dict(list_lanes(view.latest_record, view))["PD noticed"] == pytest.approx(17.2)
+    assert dict(list_timings(view.latest_record, view))["PD noticed"] == pytest.approx(17.2)
     assert compare_with_pd(view.latest_record)[0] == "16.9s before PD noticed"
 
 

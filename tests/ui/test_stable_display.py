@@ -16,7 +16,7 @@ from console.observe.record import read_record
 from console.ui.last_known import LastKnownState, StaleView
 from console.ui.panes.base import Pane
 from console.ui.styled_text import get_plain_text
-from console.ui.widgets.header import Header, build_header_parts, compose_header
+from console.ui.widgets.header import Header, build_header_fields, compose_header
 from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
@@ -39,7 +39,7 @@ FAULTS = (*OTHER_FAULTS, *(f"{kind} tikv0" for kind in STORE_FAULTS))
 
 
 def read_header(view: View, columns: int) -> str:
-    parts = build_header_parts(view, connected=True, failed=False, quiet=0, read_only=False)
+    parts = build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False)
     return get_plain_text(compose_header(parts, "kill", columns))
 
 

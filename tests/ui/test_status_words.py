@@ -17,7 +17,7 @@ from console.ui.status_words import (
     measure_staleness_s,
 )
 from console.ui.styled_text import get_plain_text
-from console.ui.widgets.header import build_header_parts, compose_header
+from console.ui.widgets.header import build_header_fields, compose_header
 from console.util.structs import replace
 
 from . import fakes
@@ -104,7 +104,7 @@ def test_absence_is_not_staleness_in_a_sparse_record() -> None:
 def test_header_layout_is_stable_when_a_fault_begins(columns: int) -> None:
     views = (fakes.build_view(), fakes.build_explained())
     parts = (
-        build_header_parts(view, connected=True, failed=False, quiet=0, read_only=False, clock="12:34")
+        build_header_fields(view, connected=True, failed=False, quiet=0, read_only=False, clock="12:34")
         for view in views
     )
     calm, ill = (get_plain_text(compose_header(each, "kill", columns)) for each in parts)

@@ -11,7 +11,7 @@ from console.model.fault_record import FaultRecord
 from console.model.health.cluster_status import build_cluster_status
 from console.model.view import View
 from console.ui.closing_card import ClosingCard
-from console.ui.panes.timer import list_lanes, list_later_lanes
+from console.ui.panes.timer import list_later_timings, list_timings
 from console.util.formatting import format_duration
 
 DURATION = r"(\d+s|\d+min(?: \d+s)?)"
@@ -35,7 +35,7 @@ def check_times(view: View) -> None:
 
 def read_lanes(record: FaultRecord, view: View) -> dict[str, float]:
     """Return the session time of each milestone that the timer shows."""
-    lanes = (*list_lanes(record, view), *list_later_lanes(record))
+    lanes = (*list_timings(record, view), *list_later_timings(record))
     return {lane.name: record.began + lane.seconds for lane in lanes if lane.seconds is not None}
 
 

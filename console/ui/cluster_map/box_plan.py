@@ -59,6 +59,40 @@ class BoxPlan(Struct, frozen=True):
         """The center column of each box in a row."""
         return [left + self.width // 2 for left in self.lefts]
 
+    @property
+    def middle(self) -> int:
+        """The column on which the PD members and the clients are centered."""
+        centres = self.centres
+        return (centres[0] + centres[-1]) // 2
+
+    # Row positions, from top to bottom. The diagram in `boxes.py` shows the parts.
+
+    @property
+    def pd_bus_row(self) -> int:
+        """The row of the bus line below the PD members."""
+        return self.top + 1
+
+    @property
+    def peer_link_row(self) -> int:
+        """The row of the links between the boxes of the first tier, just below their top borders."""
+        box_top = self.pd_bus_row + 1 + self.stem_rows
+        return box_top + 1
+
+    @property
+    def client_bus_row(self) -> int:
+        """The row of the bus line below the first tier."""
+        return self.pd_bus_row + 1 + self.stem_rows + self.box_rows + self.stem_rows
+
+    @property
+    def clients_row(self) -> int:
+        """The row of the clients, or the top row of the application box."""
+        return self.client_bus_row + 1 + self.sql_rows
+
+    @property
+    def second_tier_offset(self) -> int:
+        """The distance from any row of the first tier to the same row of the second, which starts below the clients."""
+        return self.clients_row + 1 - self.pd_bus_row
+
 
 def plan_boxes(content: MapContent, columns: int, rows: int) -> BoxPlan | None:
     """Return the best layout with one row of boxes, falling back to two rows. Return None if neither fits."""

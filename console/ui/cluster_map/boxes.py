@@ -1,15 +1,18 @@
 """Draws the cluster map as a row of boxes, with PD above, the clients below, and the store links as a ring.
 
-     ● pd0 ── ★ pd1 ── ● pd2
-   ┌─────────────┼─────────────┐
+     ● pd0 ── ★ pd1 ── ● pd2          PD members
+     ┌───────────┼───────────┐        bus: joins the boxes to PD
+     │           │           │        stems: one per box, marked with the state of its link
  ╭─tikv0─╮   ╭─tikv1─╮   ╭─tikv2─╮
-╭┤ ★··★· ├───┤ ·★··· ├───┤ ··★·★ ├╮
+╭┤ ★··★· ├───┤ ·★··· ├───┤ ··★·★ ├╮   tier: a row of boxes, with peer links between them
 │╰───┬───╯   ╰───┬───╯   ╰───┬───╯│
-│    └───────────┼───────────┘    │
+│    │           │           │    │   stems
+│    └───────────┼───────────┘    │   bus: joins the boxes to the clients
 │         clients: active         │
-╰───── links between stores ──────╯
+╰────────── store links ──────────╯   ring: the peer link from the last box to the first
 
-Boxes that do not fit in one row continue in a second row below the clients, linked to PD around the left side.
+Boxes that do not fit in one tier continue in a second tier below the clients. A line around the left side, the rail,
+joins them to PD.
 """
 
 from __future__ import annotations
@@ -32,6 +35,8 @@ APPLICATION_WIDTH = 21
 APPLICATION_ROWS = 3
 RING_TITLE = " store links "
 RAIL_TITLE = " to PD "
+_UP = -1  # Vertical directions, as the step from one row to the next.
+_DOWN = 1
 # Glyphs for the left end, middle and right end of a bus line, keyed by (has upward link, has downward link).
 _JUNCTIONS = {(False, False): "───", (True, False): "└┴┘", (False, True): "┌┬┐", (True, True): "├┼┤"}
 
@@ -62,42 +67,46 @@ _HEAVY_BORDER = _Border(*"┏┓┗┛━┃┨┠┯")  # Makes an unhealthy st
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
     """Draw the box layout on the canvas."""
-    upper = content.nodes[: plan.in_row]
-    lower = content.nodes[plan.in_row :]
-    centres = plan.centres
-    middle = (centres[0] + centres[-1]) // 2
-    tier_rows = plan.box_rows + 2 * plan.stem_rows + 2
-    pd_bus = plan.top + 1
-    clients_row = pd_bus + tier_rows
+    first_tier = content.nodes[: plan.in_row]
+    second_tier = content.nodes[plan.in_row :]
 
     members = join_labels(content.members, canvas.columns - measure_width(content.pd_title), (" ─ ", LINE_STYLE))
-    _write_centred(canvas, middle, plan.top, [("", content.pd_title), *members])
-    _draw_bus(canvas, pd_bus, centres, middle, is_above=True)
-    _draw_bus(canvas, clients_row - 1, centres, middle, is_above=False)
+    _write_centred(canvas, plan.middle, plan.top, [("", content.pd_title), *members])
+    _draw_bus(canvas, plan.pd_bus_row, plan.centres, plan.middle, is_above=True)
+    _draw_bus(canvas, plan.client_bus_row, plan.centres, plan.middle, is_above=False)
 
-    link_row = pd_bus + plan.stem_rows + 2
-    if lower:
-        _draw_bus(canvas, clients_row + 1, centres[: len(lower)], middle, is_above=True)
-        _draw_rail(canvas, plan, range(pd_bus, clients_row + tier_rows + 1), centres[: len(lower)])
-        _draw_double_ring(canvas, content, plan, range(link_row, link_row + tier_rows + 2))
-        _draw_tier(canvas, content, nodes=lower, plan=plan, upper_bus=clients_row + 1, links=(Links.CLIENTS, Links.PD))
+    if second_tier:
+        _draw_second_tier(canvas, content, plan, second_tier)
     elif plan.has_ring:
-        ring_columns = range(plan.left - 1, plan.lefts[-1] + plan.width + 1)
-        _draw_ring(canvas, content, ring_columns, range(link_row, clients_row + plan.sql_rows + plan.frame_rows + 2))
-
+        _draw_ring(canvas, content, plan)
     if plan.sql_rows:
-        _draw_sql_servers(canvas, content.sql_nodes, middle, clients_row, centres)
-    _draw_tier(canvas, content, nodes=upper, plan=plan, upper_bus=pd_bus, links=(Links.PD, Links.CLIENTS))
+        _draw_sql_servers(canvas, content.sql_nodes, plan.middle, plan.client_bus_row + 1, plan.centres)
+    _draw_tier(canvas, content, nodes=first_tier, plan=plan, upper_bus=plan.pd_bus_row, links=(Links.PD, Links.CLIENTS))
 
-    if plan.sql_rows:
-        clients_row += plan.sql_rows
-        boxed = {node.stores[0] for node in content.sql_nodes}
-        content = replace(content, servers=tuple(label for label in content.servers if label.name not in boxed))
+    unboxed_content = _drop_sql_server_labels(content) if plan.sql_rows else content
     if plan.frame_rows:
-        _draw_application(canvas, content, plan, middle, clients_row)
+        _draw_application(canvas, unboxed_content, plan, plan.middle, plan.clients_row)
     else:
-        rail_columns = RAIL_COLUMNS if lower else 0
-        _draw_clients(canvas, content, middle, clients_row, room=canvas.columns - RING_COLUMNS - rail_columns)
+        rail_columns = RAIL_COLUMNS if second_tier else 0
+        room = canvas.columns - RING_COLUMNS - rail_columns
+        _draw_clients(canvas, unboxed_content, plan.middle, plan.clients_row, room)
+
+
+def _draw_second_tier(canvas: Canvas, content: MapContent, plan: BoxPlan, nodes: Sequence[Node]) -> None:
+    """Draw the boxes below the clients, with their links to the clients, to PD and to the first tier."""
+    centres = plan.centres[: len(nodes)]
+    upper_bus = plan.pd_bus_row + plan.second_tier_offset
+    lower_bus = plan.client_bus_row + plan.second_tier_offset
+    _draw_bus(canvas, upper_bus, centres, plan.middle, is_above=True)
+    _draw_rail(canvas, plan, lower_bus, centres)
+    _draw_double_ring(canvas, content, plan)
+    _draw_tier(canvas, content, nodes=nodes, plan=plan, upper_bus=upper_bus, links=(Links.CLIENTS, Links.PD))
+
+
+def _drop_sql_server_labels(content: MapContent) -> MapContent:
+    """Return the content without labels for the TiDB servers, which have their own boxes."""
+    boxed = {node.stores[0] for node in content.sql_nodes}
+    return replace(content, servers=tuple(label for label in content.servers if label.name not in boxed))
 
 
 def _draw_clients(canvas: Canvas, content: MapContent, middle: int, y: int, room: int) -> None:
@@ -188,40 +197,43 @@ def _draw_tier(
     """
     upward_link, downward_link = links
     top = upper_bus + 1 + plan.stem_rows
-    below = top + plan.box_rows
+    lower_bus = top + plan.box_rows + plan.stem_rows
     for node, left, centre in zip(nodes, plan.lefts, plan.centres, strict=False):
-        _draw_box(canvas, node, left, top, plan, is_last=node is nodes[-1])
-        _draw_stem(canvas, centre, range(upper_bus, top), node.get_link_state(upward_link))
-        _draw_stem(canvas, centre, range(below + plan.stem_rows, below - 1, -1), node.get_link_state(downward_link))
+        _draw_box_border(canvas, node, left, top, plan, is_last=node is nodes[-1])
+        _draw_box_content(canvas, node, left, top, plan)
+        _draw_stem(canvas, centre, upper_bus, plan.stem_rows, _DOWN, node.get_link_state(upward_link))
+        _draw_stem(canvas, centre, lower_bus, plan.stem_rows, _UP, node.get_link_state(downward_link))
     for (node, neighbour), left in zip(pairwise(nodes), plan.lefts, strict=False):
         canvas.draw_line(left + plan.width, top + 1, "─" * plan.gap)
         _mark_peer_link(canvas, content, left=node, right=neighbour, x=left + plan.width + plan.gap // 2, y=top + 1)
 
 
-def _draw_rail(canvas: Canvas, plan: BoxPlan, rows: range, centres: Sequence[int]) -> None:
-    """Draw the line from the PD bus around the left side to the second row of boxes."""
+def _draw_rail(canvas: Canvas, plan: BoxPlan, bottom: int, centres: Sequence[int]) -> None:
+    """Draw the line from the PD bus around the left side to the row `bottom`, below the second tier."""
     x = plan.left - 1 - RAIL_COLUMNS
-    canvas.draw_line(x, rows[0], "┌" + "─" * (centres[0] - x - 1) + "┬")
-    for y in rows[1:]:
+    canvas.draw_line(x, plan.pd_bus_row, "┌" + "─" * (centres[0] - x - 1) + "┬")
+    for y in range(plan.pd_bus_row + 1, bottom + 1):
         canvas.draw_line(x, y, "│")
-    canvas.draw_line(x, rows[-1], "└" + RAIL_TITLE.center(centres[0] - x - 1, "─") + "─" * (centres[-1] - centres[0]))
+    canvas.draw_line(x, bottom, "└" + RAIL_TITLE.center(centres[0] - x - 1, "─") + "─" * (centres[-1] - centres[0]))
     for centre in centres:
-        canvas.draw_line(centre, rows[-1], "┘" if centre == centres[-1] else "┴")
+        canvas.draw_line(centre, bottom, "┘" if centre == centres[-1] else "┴")
 
 
-def _draw_double_ring(canvas: Canvas, content: MapContent, plan: BoxPlan, rows: range) -> None:
-    """Draw the links that connect the two rows of boxes at both ends."""
+def _draw_double_ring(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
+    """Draw the peer links that connect the two tiers at both ends."""
     nodes = content.nodes
+    top = plan.peer_link_row
+    bottom = top + plan.second_tier_offset
     right = plan.lefts[-1] + plan.width
-    lower_end = plan.lefts[len(nodes) - plan.in_row - 1] + plan.width
-    canvas.draw_line(lower_end, rows[-1], "─" * (right - lower_end))
+    second_tier_right = plan.lefts[len(nodes) - plan.in_row - 1] + plan.width
+    canvas.draw_line(second_tier_right, bottom, "─" * (right - second_tier_right))
 
     def draw_side(x: int, top_corner: str, bottom_corner: str, upper: Node, lower: Node) -> None:
-        canvas.draw_line(x, rows[0], top_corner)
-        for y in rows[1:-1]:
+        canvas.draw_line(x, top, top_corner)
+        for y in range(top + 1, bottom):
             canvas.draw_line(x, y, "│")
-        canvas.draw_line(x, rows[-1], bottom_corner)
-        _mark_peer_link(canvas, content, left=upper, right=lower, x=x, y=rows[len(rows) // 2])
+        canvas.draw_line(x, bottom, bottom_corner)
+        _mark_peer_link(canvas, content, left=upper, right=lower, x=x, y=(top + bottom + 1) // 2)
 
     draw_side(plan.left - 1, "╭", "╰", upper=nodes[0], lower=nodes[plan.in_row])
     draw_side(right, "╮", "╯", upper=nodes[plan.in_row - 1], lower=nodes[-1])
@@ -241,7 +253,7 @@ def _draw_bus(canvas: Canvas, y: int, centres: Sequence[int], middle: int, *, is
     for centre in centres:
         canvas.draw_line(centre, y, to_box)
     canvas.draw_line(centres[0], y, first)
-    if middle > centres[-1]:  # The second row has only one box.
+    if middle > centres[-1]:  # The second tier has only one box.
         canvas.draw_line(middle, y, "┘")
     elif len(centres) == 1:
         canvas.draw_line(middle, y, "│")
@@ -251,25 +263,30 @@ def _draw_bus(canvas: Canvas, y: int, centres: Sequence[int], middle: int, *, is
         canvas.draw_line(middle, y, crossing if middle in centres else to_label)
 
 
-def _draw_stem(canvas: Canvas, x: int, rows: range, state: LinkState) -> None:
-    """Draw the link from the bus line at `rows[0]` to a box. With only one row, the marker is drawn on the bus line."""
-    for y in rows[1:]:
-        canvas.draw_line(x, y, "│")
-    canvas.mark_link(x, rows[len(rows) // 2], state)
+def _draw_stem(canvas: Canvas, x: int, bus_row: int, length: int, direction: int, state: LinkState) -> None:
+    """Draw the link from a bus line to a box, with its marker halfway. With no length, the marker is on the bus."""
+    for distance in range(1, length + 1):
+        canvas.draw_line(x, bus_row + direction * distance, "│")
+    halfway = (length + 1) // 2
+    canvas.mark_link(x, bus_row + direction * halfway, state)
 
 
-def _draw_ring(canvas: Canvas, content: MapContent, columns: range, rows: range) -> None:
+def _draw_ring(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
     """Draw the link from the last box around the clients to the first box, with a marker beside each of the two."""
     first = content.nodes[0]
     last = content.nodes[-1]
-    for x, corner, node in ((columns[0], "╭", first), (columns[-1], "╮", last)):
-        canvas.draw_line(x, rows[0], corner)
-        for y in rows[1:]:
+    left = plan.left - 1
+    right = plan.lefts[-1] + plan.width
+    top = plan.peer_link_row
+    bottom = plan.clients_row + plan.frame_rows + 1
+    for x, corner, node in ((left, "╭", first), (right, "╮", last)):
+        canvas.draw_line(x, top, corner)
+        for y in range(top + 1, bottom + 1):
             canvas.draw_line(x, y, "│")
-        canvas.mark_link(x, rows[-3], node.get_link_state(Links.PEERS))
+        canvas.mark_link(x, bottom - 2, node.get_link_state(Links.PEERS))
         if content.is_cut_injected(first, last):
-            canvas.write(x, rows[-2], INJECTED_MARK)
-    canvas.draw_line(columns[0], rows[-1], f"╰{RING_TITLE.center(len(columns) - 2, '─')}╯")
+            canvas.write(x, bottom - 1, INJECTED_MARK)
+    canvas.draw_line(left, bottom, f"╰{RING_TITLE.center(right - left - 1, '─')}╯")
 
 
 def _mark_peer_link(canvas: Canvas, content: MapContent, left: Node, right: Node, x: int, y: int) -> None:
@@ -283,7 +300,7 @@ def _choose_border(node: Node) -> _Border:
     return _HEAVY_BORDER if is_unhealthy else _PLAIN_BORDER
 
 
-def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *, is_last: bool) -> None:
+def _draw_box_border(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *, is_last: bool) -> None:
     border = _choose_border(node)
     inner_width = plan.width - 2
     name = node.stores[0]
@@ -298,13 +315,17 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
     if not is_last or plan.has_ring:
         canvas.write(left + plan.width - 1, top + 1, (border.right_link, node.tone))
 
-    columns = range(left + 1, left + 1 + inner_width)
-    rows = range(top + 1, bottom)
-    is_listed = can_list_stores(node, len(rows) - plan.load_rows)
-    if node.load and len(node.load) <= inner_width and plan.load_rows:
-        canvas.write(columns.start, rows[-1], (node.load.center(inner_width), "dim"))
-    rows = rows[: len(rows) - plan.load_rows]
 
+def _draw_box_content(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan) -> None:
+    """Draw the title, the regions or stores with their status, and the load on the last inner row."""
+    inner_width = plan.width - 2
+    bottom = top + plan.box_rows - 1
+    columns = range(left + 1, left + 1 + inner_width)
+    rows = range(top + 1, bottom - plan.load_rows)
+    if node.load and len(node.load) <= inner_width and plan.load_rows:
+        canvas.write(columns.start, bottom - 1, (node.load.center(inner_width), "dim"))
+
+    is_listed = can_list_stores(node, len(rows))
     # In a store list, the selection and injection markers go on the store's row instead of the title.
     titled_node = replace(node, is_selected=False, is_injected=False) if is_listed else node
     title = ((" ", "t"), *titled_node.build_title(inner_width - 2), (" ", "t"))

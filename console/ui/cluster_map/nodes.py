@@ -50,6 +50,11 @@ class Node(Struct, frozen=True):
     load: str = ""  # Request rate and latency, shown in wide boxes.
 
     @property
+    def is_group(self) -> bool:
+        """Whether the box stands for a group. A single store's box has the store's name as its title."""
+        return self.title not in self.stores
+
+    @property
     def tone(self) -> str:
         """The border style."""
         if self.component_status is not None:

@@ -75,7 +75,7 @@ class Pane(Listing):
         super().rebuild()
         if self._drawn_height != self.size.height:
             self._drawn_height = self.size.height
-            self.move_cursor(0)  # Keep the cursor visible after a resize.
+            self.scroll_to_cursor()  # Keep the cursor visible after a resize.
 
     def build_collapsed_lines(self) -> list[Line]:
         """Return the collapsed form of the pane: its name and summary."""

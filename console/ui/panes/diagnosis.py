@@ -52,13 +52,14 @@ MAX_OTHER_INCIDENTS = 3
 MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.
 
 
-def _is_reading(run: DiagnosisRun) -> bool:
+def _is_awaiting_first_token(run: DiagnosisRun) -> bool:
+    """Return whether a model has the evidence but has sent no text yet. The pane shows this as "reading"."""
     return run.status is DiagnosisStatus.STREAMING and run.author != RULES_AUTHOR and not run.text
 
 
 def _describe_status(run: DiagnosisRun) -> tuple[str, str]:
     """Return the (label, style) for a run's status."""
-    return ("reading", "accent") if _is_reading(run) else _STATUS_WORDS[run.status]
+    return ("reading", "accent") if _is_awaiting_first_token(run) else _STATUS_WORDS[run.status]
 
 
 def _wrap_paragraph(text: str, columns: int, style: str = "t", label: Line = EMPTY_LINE, indent: int = 0) -> list[Line]:
@@ -91,24 +92,27 @@ class DiagnosisView(Pane):
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
         self.shows_evidence = False  # Whether the hypotheses are shown below the diagnosis.
-        self._shown_run: _RunState | None = None
+        self._last_run_state: _RunState | None = None
 
     def watch_view(self) -> None:
         """Auto-scroll while a new diagnosis streams in. Before and after streaming, scroll to the top."""
         run = self.view.diagnosis
-        previous = self._shown_run
+        previous = self._last_run_state
         current = None if run is None else _RunState(run.author, run.started, run.status, bool(run.text))
-        self._shown_run = current
+        self._last_run_state = current
         if current is not None and current != previous:
-            if previous is None or (previous.author, previous.started) != (current.author, current.started):
-                should_scroll = True
-            else:  # It is the same run, so leave the position alone if the operator has scrolled.
-                is_waiting_at_top = not previous.has_text and not self.first_row
-                should_scroll = self.follow or is_waiting_at_top
-            self.set_follow(self._is_writing and should_scroll)
-            if should_scroll:
+            has_scrolled = self._has_operator_scrolled(previous, current)
+            self.set_follow(self._is_streaming_text and not has_scrolled)
+            if not has_scrolled:
                 self.first_row = 0
         self.rebuild()
+
+    def _has_operator_scrolled(self, previous: _RunState | None, current: _RunState) -> bool:
+        """Return whether the operator has chosen a position in the current run, which must then be left alone."""
+        if previous is None or (previous.author, previous.started) != (current.author, current.started):
+            return False  # The run is new.
+        is_waiting_at_top = not previous.has_text and not self.first_row
+        return not self.follow and not is_waiting_at_top
 
     def action_decide(self) -> None:
         """Run the deciding test. The result also appears on the timeline."""
@@ -133,12 +137,12 @@ class DiagnosisView(Pane):
         return run is not None and run.status is DiagnosisStatus.STREAMING
 
     @property
-    def _is_writing(self) -> bool:
+    def _is_streaming_text(self) -> bool:
         return self.streaming and self.view.diagnosis is not None and bool(self.view.diagnosis.text)
 
     def build_footer(self) -> Line:
         if self.streaming:
-            is_paused = self._is_writing and not self.follow
+            is_paused = self._is_streaming_text and not self.follow
             return super().build_footer() if is_paused else line(("esc", "key"), (" cancel", "dim"))
         parts = []
         if find_shown_run(self.view) is not None and not self.shows_evidence:
@@ -150,31 +154,38 @@ class DiagnosisView(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         run = find_shown_run(self.view)
-        unseen: list[Line] = []
+        undetected_faults: list[Line] = []
         for text in list_unseen_faults(self.view):
-            unseen += _wrap_paragraph(text, columns, "strong")
+            undetected_faults += _wrap_paragraph(text, columns, "strong")
         if run is None:
-            return [Row(row) for row in unseen or self._build_no_diagnosis(columns)]
+            return [Row(each) for each in undetected_faults or self._build_no_diagnosis(columns)]
 
         diagnosis = find_open_diagnosis(self.view)
-        above = [*self._build_notes(run, diagnosis, columns), *unseen]
-        others = build_other_incidents(self.view, run, columns)
-        below = self._build_follow_up(run, diagnosis, columns)
-        rows = list(above)
-        if diagnosis is not None:
-            used_rows = len(above) + len(others) + sum(1 for row in below if row)
-            height = sys.maxsize if self.shows_evidence else self.body_height - used_rows
-            rows += self._build_diagnosis(run, diagnosis, columns, height)
-        rows += [*others, *below]
-
+        lines = self._build_run(run, diagnosis, undetected_faults, columns)
         is_history = diagnosis is not None and diagnosis.is_over and not build_cluster_status(self.view).causes
-        if is_history and not unseen:
-            rows = [dim_line(row) for row in rows]
-        filled_rows = [row for row in rows if row]
-        fits_without_gaps = not self.streaming and len(filled_rows) <= self.body_height < len(rows)
-        if fits_without_gaps:
-            rows = filled_rows
-        return [Row(row) for row in rows]
+        if is_history and not undetected_faults:
+            lines = [dim_line(each) for each in lines]
+        return [Row(each) for each in self._drop_gaps_to_fit(lines)]
+
+    def _build_run(
+        self, run: DiagnosisRun, diagnosis: Diagnosis | None, undetected_faults: list[Line], columns: int
+    ) -> list[Line]:
+        """Return all lines for a run. The diagnosis gets the height that the other parts leave."""
+        above = [*self._build_notes(run, diagnosis, columns), *undetected_faults]
+        other_incidents = build_other_incidents(self.view, run, columns)
+        follow_up = self._build_follow_up(run, diagnosis, columns)
+        if diagnosis is None:
+            return [*above, *other_incidents, *follow_up]
+
+        used_rows = len(above) + len(other_incidents) + sum(1 for each in follow_up if each)  # Gaps can be dropped.
+        height = sys.maxsize if self.shows_evidence else self.body_height - used_rows
+        return [*above, *self._build_diagnosis(run, diagnosis, columns, height), *other_incidents, *follow_up]
+
+    def _drop_gaps_to_fit(self, lines: list[Line]) -> list[Line]:
+        """Remove the empty lines if that avoids scrolling, but not while text is still arriving."""
+        filled_lines = [each for each in lines if each]
+        fits_only_without_gaps = len(filled_lines) <= self.body_height < len(lines)
+        return filled_lines if fits_only_without_gaps and not self.streaming else lines
 
     def _build_notes(self, run: DiagnosisRun, diagnosis: Diagnosis | None, columns: int) -> list[Line]:
         """Return the model's status, and a note if the incident was a false alarm."""
@@ -186,12 +197,12 @@ class DiagnosisView(Pane):
 
     def _build_diagnosis(self, run: DiagnosisRun, diagnosis: Diagnosis, columns: int, height: int) -> list[Line]:
         """Return the headline and labeled rows. Client impact always comes from measurements, never from a model."""
-        measured = self.view.verdicts.get(run.incident, diagnosis)
+        rule_diagnosis = self.view.verdicts.get(run.incident, diagnosis)
         sections = diagnosis.sections
-        if sections is None:
+        if sections is None:  # A model wrote it. Only rule-based diagnoses have sections.
             headline = diagnosis.summary
             rows = [LabeledRow("Cause", ((diagnosis.narrative, "t"),))]
-            impact = measured.sections.impact if measured.sections else ()
+            impact = rule_diagnosis.sections.impact if rule_diagnosis.sections else ()
         else:
             headline = sections.headline.removesuffix(".")
             if run.author != RULES_AUTHOR:
@@ -203,13 +214,13 @@ class DiagnosisView(Pane):
             impact = sections.impact
         rows.append(LabeledRow("Impact", _style_sentences(impact, self._choose_impact_style(run))))
 
-        cause = self.view.find_cause(run.incident)
-        rows.append(LabeledRow("Action", describe_action(diagnosis, cause, self.view)))
+        injection = self.view.find_cause(run.incident)
+        rows.append(LabeledRow("Action", describe_action(diagnosis, injection, self.view)))
         if run.score is not None:
             rows.append(LabeledRow("Injected", ((run.score.describe_outcome(), "t"),)))
         head = _wrap_paragraph(headline, columns, "strong")
         lines = [*head, EMPTY_LINE, *fit_rows(rows, columns, height - len(head))]
-        return lines if cause is not None else lines + build_commands(diagnosis, columns)
+        return lines if injection is not None else lines + build_commands(diagnosis, columns)
 
     def _choose_impact_style(self, run: DiagnosisRun) -> str:
         for record in self.view.fault_records:
@@ -221,8 +232,8 @@ class DiagnosisView(Pane):
         """Return the rows below the diagnosis. Streaming text comes last because the pane scrolls with it."""
         rows = [*self._build_contradiction(run, columns), *self._build_ambiguity(run, columns)]
         is_model = run.author != RULES_AUTHOR
-        is_model_shown = run.diagnosis is not None and diagnosis is not None and diagnosis.sections is None
-        if is_model and run.text and not is_model_shown:
+        is_model_diagnosis_shown = run.diagnosis is not None and diagnosis is not None and diagnosis.sections is None
+        if is_model and run.text and not is_model_diagnosis_shown:
             rows += [EMPTY_LINE, *_wrap_paragraph(run.text.rstrip(), columns, "dim", line(("Model", "head")), 7)]
         if diagnosis is not None and not self.streaming and self.shows_evidence:
             rows += build_hypotheses(diagnosis, columns)
@@ -247,7 +258,7 @@ class DiagnosisView(Pane):
     def _build_status_lines(self, run: DiagnosisRun, columns: int) -> list[Line]:
         word, style = _describe_status(run)
         duration = "" if run.finished is None else f" in {format_seconds(run.finished - run.started)}"
-        if _is_reading(run):
+        if _is_awaiting_first_token(run):
             duration = f" the evidence for {max(0.0, self.view.now - run.started):.0f}s"
         parts = [line((run.author, "strong")), line((word, style), (duration, "dim"))]
         if run.first_text is not None:
@@ -286,11 +297,11 @@ class DiagnosisView(Pane):
         question = f"{ambiguity.between[0]} or {ambiguity.between[1]}?"
         rows = [EMPTY_LINE, *_wrap_paragraph(question, columns, "warn", line(("Undecided", "head")), LABEL_WIDTH)]
         rows += _wrap_paragraph(ambiguity.test, columns, "t", line(("Next test", "head")), LABEL_WIDTH)
-        result = self.view.looks.get(run.incident, "")
-        if result:
-            rows += _wrap_paragraph(result, columns, "t", line(("Result", "head")), LABEL_WIDTH)
+        test_result = self.view.looks.get(run.incident, "")
+        if test_result:
+            rows += _wrap_paragraph(test_result, columns, "t", line(("Result", "head")), LABEL_WIDTH)
         if ambiguity.probe:
-            hint = " reruns the test" if result else " runs this read-only test"
+            hint = " reruns the test" if test_result else " runs this read-only test"
             rows.append(line(*pad(EMPTY_LINE, LABEL_WIDTH), ("enter", "key"), (hint, "dim")))
         return rows
 
@@ -333,25 +344,25 @@ def _style_sentences(sentences: Sequence[str], first_style: str = "t") -> tuple[
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
     """Return a row with the headlines of other ongoing incidents. Only the most severe incident is shown in full."""
-    confirmed_causes = [cause for cause in build_cluster_status(view).causes if cause.incident.sure]
-    other_causes = [cause for cause in confirmed_causes if not cause.is_over and cause.incident.id != run.incident]
-    headlines = [(f"{cause.diagnosis.headline}.", "strong") for cause in other_causes[-MAX_OTHER_INCIDENTS:]]
+    confirmed = [each for each in build_cluster_status(view).causes if each.incident.sure]
+    others = [each for each in confirmed if not each.is_over and each.incident.id != run.incident]
+    headlines = [(f"{each.diagnosis.headline}.", "strong") for each in others[-MAX_OTHER_INCIDENTS:]]
     return draw_row("Also", headlines, columns) if headlines else []
 
 
-def describe_action(diagnosis: Diagnosis, cause: Injection | None, view: View) -> tuple[Span, ...]:
+def describe_action(diagnosis: Diagnosis, injection: Injection | None, view: View) -> tuple[Span, ...]:
     """Return the recommended action, or how to revert an injected fault. Empty if the cause has ended."""
     if diagnosis.is_over:
         return ()
-    if cause is None:
+    if injection is None:
         return ((diagnosis.action, "t"),)
-    if view.playback is not None or cause.state is InjectionState.REVERTING:
+    if view.playback is not None or injection.state is InjectionState.REVERTING:
         return ()
     if view.read_only:
         return (("Revert this fault from where it was injected.", "t"),)
     if len(list_shown_injections(view)) == 1:
         return (("Press x to revert the fault.", "t"),)
-    return ((f"Type :revert {cause.place} to revert it.", "t"),)
+    return ((f"Type :revert {injection.place} to revert it.", "t"),)
 
 
 def build_commands(diagnosis: Diagnosis, columns: int) -> list[Line]:

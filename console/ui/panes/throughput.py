@@ -55,8 +55,8 @@ MIN_TWO_CHART_ROWS = 20  # Minimum height for a separate latency chart.
 MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # Space for the pane title in the border.
 _ERROR_WORDS = {FAILED_AT_ONCE: "refused or reset", TIMED_OUT: "timed out", OTHER_ERROR: "from PD"}
-_LABEL_BY_COUNTER = {"check": "consistency check", "application": "app probes"}
-WHOSE_READS = "read probes"
+_LABEL_BY_TRAFFIC_SOURCE = {"check": "consistency check", "application": "app probes"}
+PROBES_LABEL = "read probes"
 SPARKLINE_WIDTH = 20
 MAX_SCRAPES = 600  # Stores are scraped every 5s.
 
@@ -86,137 +86,171 @@ class StoreLatencies:
 
 
 class Throughput(Pane):
-    """Shows client throughput, latency and errors."""
+    """Shows client throughput, latency and errors.
+
+    `ClientImpact` has up to two measurements: `traffic` from the workload or the servers, and `probes` from the read
+    probes. Its `shown` is one of these two objects, and decides what the chart and the metrics in the border describe.
+    """
 
     number = 2
     title = "Throughput"
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
-        self._steady = SteadyFigures()
-        self._p99 = StoreLatencies()
+        self._smooth = SteadyFigures()
+        self._store_latencies = StoreLatencies()
 
     @property
     def _impact(self) -> ClientImpact:
         return build_cluster_status(self.view).client_impact
 
-    def _find_shown_round(self) -> ReadRound | None:
+    def _find_charted_read_round(self) -> ReadRound | None:
         """Return the latest read probe round if the chart shows read probes, otherwise None."""
-        shown = self._impact.shown
-        return self.view.cluster.reads.rounds[-1] if shown is not None and shown.source is Source.PROBES else None
+        measurement = self._impact.shown
+        return (
+            self.view.cluster.reads.rounds[-1]
+            if measurement is not None and measurement.source is Source.PROBES
+            else None
+        )
 
-    def _find_baseline_ops(self) -> float | None:
-        traffic = self._impact.traffic
-        return traffic.baseline_ops if traffic is not None and traffic is self._impact.shown else None
+    def _find_traffic_baseline_ops(self) -> float | None:
+        """Return the baseline rate if the chart shows traffic, otherwise None."""
+        impact = self._impact
+        if impact.traffic is None or impact.shown is not impact.traffic:
+            return None
+        return impact.traffic.baseline_ops
 
     def rebuild(self) -> None:
-        self._p99.add_sample(self.view.cluster)
+        self._store_latencies.add_sample(self.view.cluster)
         super().rebuild()
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
         impact = self._impact
-        shown = impact.shown
-        if shown is None or columns < MIN_CHART_COLUMNS:
+        measurement = impact.shown
+        if measurement is None or columns < MIN_CHART_COLUMNS:
             return [Row(), Row(line(("No throughput data yet.", "dim"))), Row(self._build_load_hint())]
 
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
         latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
-        history_s = view.now - shown.samples[0].t
+        history_s = view.now - measurement.samples[0].t
         window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
-        axis = scroll_time_axis(shown.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)
+        axis = scroll_time_axis(measurement.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)
 
-        lines = draw_chart(shown, impact.periods, view.marks, axis, rows - latency_rows)
+        lines = draw_chart(measurement, impact.periods, view.marks, axis, rows - latency_rows)
         if check is not None:
             lines.append(draw_check_line(check, axis))
         if latency_rows:
-            points = self._p99.list_until(view.cluster)
+            points = self._store_latencies.list_until(view.cluster)
             legend = (("  ━", "info"), (" store p99", "dim")) if points else ()
             lines.append(line(("latency (ms): ", "dim"), ("─", "curve"), (" mean", "dim"), *legend))
-            lines += draw_latencies(shown.samples, points, axis, latency_rows - 1)
+            lines += draw_latencies(measurement.samples, points, axis, latency_rows - 1)
         return [Row(each) for each in lines]
 
     # Metrics
 
     def _list_metrics(self) -> list[Line]:
         """Return the current metrics from the best available source, most important first."""
-        if (latest := self._find_shown_round()) is not None:
-            return self._list_probe_metrics(latest)
-        last = self._read_last_interval()
-        state = find_load_state(self.view)
+        read_round = self._find_charted_read_round()
+        if read_round is not None:
+            return self._list_probe_metrics(read_round)
+
+        interval = self._sample_displayed_interval()
+        load_state = find_load_state(self.view)
         if self.view.cluster.application is not None and self.view.cluster.application.is_paused:
             return [line(("probes paused for verification", "dim"))]
-        if state is LoadState.SILENT:
+        if load_state is LoadState.SILENT:
             silence = format_duration(measure_silence_s(self.view) or 0)
             return [line((f"no output for {silence}", "warn")), line(("workload silent", "dim"))]
-        if last is None or state not in (*UNIT_BY_STATE, LoadState.ZERO):
+        has_rate = load_state in UNIT_BY_STATE or load_state is LoadState.ZERO
+        if interval is None or not has_rate:
             return [self._build_load_hint()]
-        if state in (LoadState.SERVED, LoadState.SQL, LoadState.ZERO):
-            source_label = state.value
+        return self._list_traffic_metrics(interval, load_state)
+
+    def _list_traffic_metrics(self, interval: Interval, load_state: LoadState) -> list[Line]:
+        """Return the rate, its source, the failures and the latency."""
+        if load_state in (LoadState.SERVED, LoadState.SQL, LoadState.ZERO):
+            source_label = load_state.value
         else:
-            source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, find_tool_name(self.view))
-        rate = self._build_rate(last, UNIT_BY_STATE.get(state, "ops/s"))
-        failed = line((f"{format_count(last.errors)} failed", "bad")) if last.errors else EMPTY_LINE
-        latency = self._build_latency(last) if last.count else EMPTY_LINE  # With no requests, latency looks healthy.
+            source_label = _LABEL_BY_TRAFFIC_SOURCE.get(
+                self.view.cluster.workload.counted_by, find_tool_name(self.view)
+            )
+        rate = self._build_rate(interval, UNIT_BY_STATE.get(load_state, "ops/s"))
+        failed = line((f"{format_count(interval.errors)} failed", "bad")) if interval.errors else EMPTY_LINE
+        latency = (
+            self._build_latency(interval) if interval.count else EMPTY_LINE
+        )  # With no requests, latency looks healthy.
         return [rate, line((source_label, "dim")), failed, latency]
 
-    def _build_rate(self, last: Interval, unit: str) -> Line:
+    def _build_rate(self, interval: Interval, unit: str) -> Line:
         """Return the latest rate, with the baseline if the two differ significantly."""
         status = build_cluster_status(self.view)
         impact = status.client_impact
-        baseline_ops = self._find_baseline_ops()
-        rate = format_count(last.ops)
+        baseline_ops = self._find_traffic_baseline_ops()
+        rate = format_count(interval.ops)
         if not baseline_ops or impact.traffic is None:
             return line((rate, "strong"), f" {unit}")
         baseline_rate = format_count(round_to_two_digits(baseline_ops))
-        losses = [period for period in impact.periods if period.type in AREA_STYLES]
-        if status.client_state is not None and any(period.is_ongoing for period in losses):
-            rate = format_count(round_to_two_digits(impact.traffic.latest.ops))  # Matches the map and the diagnosis.
-            return line((f"{rate} {unit}, baseline {baseline_rate}", IMPACT_TONES[status.client_state.impact]))
-        if is_catching_up(last.ops, baseline_ops):
-            word = "catching up" if losses and losses[-1].ended > last.t - CATCH_UP_S else "now"
+        drops = [period for period in impact.periods if period.type in AREA_STYLES]
+        if status.client_state is not None and any(period.is_ongoing for period in drops):
+            # Use the same value as the map and the diagnosis.
+            reduced_rate = format_count(round_to_two_digits(impact.traffic.latest.ops))
+            return line((f"{reduced_rate} {unit}, baseline {baseline_rate}", IMPACT_TONES[status.client_state.impact]))
+        if is_catching_up(interval.ops, baseline_ops):
+            follows_drop = bool(drops) and drops[-1].ended > interval.t - CATCH_UP_S
+            word = "catching up" if follows_drop else "now"
             return line(f"{word} at {rate} {unit}", (f", baseline {baseline_rate}", "dim"))
         return line((rate, "strong"), f" {unit}")
 
-    def _build_latency(self, last: Interval) -> Line:
+    def _build_latency(self, interval: Interval) -> Line:
         """Return the current latency measured by clients, falling back to the p99 reported by stores.
 
         go-ycsb's percentiles are not used, because they are cumulative since startup and would hide a fault.
         """
         cluster = self.view.cluster
-        mean_ms = read_mean_ms(last)
+        mean_ms = read_mean_ms(interval)
         if mean_ms is not None:
             return line(("mean latency ", "dim"), format_milliseconds(mean_ms))
-        if last.percentile is not None:
-            rank, milliseconds = last.percentile
+        if interval.percentile is not None:
+            rank, milliseconds = interval.percentile
             return line((f"p{rank} latency ", "dim"), format_milliseconds(milliseconds))
         stores_ms = measure_stores_p99_ms(cluster)
         if stores_ms is None:
             return EMPTY_LINE
-        steady_ms = self._steady(("p99",), stores_ms, cluster.t, LATENCY_NOISE)
+        steady_ms = self._smooth(("p99",), stores_ms, cluster.t, LATENCY_NOISE)
         return line(("store p99 ", "dim"), format_milliseconds(steady_ms))
 
-    def _list_probe_metrics(self, latest: ReadRound) -> list[Line]:
-        availability = f"{latest.serving_percent:.0f}% of {pluralize(latest.regions, 'region')} available"
-        parts = [line((availability, "bad" if latest.is_stall else "strong")), line((WHOSE_READS, "dim"))]
-        if latest.slowest_ms is not None and not latest.is_stall:
-            steady_ms = self._steady(("read",), latest.slowest_ms, latest.t, LATENCY_NOISE)
+    def _list_probe_metrics(self, read_round: ReadRound) -> list[Line]:
+        availability = f"{read_round.serving_percent:.0f}% of {pluralize(read_round.regions, 'region')} available"
+        parts = [line((availability, "bad" if read_round.is_stall else "strong")), line((PROBES_LABEL, "dim"))]
+        if read_round.slowest_ms is not None and not read_round.is_stall:
+            steady_ms = self._smooth(("read",), read_round.slowest_ms, read_round.t, LATENCY_NOISE)
             parts.append(line(("latency ", "dim"), format_milliseconds(steady_ms)))
         return parts
 
-    def _read_last_interval(self) -> Interval | None:
-        """Return the last workload interval, with its values rounded and smoothed for display."""
-        last = find_last_interval(self.view)
-        if last is None or not last.count or find_tool_name(self.view):
-            return last
-        ops = round_rate(last.ops, self._find_baseline_ops())
-        mean_ms = read_mean_ms(last)
-        mean_us = None if mean_ms is None else 1000 * self._steady(("mean",), mean_ms, last.t, LATENCY_NOISE)
+    def _sample_displayed_interval(self) -> Interval | None:
+        """Return the last workload interval, with its rate rounded and its latency smoothed for display.
+
+        This feeds the smoother, which counts each interval once, so repeated calls are harmless. An empty interval and
+        a load tool's own numbers are returned unchanged.
+        """
+        interval = find_last_interval(self.view)
+        if interval is None or not interval.count or find_tool_name(self.view):
+            return interval
+        ops = round_rate(interval.ops, self._find_traffic_baseline_ops())
+        mean_ms = self._sample_displayed_latency_ms(interval)
+        return replace(interval, ops=ops, mean_us=None if mean_ms is None else 1000 * mean_ms)
+
+    def _sample_displayed_latency_ms(self, interval: Interval) -> float | None:
+        """Return the smoothed mean latency or, during a high-latency period, the value that the diagnosis shows."""
+        mean_ms = read_mean_ms(interval)
+        if mean_ms is not None:
+            mean_ms = self._smooth(("mean",), mean_ms, interval.t, LATENCY_NOISE)
         slow_period = self._impact.find_ongoing(ImpactType.HIGH_LATENCY)
         if slow_period is not None and slow_period.latency_ms is not None:
-            mean_us = 1000 * round_rate(slow_period.latency_ms)  # Matches the value in the diagnosis.
-        return replace(last, ops=ops, mean_us=mean_us)
+            return round_rate(slow_period.latency_ms)
+        return mean_ms
 
     def _build_load_hint(self) -> Line:
         """Return the workload state, with a hint for the start key if a workload can be started.
@@ -224,12 +258,12 @@ class Throughput(Pane):
         If the cluster has no load generator, the key starts the built-in workload.
         """
         view = self.view
-        state = find_load_state(view)
+        load_state = find_load_state(view)
         can_start_built_in = view.load_on is None and not view.read_only and bool(view.cluster.instances)
         can_start = view.load_on is False or can_start_built_in
         hint = line((" · ", "dim"), ("y", "key"), (" start", "dim")) if can_start else EMPTY_LINE
-        is_problem = state in (LoadState.UNREADABLE, LoadState.TOOL_DOWN, LoadState.TOOL_FAILED)
-        return line((state.value, "warn" if is_problem else "dim"), *hint)
+        is_problem = load_state in (LoadState.UNREADABLE, LoadState.TOOL_DOWN, LoadState.TOOL_FAILED)
+        return line((load_state.value, "warn" if is_problem else "dim"), *hint)
 
     # Border
 
@@ -255,7 +289,7 @@ class Throughput(Pane):
             return [line(("last failed probe: ", "dim"), (clean_text(cluster.application.error), "warn"))]
         if cluster.load_tool is not None and cluster.load_tool.failure is not None:
             return [line((clean_text(cluster.load_tool.failure.describe()), "warn"))]
-        if self._find_shown_round() is not None:
+        if self._find_charted_read_round() is not None:
             return [self._build_server_rate()]
         if load.by_stores and cluster.reads.pause_reason:
             return [line((f"read probes off: {cluster.reads.pause_reason}", "dim"))]
@@ -269,15 +303,16 @@ class Throughput(Pane):
 
     def _build_server_rate(self) -> Line:
         """Return the request rate that the servers report, or the workload hint if they report none."""
-        last = self._read_last_interval()
-        state = find_load_state(self.view)
-        if last is None:
+        interval = self._sample_displayed_interval()
+        load_state = find_load_state(self.view)
+        if interval is None:
             return self._build_load_hint()
-        has_sql_traffic = state is LoadState.SQL and last.count
-        if state is not LoadState.SERVED and not has_sql_traffic:
+        has_sql_traffic = load_state is LoadState.SQL and interval.count
+        is_server_reported = load_state is LoadState.SERVED or has_sql_traffic
+        if not is_server_reported:
             return self._build_load_hint()
         label = "TiDB reports" if self.view.cluster.workload.by_sql else "stores report"
-        return line((f"{label} ", "dim"), format_count(last.ops), (f" {UNIT_BY_STATE[state]}", "dim"))
+        return line((f"{label} ", "dim"), format_count(interval.ops), (f" {UNIT_BY_STATE[load_state]}", "dim"))
 
     def build_summary(self) -> list[Line]:
         impact = self._impact

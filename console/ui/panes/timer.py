@@ -1,6 +1,13 @@
 """The Detection and impact pane: time to detect and client impact in large digits, and each source's detection time.
 
 All times are measured from just before the injection, or from the start of the incident if it was not injected.
+
+The pane shows `FaultRecord`s, and relies on these of their fields:
+
+    lanes     when each source detected the fault
+    before    the fault began before this session, so its start time is unknown
+    pd_sees   PD is able to notice this type of fault
+    ended     when the fault was removed; `running` stays true after that until its incidents have closed
 """
 
 from __future__ import annotations
@@ -27,18 +34,18 @@ from console.util.formatting import format_duration
 from .base import Pane
 
 FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
-MIN_LANES_WIDTH = 28
+MIN_TIMINGS_WIDTH = 28
 IDLE_TEXT = "Inject a fault (f) to measure the time to detect it and its client impact."
 TITLE_WIDTH = 29  # Space for the pane title in the border.
 NAME_WIDTH = 13
 VALUE_WIDTH = 8
-MIN_TRACK_WIDTH = 5
+MIN_BAR_WIDTH = 5
 SAME_TIME_S = 0.05  # Times closer than this are treated as equal.
-_TRACK_SCALES_S = (5, 10, 30, 60, 120, 300, 600)
+_BAR_SCALES_S = (5, 10, 30, 60, 120, 300, 600)
 DIAGNOSED = "diagnosed"
 PD_NOTICED = "PD noticed"  # PD itself reported a problem.
-PD_DATA = "PD metrics"  # The console found a symptom in PD's metrics before PD reported a problem.
-_NAME_BY_LANE = {Vantage.PD.value: PD_DATA, Vantage.WORKLOAD.value: "clients"}
+PD_METRICS = "PD metrics"  # The console found a symptom in PD's metrics before PD reported a problem.
+UNKNOWN_FIGURE = "--"
 _CAPTION_BY_IMPACT_TYPE = {  # The first type that has an impact period is shown.
     ImpactType.STALLED: "{subject} stalled",
     ImpactType.BLOCKED: "txns blocked",
@@ -49,17 +56,17 @@ _CAPTION_BY_IMPACT_TYPE = {  # The first type that has an impact period is shown
 }
 
 
-class Lane(NamedTuple):
-    """A named timing shown as one row of the pane, such as the time until one source detected the fault."""
+class Timing(NamedTuple):
+    """One row of the pane: the time until an event, such as a source detecting the fault."""
 
     name: str
-    seconds: float | None  # Time since the fault began, or None if the milestone has not been reached.
+    seconds: float | None  # Time since the fault began, or None if the event has not happened.
 
 
 class Figure(NamedTuple):
     """A duration to draw in large digits, with its caption."""
 
-    seconds: str  # `--` if unknown.
+    digits: str  # The formatted seconds, or `UNKNOWN_FIGURE`.
     caption: str
     style: str
 
@@ -74,7 +81,7 @@ def list_shown_records(view: View) -> list[FaultRecord]:
     return ongoing or records[-1:]
 
 
-def format_figure(record: FaultRecord, now: float) -> str:
+def format_detection_time(record: FaultRecord, now: float) -> str:
     """Format the time to detect.
 
     Until detection, show the elapsed time in whole seconds, so that it never decreases.
@@ -83,17 +90,17 @@ def format_figure(record: FaultRecord, now: float) -> str:
     its true start time is unknown.
     """
     if record.before or not record.injection:
-        return "--"
+        return UNKNOWN_FIGURE
     if record.detected is not None:
         return f"{max(0.0, record.detected - record.began):.1f}"
     if record.running:
         return str(max(0, int(now - record.began)))
-    return "--"
+    return UNKNOWN_FIGURE
 
 
 def describe_detection(record: FaultRecord, now: float) -> Figure:
     caption = "to detect" if record.injection else NOT_INJECTED
-    return Figure(format_figure(record, now), caption, "dim" if record.detected is None else "strong")
+    return Figure(format_detection_time(record, now), caption, "dim" if record.detected is None else "strong")
 
 
 def describe_client_impact(record: FaultRecord) -> Figure:
@@ -105,33 +112,34 @@ def describe_client_impact(record: FaultRecord) -> Figure:
             subject = "reads" if period.source is Source.PROBES else period.source.subject
             return Figure(f"{period.seconds:.0f}", caption.format(subject=subject), choose_impact_tone(impact))
     if impact.is_elsewhere:
-        return Figure("--", "see other fault", "dim")
+        return Figure(UNKNOWN_FIGURE, "see other fault", "dim")
     if not impact.is_complete:
-        return Figure("--", "not measured", "dim")
+        return Figure(UNKNOWN_FIGURE, "not measured", "dim")
     return Figure("0", "reads stalled" if impact.source is Source.PROBES else "client impact", "dim")
 
 
-def list_lanes(record: FaultRecord, view: View) -> list[Lane]:
+def list_timings(record: FaultRecord, view: View) -> list[Timing]:
     """Return the time until each source detected the fault, until it was diagnosed, and until PD noticed it."""
-    lane_times = dict(record.lanes)
-    lanes = []
-    for vantage in Vantage:
-        name = _NAME_BY_LANE.get(vantage) or name_vantage(vantage.value, view.cluster)
-        if name != PD_DATA:
-            lanes.append(_build_lane(record, name, lane_times.get(vantage)))
-    lanes.append(_build_lane(record, DIAGNOSED, record.diagnosed))
-    pd_data_at = lane_times.get(Vantage.PD)
-    if pd_data_at is not None and _is_before_pd_noticed(record, pd_data_at):
-        lanes.append(_build_lane(record, PD_DATA, pd_data_at))
-    lanes.append(_build_lane(record, PD_NOTICED, record.pd_noticed))
-    return lanes
+    detected_at_by_source = dict(record.lanes)
+    timings = []
+    for source in Vantage:
+        if source is Vantage.PD:
+            continue  # PD has its own rows at the end.
+        name = "clients" if source is Vantage.WORKLOAD else name_vantage(source.value, view.cluster)
+        timings.append(_build_timing(record, name, detected_at_by_source.get(source)))
+    timings.append(_build_timing(record, DIAGNOSED, record.diagnosed))
+    pd_metrics_at = detected_at_by_source.get(Vantage.PD)
+    if pd_metrics_at is not None and _is_before_pd_noticed(record, pd_metrics_at):
+        timings.append(_build_timing(record, PD_METRICS, pd_metrics_at))
+    timings.append(_build_timing(record, PD_NOTICED, record.pd_noticed))
+    return timings
 
 
 def _is_before_pd_noticed(record: FaultRecord, t: float) -> bool:
     return record.pd_noticed is None or t < record.pd_noticed - SAME_TIME_S
 
 
-def list_later_lanes(record: FaultRecord) -> list[Lane]:
+def list_later_timings(record: FaultRecord) -> list[Timing]:
     """Return the available timings for client recovery, revert, cluster recovery and the model's first token."""
     times = (
         ("clients back", record.clients_recovered),
@@ -139,28 +147,28 @@ def list_later_lanes(record: FaultRecord) -> list[Lane]:
         ("healthy", record.healthy),
         ("first token", record.first_token),
     )
-    return [_build_lane(record, name, t) for name, t in times if t is not None]
+    return [_build_timing(record, name, t) for name, t in times if t is not None]
 
 
-def _build_lane(record: FaultRecord, name: str, t: float | None) -> Lane:
-    return Lane(name, None if t is None else max(0.0, t - record.began))
+def _build_timing(record: FaultRecord, name: str, t: float | None) -> Timing:
+    return Timing(name, None if t is None else max(0.0, t - record.began))
 
 
-def _sort_lanes(lanes: Sequence[Lane]) -> list[Lane]:
-    return sorted(lanes, key=lambda lane: lane.seconds or 0.0)
+def _sort_timings(timings: Sequence[Timing]) -> list[Timing]:
+    return sorted(timings, key=lambda timing: timing.seconds or 0.0)
 
 
-def _join_lanes(lanes: Sequence[Lane], columns: int) -> Line:
+def _join_timings(timings: Sequence[Timing], columns: int) -> Line:
     """Join the first timings that fit on one line, sorted by time."""
-    for count in range(len(lanes), 0, -1):
-        joined = join_parts(map(_format_lane, _sort_lanes(lanes[:count])), sys.maxsize)
+    for count in range(len(timings), 0, -1):
+        joined = join_parts(map(_format_timing, _sort_timings(timings[:count])), sys.maxsize)
         if measure_width(joined) <= columns:
             return joined
     return EMPTY_LINE
 
 
-def _format_lane(lane: Lane) -> Line:
-    return line((f"{lane.name} ", "dim"), format_seconds(lane.seconds or 0.0))
+def _format_timing(timing: Timing) -> Line:
+    return line((f"{timing.name} ", "dim"), format_seconds(timing.seconds or 0.0))
 
 
 def compare_with_pd(record: FaultRecord) -> Span:
@@ -188,12 +196,12 @@ def _describe_impact_in_words(record: FaultRecord) -> Line:
     if not record.impact.periods:
         return EMPTY_LINE
     figure = describe_client_impact(record)
-    return line((f"{figure.caption} {figure.seconds}s", figure.style))
+    return line((f"{figure.caption} {figure.digits}s", figure.style))
 
 
-def _choose_track_scale(longest_s: float) -> float:
+def _choose_bar_scale(longest_s: float) -> float:
     """Return the seconds that a full-width bar represents."""
-    for scale_s in _TRACK_SCALES_S:
+    for scale_s in _BAR_SCALES_S:
         if scale_s >= longest_s:
             return scale_s
     return longest_s
@@ -218,7 +226,7 @@ class DetectionTimer(Pane):
             lines = self._draw_with_figures(records[0], columns)
         else:
             lines = [join_parts(self._list_parts(records[0]), columns)]
-            lines += [self._draw_lane(lane, records[0], columns) for lane in list_lanes(records[0], self.view)]
+            lines += [self._draw_timing(timing, records[0], columns) for timing in list_timings(records[0], self.view)]
         return [Row(each) for each in lines]
 
     def _draw_in_words(self, record: FaultRecord, columns: int, count: int) -> list[Line]:
@@ -231,43 +239,54 @@ class DetectionTimer(Pane):
 
     def _draw_with_figures(self, record: FaultRecord, columns: int) -> list[Line]:
         """Draw detection time and client impact side by side, with the other timings on the right or below."""
-        has_lanes = columns >= 2 * FIGURE_WIDTH + MIN_LANES_WIDTH and self.body_height > DIGIT_ROWS
-        width = FIGURE_WIDTH if has_lanes else columns // 2
-        detection = self._draw_figure(describe_detection(record, self.view.now), width)
-        impact = self._draw_figure(describe_client_impact(record), width)
-        lines = [(*left, *right) for left, right in zip(detection, impact, strict=True)]
         if self.body_height == DIGIT_ROWS:
-            return lines
+            return self._draw_both_figures(record, columns // 2)
+        if columns < 2 * FIGURE_WIDTH + MIN_TIMINGS_WIDTH:
+            return self._draw_with_timings_below(record, columns)
+        return self._draw_with_timings_beside(record, columns)
 
-        comparison = line(compare_with_pd(record))
-        if not has_lanes:
-            return [*lines, comparison, _join_lanes(self._rank_reached_lanes(record), columns)]
+    def _draw_both_figures(self, record: FaultRecord, width_each: int) -> list[Line]:
+        detection = self._draw_figure(describe_detection(record, self.view.now), width_each)
+        impact = self._draw_figure(describe_client_impact(record), width_each)
+        return [(*left, *right) for left, right in zip(detection, impact, strict=True)]
 
-        lines += [EMPTY_LINE, comparison]
-        lanes = list_lanes(record, self.view)
-        if self._has_room_for_later_lanes(record):
-            lanes += _sort_lanes(list_later_lanes(record))
-        tracks = [self._draw_lane(lane, record, columns - 2 * width) for lane in lanes]
-        return [(*pad(left, 2 * width), *right) for left, right in zip_longest(lines, tracks, fillvalue=EMPTY_LINE)]
+    def _draw_with_timings_below(self, record: FaultRecord, columns: int) -> list[Line]:
+        return [
+            *self._draw_both_figures(record, columns // 2),
+            line(compare_with_pd(record)),
+            _join_timings(self._rank_known_timings(record), columns),
+        ]
 
-    def _rank_reached_lanes(self, record: FaultRecord) -> list[Lane]:
-        """Return the known timings by importance: the earliest, then the milestones, then the other sources."""
-        reached = _sort_lanes([lane for lane in list_lanes(record, self.view) if lane.seconds is not None])
-        if not reached:
+    def _draw_with_timings_beside(self, record: FaultRecord, columns: int) -> list[Line]:
+        left_width = 2 * FIGURE_WIDTH
+        left_lines = [*self._draw_both_figures(record, FIGURE_WIDTH), EMPTY_LINE, line(compare_with_pd(record))]
+
+        timings = list_timings(record, self.view)
+        if self._has_room_for_later_timings(record):
+            timings += _sort_timings(list_later_timings(record))
+        right_lines = [self._draw_timing(timing, record, columns - left_width) for timing in timings]
+
+        pairs = zip_longest(left_lines, right_lines, fillvalue=EMPTY_LINE)
+        return [(*pad(left, left_width), *right) for left, right in pairs]
+
+    def _rank_known_timings(self, record: FaultRecord) -> list[Timing]:
+        """Return the known timings by importance: the earliest, then diagnosis and PD, then the other sources."""
+        known = _sort_timings([timing for timing in list_timings(record, self.view) if timing.seconds is not None])
+        if not known:
             return []
-        earliest, *later = reached
-        milestones = [lane for lane in later if lane.name in (DIAGNOSED, PD_NOTICED)]
-        other_sources = [lane for lane in later if lane.name not in (DIAGNOSED, PD_NOTICED)]
-        return [earliest, *milestones, *other_sources]
+        earliest, *later = known
+        diagnosis_and_pd = [timing for timing in later if timing.name in (DIAGNOSED, PD_NOTICED)]
+        other_sources = [timing for timing in later if timing.name not in (DIAGNOSED, PD_NOTICED)]
+        return [earliest, *diagnosis_and_pd, *other_sources]
 
-    def _has_room_for_later_lanes(self, record: FaultRecord) -> bool:
-        lane_count = len(list_lanes(record, self.view)) + len(list_later_lanes(record))
-        return self.body_width >= 2 * FIGURE_WIDTH + MIN_LANES_WIDTH and lane_count <= self.body_height
+    def _has_room_for_later_timings(self, record: FaultRecord) -> bool:
+        timing_count = len(list_timings(record, self.view)) + len(list_later_timings(record))
+        return self.body_width >= 2 * FIGURE_WIDTH + MIN_TIMINGS_WIDTH and timing_count <= self.body_height
 
     def _draw_figure(self, figure: Figure, width: int) -> list[Line]:
         """Draw large digits with the caption below, or beside them if the pane is short."""
-        unit = "" if figure.seconds == "--" else " s"
-        top, middle, bottom = draw_large_digits(figure.seconds, figure.style)
+        unit = "" if figure.digits == UNKNOWN_FIGURE else " s"
+        top, middle, bottom = draw_large_digits(figure.digits, figure.style)
         caption = (figure.caption, "dim" if figure.style == "dim" else "t")
         if self.body_height > DIGIT_ROWS:
             lines = [top, (*middle, (unit, figure.style)), bottom, line(caption)]
@@ -275,15 +294,15 @@ class DetectionTimer(Pane):
             lines = [(*top, (unit, figure.style)), (*middle, (" ", "t"), caption), bottom]
         return [pad(cut(each, width - 1), width) for each in lines]
 
-    def _draw_lane(self, lane: Lane, record: FaultRecord, room: int) -> Line:
+    def _draw_timing(self, timing: Timing, record: FaultRecord, room: int) -> Line:
         """Draw one timing: its name, a bar proportional to its duration, and its value."""
-        name = pad(line((lane.name, "dim" if lane.seconds is None else "t")), NAME_WIDTH)
-        is_blind_spot = lane.seconds is None and lane.name in (PD_DATA, PD_NOTICED) and not record.pd_sees
-        if lane.seconds is not None:
-            is_first = record.detected is not None and lane.seconds == max(0.0, record.detected - record.began)
-            value = format_seconds(lane.seconds)
+        name = pad(line((timing.name, "dim" if timing.seconds is None else "t")), NAME_WIDTH)
+        is_invisible_to_pd = timing.seconds is None and timing.name in (PD_METRICS, PD_NOTICED) and not record.pd_sees
+        if timing.seconds is not None:
+            is_first = record.detected is not None and timing.seconds == max(0.0, record.detected - record.began)
+            value = format_seconds(timing.seconds)
             style = "accent" if is_first else "strong"
-        elif is_blind_spot or record.ended is not None:
+        elif is_invisible_to_pd or record.ended is not None:
             value = "—"
             style = "faint"
         else:
@@ -291,24 +310,24 @@ class DetectionTimer(Pane):
             style = "dim"
 
         width = room - NAME_WIDTH - VALUE_WIDTH
-        track = EMPTY_LINE
-        if width >= MIN_TRACK_WIDTH and not is_blind_spot:
-            track = self._draw_track(lane, record, width)
-        return (*name, *pad(track, max(0, width)), (value.rjust(VALUE_WIDTH), style))
+        bar = EMPTY_LINE
+        if width >= MIN_BAR_WIDTH and not is_invisible_to_pd:
+            bar = self._draw_bar(timing, record, width)
+        return (*name, *pad(bar, max(0, width)), (value.rjust(VALUE_WIDTH), style))
 
-    def _draw_track(self, lane: Lane, record: FaultRecord, width: int) -> Line:
+    def _draw_bar(self, timing: Timing, record: FaultRecord, width: int) -> Line:
         """Draw a bar proportional to the timing.
 
-        If the milestone has not been reached, draw a dashed bar that grows while the fault is active.
+        If the event has not happened, draw a dashed bar that grows while the fault is active.
         """
         is_waiting = record.running and record.ended is None
         waited_s = max(0.0, self.view.now - record.began) if is_waiting else 0.0
-        longest_s = max(waited_s, *(each.seconds or 0.0 for each in list_lanes(record, self.view)))
-        scale_s = _choose_track_scale(longest_s)
+        longest_s = max(waited_s, *(each.seconds or 0.0 for each in list_timings(record, self.view)))
+        scale_s = _choose_bar_scale(longest_s)
         full_length = width - 1  # Leave a cell for the end marker.
-        if lane.seconds is None:
+        if timing.seconds is None:
             return line(("╌" * round(waited_s / scale_s * full_length), "faint"))
-        length = round(min(1.0, lane.seconds / scale_s) * full_length)
+        length = round(min(1.0, timing.seconds / scale_s) * full_length)
         return line(("━" * length + "●", "info"))
 
     def _list_parts(self, record: FaultRecord) -> list[Line]:
@@ -318,7 +337,9 @@ class DetectionTimer(Pane):
         if not record.injection and not record.before:
             return [title, line((NOT_INJECTED, "dim")), impact, line(compare_with_pd(record))]
         if record.detected is not None and not record.before:
-            detection_line = line(("detected in ", "dim"), (f"{format_figure(record, self.view.now)}s", "strong"))
+            detection_line = line(
+                ("detected in ", "dim"), (f"{format_detection_time(record, self.view.now)}s", "strong")
+            )
             return [detection_line, impact, line(compare_with_pd(record)), title]
         waited_text = ""
         if record.running and not record.before:
@@ -336,10 +357,10 @@ class DetectionTimer(Pane):
         records = list_shown_records(self.view)
         if len(records) != 1:
             return EMPTY_LINE
-        later_lanes = list_later_lanes(records[0])
-        if not later_lanes or self._has_room_for_later_lanes(records[0]):
+        later_timings = list_later_timings(records[0])
+        if not later_timings or self._has_room_for_later_timings(records[0]):
             return EMPTY_LINE
-        return _join_lanes(later_lanes, self.body_width - 2)
+        return _join_timings(later_timings, self.body_width - 2)
 
     def build_summary(self) -> list[Line]:
         records = list_shown_records(self.view)
@@ -347,11 +368,11 @@ class DetectionTimer(Pane):
             return [line(("starts on injection", "dim"))]
         if len(records) == 1:
             return self._list_parts(records[0])
-        return [line((f"{each.title} ", "act"), self._describe_figure(each)) for each in records]
+        return [line((f"{each.title} ", "act"), self._summarize_detection(each)) for each in records]
 
-    def _describe_figure(self, record: FaultRecord) -> Span:
+    def _summarize_detection(self, record: FaultRecord) -> Span:
         if not record.injection:
             return (NOT_INJECTED, "dim")
         if record.detected is None:
             return ("not yet", "dim")
-        return (f"{format_figure(record, self.view.now)}s", "strong")
+        return (f"{format_detection_time(record, self.view.now)}s", "strong")

@@ -50,26 +50,31 @@ class Topology(TopologyTable):
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
-        self.wants_table = False
+        self._is_table_toggled_on = False
         self._has_user_selected = False
-        self._content: MapContent | None = None  # None while the table is shown.
+        self._map_content: MapContent | None = None  # None while the table is shown.
         self._canvas = Canvas(0, 0)
         self._drawn_input: _MapInput | None = None  # The map is redrawn only when this changes.
         self._drawn_rows: list[Row] = []
 
     @property
-    def shows_table(self) -> bool:
-        """Whether the table is shown instead of the map."""
-        return self.wants_table or bool(self.filter_text)
+    def is_table_requested(self) -> bool:
+        """Whether the operator has toggled the table on or set a filter."""
+        return self._is_table_toggled_on or bool(self.filter_text)
 
-    def switch_form(self) -> None:
+    @property
+    def is_map_shown(self) -> bool:
+        """Whether `build_rows` last drew the map. Until a server is known, it draws the table even if not requested."""
+        return self._map_content is not None
+
+    def toggle_table(self) -> None:
         """Toggle between the map and the table, and clear the filter."""
-        self.wants_table = not self.shows_table
+        self._is_table_toggled_on = not self.is_table_requested
         self.set_filter("")
-        self.move_cursor(0)
+        self.scroll_to_cursor()
 
     def list_keys(self) -> list[str]:
-        if self._content is None:
+        if not self.is_map_shown:
             return super().list_keys()
         names: list[str] = []
         for role in _TARGET_ROLES:
@@ -79,18 +84,18 @@ class Topology(TopologyTable):
     def build_rows(self, columns: int) -> list[Row]:
         cluster = self.view.cluster
         has_servers = bool(cluster.stores or cluster.members)
-        if self.shows_table or not has_servers:
-            self._content = None
+        if self.is_table_requested or not has_servers:
+            self._map_content = None
             return super().build_rows(columns)
         rows = self.body_height
         # Hide the default selection in a demo, where it would draw attention to an unrelated store.
-        is_hidden = self.view.is_presented and self.view.drill is None and not self._has_user_selected
-        reader = MapReader(self.view, "" if is_hidden else self.cursor, shows_load=columns >= MIN_LOAD_COLUMNS)
-        self._content = reader.read_content(max(1, rows - LABEL_ROWS))
+        hides_selection = self.view.is_presented and self.view.drill is None and not self._has_user_selected
+        reader = MapReader(self.view, "" if hides_selection else self.cursor, shows_load=columns >= MIN_LOAD_COLUMNS)
+        self._map_content = reader.read_content(max(1, rows - LABEL_ROWS))
 
-        map_input = _MapInput(self._content, columns, rows)
+        map_input = _MapInput(self._map_content, columns, rows)
         if map_input != self._drawn_input:
-            self._drawn_rows = self._draw_map(self._content, columns, rows)
+            self._drawn_rows = self._draw_map(self._map_content, columns, rows)
             self._drawn_input = map_input
         return self._drawn_rows
 
@@ -107,7 +112,7 @@ class Topology(TopologyTable):
         if rows != 0:
             self._has_user_selected = True
         names = self.list_keys()
-        if self._content is None or self.cursor not in names:
+        if not self.is_map_shown or self.cursor not in names:
             super().move_cursor(rows)
         else:
             index = names.index(self.cursor) + rows
@@ -120,12 +125,11 @@ class Topology(TopologyTable):
         self.move_cursor(len(self.list_keys()))
 
     def select_row(self, key: str) -> bool:
-        if self._content is None:
+        if not self.is_map_shown:
             return super().select_row(key)
         if key not in self.list_keys():
             return False
-        self.cursor = key
-        self._cursor_placed = True
+        self.place_cursor(key)
         self.rebuild()
         return True
 
@@ -134,7 +138,7 @@ class Topology(TopologyTable):
         name = self._canvas.find_name(event.x - BODY_OFFSET[0], event.y - BODY_OFFSET[1])
         if name:
             self._has_user_selected = True
-        if self._content is None:
+        if not self.is_map_shown:
             return
         was_selected = self.select_row(name)
         if was_selected and event.chain > 1:
@@ -143,8 +147,8 @@ class Topology(TopologyTable):
     # Border
 
     def build_status(self) -> Line:
-        selected = line(("▸ ", "t"), (self.cursor, "t")) if self._content is not None and self.cursor else ()
-        switch = line(("v", "key"), (" map" if self.shows_table else " table", "dim"))
+        selected = line(("▸ ", "t"), (self.cursor, "t")) if self.is_map_shown and self.cursor else ()
+        switch = line(("v", "key"), (" map" if self.is_table_requested else " table", "dim"))
         room = self.body_width - measure_width(self.build_heading()) - TITLE_MARGIN
         staleness = self.build_staleness()
         if measure_width(selected) + measure_width(staleness) + SEPARATOR_WIDTH > room:
@@ -153,7 +157,7 @@ class Topology(TopologyTable):
 
     def build_footer(self) -> Line:
         """Return problems that the map cannot show, followed by a legend for the visible markers."""
-        content = self._content
+        content = self._map_content
         if content is None:
             return EMPTY_LINE
         parts = list[Line]()
@@ -187,7 +191,7 @@ def _list_legend(content: MapContent) -> list[tuple[Span, str]]:
         legend.append((HOT_CELL, "hot region"))
     if any(node.is_injected for node in content.nodes):
         legend.append((INJECTED_MARK, "injected"))
-    shows_region_cells = any(node.title in node.stores and node.cells for node in content.nodes)
+    shows_region_cells = any(node.cells and not node.is_group for node in content.nodes)
     if shows_region_cells:
         legend += [(LEADER_CELL, "leader"), (FOLLOWER_CELL, "follower")]
     elif any(node.listed_stores for node in content.nodes):

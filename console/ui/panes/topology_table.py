@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
+from typing import NamedTuple
 
 from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, name_vantage
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
@@ -37,6 +38,7 @@ from console.ui.vantage_words import (
     describe_pd_state,
     describe_probe,
     find_member_probe,
+    is_confirmed_healthy,
     list_injected_kinds,
 )
 from console.ui.widgets.listing import Row, is_match
@@ -45,13 +47,15 @@ from console.util.structs import replace
 from .base import Pane, build_empty_state
 
 BAR_WIDTH = 8  # cells
+# If the table is too narrow, the columns with the lowest `keep` priority are dropped first.
 _NAME_COLUMN = Column("name", "STORE", width=5, keep=100)
 _HOST_COLUMN = Column("host", "HOST", width=4, keep=86)
 MAX_HOST_WIDTH = 12
 MAX_PROBLEMS = 2  # Maximum number of problem lines.
+# These keys are the values of the `screen.columns` setting. `docker` is the platform's column on every platform.
 _STORE_COLUMNS = (
     Column("id", "ID", width=3, keep=40, right=True),
-    Column("pd", "PD STATE", width=12, keep=90),
+    Column("pd", "PD STATE", width=12, keep=90),  # Shows the role of a component that is not a store.
     Column("beat", "BEAT", width=4, keep=85, right=True),
     Column("docker", "DOCKER", width=10, keep=88),
     Column("probe", "PROBE", width=15, keep=87),
@@ -68,8 +72,8 @@ _MEMBER_COLUMNS = (
     Column("role", "ROLE", width=8, keep=90),
     Column("docker", "DOCKER", width=10, keep=88),
     Column("probe", "PROBE", width=15, keep=87),
-    Column("others", "PEERS OK", width=8, keep=80),
-    Column("names", "LEADER", width=7, keep=40),
+    Column("peers_ok", "PEERS OK", width=8, keep=80),
+    Column("leader", "LEADER", width=7, keep=40),
     Column("term", "TERM", width=5, keep=50, right=True),
     Column("cpu", "CPU", width=5, keep=30, right=True),
     Column("mem", "MEM", width=5, keep=25, right=True),
@@ -78,10 +82,25 @@ NEAR_LIMIT_SHARE = 0.9  # Warn above this fraction of the memory limit.
 THROTTLED_PERCENT = 10  # Warn above this CPU throttling.
 BAD_SLOW_SCORE = 80
 COLUMN_NAMES = tuple(c.key for c in _STORE_COLUMNS)
-REGION_KINDS = ("miss-peer", "down-peer", "pending-peer", "extra-peer", "offline-peer")
-_REGION_WORDS = ("miss", "down", "pending", "extra", "offline")
-_REGION_BRIEF = ("miss", "down", "pend", "extra", "off")
 MAX_NAME_WIDTH = 22
+
+
+class _RegionProblem(NamedTuple):
+    """How the count of one of PD's region checks is shown."""
+
+    check: str
+    label: str
+    short_label: str
+    tone: str  # The style of a nonzero count.
+
+
+_REGION_PROBLEMS = (
+    _RegionProblem("miss-peer", "miss", "miss", "bad"),
+    _RegionProblem("down-peer", "down", "down", "bad"),
+    _RegionProblem("pending-peer", "pending", "pend", "warn"),
+    _RegionProblem("extra-peer", "extra", "extra", "warn"),
+    _RegionProblem("offline-peer", "offline", "off", "warn"),
+)
 
 
 @lru_cache(maxsize=8)
@@ -101,10 +120,10 @@ def _build_name_column(names: tuple[str, ...]) -> Column:
     return fit_column(_NAME_COLUMN, [f"● {clean_text(n)} ◆" for n in names], MAX_NAME_WIDTH)
 
 
-def _build_count(value: int | None, *, zero: str = "t") -> Span:
+def _build_count(value: int | None, *, zero_style: str = "t") -> Span:
     if value is None:
         return (format_optional(value), "dim")
-    return (format_optional(value), zero if value == 0 else "t")
+    return (format_optional(value), zero_style if value == 0 else "t")
 
 
 def _build_slow_score(score: int | None) -> Span:
@@ -121,9 +140,9 @@ def draw_share_bar(value: int, maximum: int, size: int = BAR_WIDTH) -> str:
     return "━" * (halves // 2) + "╸" * (halves % 2)
 
 
-def _build_name(glyph: Span, name: str, marks: Mapping[str, str]) -> Line:
+def _build_name_cell(glyph: Span, name: str, injected_kinds: Mapping[str, str]) -> Line:
     """Return a component's glyph and name, with a diamond if this console has injected a fault into it."""
-    return line(glyph, (f" {name}", "strong"), (" ◆" if name in marks else "", "act"))
+    return line(glyph, (f" {name}", "strong"), (" ◆" if name in injected_kinds else "", "act"))
 
 
 def _build_host(instance: Instance | None) -> dict[str, Cell]:
@@ -137,7 +156,7 @@ def _build_pd_cells(pd: PdStore | None, most_leaders: int) -> dict[str, Cell]:
         return {"balance": ("", "area"), **dict.fromkeys(("id", "lead", "regions", "slow", "address"), unknown)}
     return {
         "id": (format_optional(pd.id), "dim"),
-        "lead": _build_count(pd.leaders, zero="dim" if pd.engine else "warn"),
+        "lead": _build_count(pd.leaders, zero_style="dim" if pd.engine else "warn"),
         "balance": (draw_share_bar(pd.leaders or 0, most_leaders), "area"),
         "regions": _build_count(pd.regions),
         "slow": _build_slow_score(pd.slow_score),
@@ -157,7 +176,7 @@ class TopologyTable(Pane):
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002  (Textual's name)
         super().__init__(id=id)
-        self._steady = SteadyFigures()
+        self._smooth = SteadyFigures()
         self._most_leaders = 0  # The highest leader count of any store.
         self._store_rows: list[Row] = []
         self._store_rows_key: tuple[Grid, list[str]] | None = None  # The rows are rebuilt only when this changes.
@@ -176,6 +195,11 @@ class TopologyTable(Pane):
         if not self._cursor_placed:
             self._initial_cursor = self.cursor
 
+    def place_cursor(self, name: str) -> None:
+        """Select a component, overriding the initial selection of the first store."""
+        self.cursor = name
+        self._cursor_placed = True
+
     # Rows
 
     def build_rows(self, columns: int) -> list[Row]:
@@ -188,17 +212,17 @@ class TopologyTable(Pane):
         stores = _list_names(cluster, Role.STORE, cluster.stores)
         if not stores and not members:
             return build_empty_state(columns, "Waiting for PD members and stores.", _describe_wait(self.view))
-        others: list[str] = []
+        other_components: list[str] = []
         for role in (*PLAIN_ROLES, Role.LOAD):
-            others += [name for name in list_components(cluster, role) if name not in cluster.stores]
+            other_components += [name for name in list_components(cluster, role) if name not in cluster.stores]
 
         hosts = sorted({each.host for each in cluster.instances.values() if each.host}, key=natural_sort_key)
-        leading_columns = [_build_name_column((*stores, *members, *others))]
+        leading_columns = [_build_name_column((*stores, *members, *other_components))]
         if hosts:
             leading_columns.append(fit_column(_HOST_COLUMN, [clean_text(host) for host in hosts], MAX_HOST_WIDTH))
 
         rows = self._build_member_table(members, leading_columns, columns)
-        store_rows = self._build_store_table(stores, others, leading_columns, columns)
+        store_rows = self._build_store_table(stores, other_components, leading_columns, columns)
         if rows and store_rows:
             rows.append(Row(EMPTY_LINE))
         rows += store_rows
@@ -212,7 +236,7 @@ class TopologyTable(Pane):
             return []
         name_column, *host_columns = leading_columns
         name_column = replace(name_column, title="PD")
-        table = fit_grid((name_column, *host_columns, *self._name_columns(_MEMBER_COLUMNS)), columns)
+        table = fit_grid((name_column, *host_columns, *self._retitle_platform_column(_MEMBER_COLUMNS)), columns)
         rows = [Row(table.build_header())]
         for name in shown_members:
             member = self.view.cluster.members.get(name) or Member(name)
@@ -220,13 +244,13 @@ class TopologyTable(Pane):
         return rows
 
     def _build_store_table(
-        self, stores: Iterable[str], others: Iterable[str], leading_columns: list[Column], columns: int
+        self, stores: Iterable[str], other_components: Iterable[str], leading_columns: list[Column], columns: int
     ) -> list[Row]:
         shown_stores = list(filter(self._is_shown, stores))
-        shown_others = list(filter(self._is_shown, others))
+        shown_others = list(filter(self._is_shown, other_components))
         if not shown_stores and not shown_others:
             return []
-        table = fit_grid((*leading_columns, *self._name_columns(self._choose_columns())), columns)
+        table = fit_grid((*leading_columns, *self._retitle_platform_column(self._choose_store_columns())), columns)
         if self._store_rows_key != (table, shown_stores):
             self._store_rows_key = (table, shown_stores)
             self._store_rows = [Row(key=n, draw=partial(self._build_store_row, table, n)) for n in shown_stores]
@@ -248,16 +272,16 @@ class TopologyTable(Pane):
         return rows
 
     @property
-    def _engine(self) -> str:
+    def _platform_source(self) -> str:
         """The name of the platform source that reports instances."""
         return self.view.cluster.traits.source
 
-    def _name_columns(self, columns: Iterable[Column]) -> Iterator[Column]:
+    def _retitle_platform_column(self, columns: Iterable[Column]) -> Iterator[Column]:
         """Title the `docker` column after the platform in use."""
         title = name_vantage("docker", self.view.cluster).upper()
         return (replace(column, title=title) if column.key == "docker" else column for column in columns)
 
-    def _choose_columns(self) -> tuple[Column, ...]:
+    def _choose_store_columns(self) -> tuple[Column, ...]:
         """Return the store columns configured in the settings, in that order, or all columns by default."""
         by_key = {c.key: c for c in _STORE_COLUMNS}
         chosen_columns = tuple(by_key[key] for key in getattr(self.app, "columns", ()) if key in by_key)
@@ -287,13 +311,13 @@ class TopologyTable(Pane):
         follows_other = member.leader is not None and leader is not None and member.leader != leader
         term_style = "dim" if member.term is None else "t"
         values: dict[str, Cell] = {
-            "name": _build_name(choose_glyph(self.view, member.name), member.name, list_injected_kinds(view)),
+            "name": _build_name_cell(choose_glyph(self.view, member.name), member.name, list_injected_kinds(view)),
             "role": self._build_role(member),
             **_build_host(instance),
-            "docker": self._build_docker_state(instance),
+            "docker": self._build_platform_state(instance),
             "probe": self._build_probe(member.name, find_member_probe(view.cluster, member.name)),
-            "others": vote_counts,
-            "names": (member.leader or "—", "warn" if follows_other else "dim"),
+            "peers_ok": vote_counts,
+            "leader": (member.leader or "—", "warn" if follows_other else "dim"),
             "term": (format_optional(member.term), term_style),
             **self._build_usage(instance),
         }
@@ -313,11 +337,11 @@ class TopologyTable(Pane):
         instance = view.cluster.instances.get(store.name)
         pd = store.pd
         values: dict[str, Cell] = {
-            "name": _build_name(choose_glyph(self.view, name), store.name, list_injected_kinds(view)),
+            "name": _build_name_cell(choose_glyph(self.view, name), store.name, list_injected_kinds(view)),
             "pd": self._fade_if_stale(describe_pd_state(pd), "pd"),
             "beat": self._fade_if_stale(describe_heartbeat(pd, view.now), "pd"),
             **_build_host(instance),
-            "docker": self._build_docker_state(instance),
+            "docker": self._build_platform_state(instance),
             "probe": self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes"),
             **_build_pd_cells(pd, self._most_leaders),
             **self._build_usage(instance),
@@ -332,19 +356,19 @@ class TopologyTable(Pane):
         values: dict[str, Cell] = {
             "pd": (role.traits.title, "dim"),
             **_build_host(instance),
-            "docker": self._build_docker_state(instance),
+            "docker": self._build_platform_state(instance),
             **self._build_usage(instance),
         }
         glyph = ("●", "info") if instance and instance.state == "running" else ("○", "dim")
         if role is not Role.LOAD:
             glyph = choose_glyph(self.view, name)
             values["probe"] = self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes")
-        return table.build_row({"name": _build_name(glyph, name, list_injected_kinds(view)), **values})
+        return table.build_row({"name": _build_name_cell(glyph, name, list_injected_kinds(view)), **values})
 
     def _build_probe(self, name: str, probe: Probe | None) -> Span:
         """Return the probe state, with the round-trip time smoothed so that it does not flicker."""
         if probe is not None and probe.reach is Reach.OK and probe.rtt_ms is not None:
-            probe = replace(probe, rtt_ms=self._steady((name, "round trip"), probe.rtt_ms, probe.at, ROUND_TRIP_NOISE))
+            probe = replace(probe, rtt_ms=self._smooth((name, "round trip"), probe.rtt_ms, probe.at, ROUND_TRIP_NOISE))
         return describe_probe(probe, self.view.now)
 
     def _build_usage(self, instance: Instance | None) -> dict[str, Span]:
@@ -356,12 +380,12 @@ class TopologyTable(Pane):
         for direction, rate in (("in", stats.rx_rate), ("out", stats.tx_rate)):
             text = "—"
             if rate is not None:
-                text = format_bytes(self._steady((instance.service, direction), rate, stats.at, FLOW_NOISE))
+                text = format_bytes(self._smooth((instance.service, direction), rate, stats.at, FLOW_NOISE))
             flows.append(text.rjust(4))
         cpu = "—"
-        memory = self._steady((instance.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
+        memory = self._smooth((instance.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
         if stats.cpu_pct is not None:
-            cpu = f"{self._steady((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
+            cpu = f"{self._smooth((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
         is_throttled = bool(stats.throttled_pct and stats.throttled_pct > THROTTLED_PERCENT)
         # The process is at risk of an OOM kill.
         is_near_limit = bool(stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit)
@@ -371,9 +395,9 @@ class TopologyTable(Pane):
             "flow": ("  ".join(flows), "dim"),
         }
 
-    def _build_docker_state(self, instance: Instance | None) -> Span:
+    def _build_platform_state(self, instance: Instance | None) -> Span:
         return self._fade_if_stale(
-            describe_instance(instance, engine_asked=bool(self.view.cluster.instances)), self._engine
+            describe_instance(instance, engine_asked=bool(self.view.cluster.instances)), self._platform_source
         )
 
     def _fade_if_stale(self, word: Span, source: str) -> Span:
@@ -411,28 +435,24 @@ class TopologyTable(Pane):
         regions = self.view.cluster.regions
         if regions.total is None and not regions.counts:
             return line(("regions ", "head"), ("no data yet", "dim"))
-        full = self._build_region_counts(_REGION_WORDS)
-        brief = self._build_region_counts(_REGION_BRIEF)
+        full = self._build_region_counts(is_brief=False)
+        brief = self._build_region_counts(is_brief=True)
         for parts, gap in ((full, " · "), (full, "  "), (brief, "  ")):
             row = join_parts(parts, 1000, (gap, "faint"))
             if measure_width(row) <= columns:
                 return row
         return join_parts(brief, columns, (" ", "faint"))
 
-    def _build_region_counts(self, words: tuple[str, ...]) -> list[Line]:
-        """Return the total region count and the count for each problem type, labeled with `words`."""
+    def _build_region_counts(self, *, is_brief: bool) -> list[Line]:
+        """Return the total region count and the count for each problem type."""
         regions = self.view.cluster.regions
         total = "—" if regions.total is None else format_count(regions.total)
         parts: list[Line] = [line(("regions ", "head"), (total, "strong"))]
-        for word, kind in zip(words, REGION_KINDS, strict=True):
-            count = regions.counts.get(kind)
-            if not count:
-                tone = "dim"
-            elif kind in ("down-peer", "miss-peer"):
-                tone = "bad"
-            else:
-                tone = "warn"
-            parts.append(line((f"{word} ", "dim"), ("—" if count is None else format_count(count), tone)))
+        for problem in _REGION_PROBLEMS:
+            label = problem.short_label if is_brief else problem.label
+            count = regions.counts.get(problem.check)
+            text = "—" if count is None else format_count(count)
+            parts.append(line((f"{label} ", "dim"), (text, problem.tone if count else "dim")))
         return parts
 
     # Border
@@ -460,9 +480,9 @@ class TopologyTable(Pane):
         cluster = view.cluster
         if not cluster.stores:
             return [line((_describe_wait(view) or "no store data yet", "dim"))]
-        up_count = sum(choose_glyph(view, name)[0] == "●" for name in cluster.stores)
+        up_count = sum(is_confirmed_healthy(view, name) for name in cluster.stores)
         total = len(cluster.stores)
-        unhealthy = sum(cluster.regions.counts.get(kind, 0) for kind in REGION_KINDS)
+        unhealthy = sum(cluster.regions.counts.get(problem.check, 0) for problem in _REGION_PROBLEMS)
         stores = (f"{up_count}/{total} stores up", "ok" if up_count == total else "bad")
         leader = (f"PD leader {cluster.leader}", "t") if cluster.leader else ("no PD leader", "bad")
         regions = (f"{format_count(unhealthy)} regions unhealthy", "warn") if unhealthy else ("regions ok", "t")

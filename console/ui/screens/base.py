@@ -223,12 +223,12 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         shown_keys: dict[str, tuple[Key, bool]] = {}
         places = self.list_places() if self.overlay is None else (Where.APP,)
         for key in self._iterate_keys(places):
-            is_hidden = key.fault and self.view.playback is not None  # Hidden in a replay, not just disabled.
+            is_hidden = key.changes_cluster and self.view.playback is not None  # Hidden in a replay, not just disabled.
             action_name, _, _ = key.action.partition("(")
             is_available = self.check_action(action_name, ()) is not False
             if is_hidden or not is_available:
                 continue
-            if key.show and key.keys and key.first_key not in shown_keys:
+            if key.footer_rank and key.keys and key.first_key not in shown_keys:
                 shown_keys[key.first_key] = (key, self.console.is_key_enabled(key))
         return list(shown_keys.values())
 
@@ -328,7 +328,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             event.stop().prevent_default()
             return
         for key in self._iterate_keys(self.list_places()):
-            if key.fault and event.key in key.keys.split(",") and not self.console.is_key_enabled(key):
+            if key.changes_cluster and event.key in key.keys.split(",") and not self.console.is_key_enabled(key):
                 event.stop()
                 self.console.show_notice(self.console.read_only_message, "warn")
                 return

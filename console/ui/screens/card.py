@@ -39,13 +39,13 @@ class CardScreen(PlayableScreen, inherit_bindings=False):
     CSS_PATH = find_style_sheets("card")
     HAS_STATUS = True
     MAIN_LIST = CardText
-    BINDINGS = [*build_bindings(Where.DEMO), *build_bindings(Where.CARD), *build_bindings(Where.SCREEN)]
+    BINDINGS = [*build_bindings(Where.DEMO), *build_bindings(Where.SUMMARY), *build_bindings(Where.SCREEN)]
 
     def compose_body(self) -> ComposeResult:
         yield CardText().data_bind(ConsoleScreen.view)
 
     def list_places(self) -> tuple[Where, ...]:
-        return (Where.CARD, Where.OVER, *self.list_playing_places(), Where.SCREEN)
+        return (Where.SUMMARY, Where.OVER, *self.list_playing_places(), Where.SCREEN)
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)

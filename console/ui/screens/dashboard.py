@@ -71,7 +71,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
     BINDINGS = [
         *build_bindings(Where.DEMO),
         *build_bindings(Where.REPLAY),
-        *build_bindings(Where.FAILED),
+        *build_bindings(Where.DISCONNECTED),
         *build_bindings(Where.DASHBOARD),
         *build_bindings(Where.SCREEN),
     ]
@@ -162,7 +162,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         if pane_scope is not None:
             places.append(pane_scope)
         if self.console.failure:
-            places.append(Where.FAILED)
+            places.append(Where.DISCONNECTED)
         return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
@@ -285,7 +285,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.console.show_notice("multiple active faults: select with j/k, revert with x", "info")
 
     def action_table(self) -> None:
-        self.topology.switch_form()
+        self.topology.toggle_table()
         self._show_pane(self.topology)
 
     def action_evidence(self) -> None:
@@ -341,8 +341,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def zoom_stores(self) -> None:
         """Show the Topology table in full screen, with a store selected."""
-        if not self.topology.shows_table:
-            self.topology.switch_form()
+        if not self.topology.is_table_requested:
+            self.topology.toggle_table()
         self.set_focus(self.topology)
         if self.target not in self.view.cluster.stores:
             self.topology.select_row(min(self.view.cluster.stores, key=natural_sort_key, default=""))

@@ -29,7 +29,7 @@ _ACTIONS_BY_TASK = {
     "General": ("command", "quit-soft"),
 }
 _ACTION_ORDER = list(chain.from_iterable(_ACTIONS_BY_TASK.values()))
-_SHARED_PLACES = (
+_SHARED_SCOPES = (
     Where.APP, Where.SCREEN, Where.OVER, Where.PAIR, Where.LIST, Where.DASHBOARD, Where.TOPOLOGY, Where.FAULTS,
     Where.DIAGNOSIS,
 )  # fmt: skip
@@ -41,16 +41,16 @@ class HelpKeys(NamedTuple):
     keymap: Mapping[str, str]
     is_replay: bool = False
 
-    def list_bound(self, where: Where) -> list[Key]:
+    def list_bound(self, scope: Where) -> list[Key]:
         """Return the usable keys of a scope, with the user's keymap applied."""
-        return [apply_keymap(key, self.keymap) for key in list_keys(where) if key.keys and self.is_working(key)]
+        return [apply_keymap(key, self.keymap) for key in list_keys(scope) if key.keys and self.is_working(key)]
 
     def is_working(self, key: Key) -> bool:
         """Return whether an action works in this session."""
         return key.works_in_replay or not self.is_replay
 
 
-class _Entry(NamedTuple):
+class _CommonEntry(NamedTuple):
     """An entry on the common keys page."""
 
     task: str
@@ -59,46 +59,54 @@ class _Entry(NamedTuple):
     help: str
 
 
-def build_section(title: str, entries: list[tuple[str, str, str]], columns: int) -> list[Line]:
-    """Return a section heading and its lines. Each entry is (keys, help text, key style)."""
+class _SectionEntry(NamedTuple):
+    """An entry on the all keys page."""
+
+    key_text: str  # The keys, or a command with its arguments.
+    help: str
+    key_style: str = "key"
+
+
+def build_section(title: str, entries: list[_SectionEntry], columns: int) -> list[Line]:
+    """Return a section heading and its lines."""
     key_width = KEY_WIDTH
     if columns > NARROW_SECTION_WIDTH:
-        key_width = max([KEY_WIDTH, *(len(keys) + 2 for keys, _, _ in entries)])
+        key_width = max([KEY_WIDTH, *(len(entry.key_text) + 2 for entry in entries)])
 
     lines = [line((title, "accent"))]
-    for keys, text, style in entries:
-        head = line("  ", (keys, style))
-        for row in wrap(text, columns - key_width - 2):
+    for entry in entries:
+        head = line("  ", (entry.key_text, entry.key_style))
+        for row in wrap(entry.help, columns - key_width - 2):
             lines.append(line(*pad(head, key_width + 2), row))
             head = line("  ")  # Only the first line shows the keys.
     return [*lines, EMPTY_LINE]
 
 
-def _list_key_help(where: Where, keys: HelpKeys) -> list[tuple[str, str, str]]:
+def _list_key_help(scope: Where, help_keys: HelpKeys) -> list[_SectionEntry]:
     """Return the entries for a scope's keys. The pane number keys share the first entry."""
     entries = []
     pane_keys = []
-    for key in keys.list_bound(where):
+    for key in help_keys.list_bound(scope):
         if key.id.startswith("pane("):
             pane_keys.append(key.keys)
         else:
-            entries.append((key.key_text, key.help, "key"))
+            entries.append(_SectionEntry(key.key_text, key.help))
     if pane_keys:
-        entries.insert(0, (f"{pane_keys[0]} to {pane_keys[-1]}", "go to pane by number", "key"))
+        entries.insert(0, _SectionEntry(f"{pane_keys[0]} to {pane_keys[-1]}", "go to pane by number"))
     return entries
 
 
-def _list_command_help(keys: HelpKeys, columns: int) -> list[tuple[str, str, str]]:
+def _list_command_help(help_keys: HelpKeys, columns: int) -> list[_SectionEntry]:
     entries = []
-    for key in filter(keys.is_working, list_command_keys()):
+    for key in filter(help_keys.is_working, list_command_keys()):
         usage = f"{key.verb} {key.usage}".strip() if columns > NARROW_SECTION_WIDTH else key.verb
-        entries.append((usage, key.help, "info"))
+        entries.append(_SectionEntry(usage, key.help, key_style="info"))
     return entries
 
 
-def build_main_page(places: tuple[Where, ...], keys: HelpKeys, columns: int, rows: int) -> list[Line]:
-    """Return the common keys for these scopes, grouped by task. Low-priority keys are dropped until the page fits."""
-    entries = _list_common_entries(places, keys)
+def build_main_page(scopes: tuple[Where, ...], help_keys: HelpKeys, columns: int, rows: int) -> list[Line]:
+    """Return the common keys for these scopes, grouped by task. Low-ranking keys are dropped until the page fits."""
+    entries = _list_common_entries(scopes, help_keys)
     spaced_lines = _draw_tasks(entries, columns, gap=[EMPTY_LINE])
     if len(spaced_lines) <= rows:
         return spaced_lines
@@ -109,26 +117,37 @@ def build_main_page(places: tuple[Where, ...], keys: HelpKeys, columns: int, row
     return lines
 
 
-def _list_common_entries(places: tuple[Where, ...], keys: HelpKeys) -> list[_Entry]:
-    """Return the kill switch, the selection keys, and then the footer keys by priority."""
-    kill_keys = [key for key in keys.list_bound(Where.APP) if key.id == "kill"]
+def _list_common_entries(scopes: tuple[Where, ...], help_keys: HelpKeys) -> list[_CommonEntry]:
+    """Return the kill switch, the selection keys, and then the footer keys by rank."""
+    kill_keys = [key for key in help_keys.list_bound(Where.APP) if key.id == "kill"]
     keys_by_text: dict[str, Key] = {}
-    for where in places:  # The most specific scope wins.
-        for key in keys.list_bound(where):
-            if key.show and key.id != "help":
+    for scope in scopes:  # The most specific scope wins.
+        for key in help_keys.list_bound(scope):
+            if key.footer_rank and key.id != "help":
                 keys_by_text.setdefault(key.first_key, key)
-    ranked_keys = sorted(keys_by_text.values(), key=lambda key: -key.show)
-    entries = [_Entry(_find_task(key), key, key.first_key, key.help) for key in (*kill_keys, *ranked_keys)]
+    ranked_keys = sorted(keys_by_text.values(), key=lambda key: -key.footer_rank)
+    return [
+        *map(_build_common_entry, kill_keys),
+        _build_selection_entry(help_keys),
+        *map(_build_common_entry, ranked_keys),
+    ]
 
-    list_keys_by_id = {key.id: key for key in keys.list_bound(Where.LIST)}
-    down = list_keys_by_id["down"]
-    key_text = "/".join(key.key_text.split("/")[-1] for key in (down, list_keys_by_id["up"]))
-    entries.insert(len(kill_keys), _Entry(_find_task(down), down, key_text, "select the next or previous item"))
-    return entries
+
+def _build_common_entry(key: Key) -> _CommonEntry:
+    return _CommonEntry(_find_task(key), key, key.first_key, key.help)
+
+
+def _build_selection_entry(help_keys: HelpKeys) -> _CommonEntry:
+    """Return one entry for moving down and up. It shows the last key of each action, which is `j/k` by default."""
+    navigation_keys = {key.id: key for key in help_keys.list_bound(Where.LIST)}
+    down = navigation_keys["down"]
+    down_text = down.key_text.split("/")[-1]
+    up_text = navigation_keys["up"].key_text.split("/")[-1]
+    return _CommonEntry(_find_task(down), down, f"{down_text}/{up_text}", "select the next or previous item")
 
 
 def _find_task(key: Key) -> str:
-    if key.where not in _SHARED_PLACES:
+    if key.where not in _SHARED_SCOPES:
         return key.where.value
     for task, actions in _ACTIONS_BY_TASK.items():
         if key.id in actions:
@@ -136,7 +155,7 @@ def _find_task(key: Key) -> str:
     return "General"
 
 
-def _rank_entry(entry: _Entry) -> tuple[int, str]:
+def _rank_entry(entry: _CommonEntry) -> tuple[int, str]:
     """Sort the keys of a single screen first, then the listed actions in order, then any other key."""
     if entry.task not in _ACTIONS_BY_TASK:
         return -1, entry.task
@@ -145,7 +164,7 @@ def _rank_entry(entry: _Entry) -> tuple[int, str]:
     return len(_ACTION_ORDER), entry.task
 
 
-def _draw_tasks(entries: Sequence[_Entry], columns: int, gap: Sequence[Line]) -> list[Line]:
+def _draw_tasks(entries: Sequence[_CommonEntry], columns: int, gap: Sequence[Line]) -> list[Line]:
     """Return a row per entry, with the task name beside the first entry of each task."""
     task_width = 0
     if columns >= MIN_TASK_COLUMN_WIDTH:
@@ -168,10 +187,10 @@ def _draw_tasks(entries: Sequence[_Entry], columns: int, gap: Sequence[Line]) ->
 class HelpList(Listing):
     """Shows either the common keys or all keys."""
 
-    def __init__(self, places: tuple[Where, ...], keys: HelpKeys) -> None:
+    def __init__(self, scopes: tuple[Where, ...], help_keys: HelpKeys) -> None:
         super().__init__(id="help")
-        self.key_places = places
-        self.keys = keys
+        self.scopes = scopes
+        self.help_keys = help_keys
         self.shows_all = False
 
     def build_heading(self) -> Line:
@@ -183,37 +202,43 @@ class HelpList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.shows_all:
-            return [Row(row) for row in build_main_page(self.key_places, self.keys, columns, self.body_height)]
+            return [Row(row) for row in build_main_page(self.scopes, self.help_keys, columns, self.body_height)]
         if columns < MIN_TWO_COLUMN_WIDTH:
             return [Row(row) for row in chain.from_iterable(self._build_sections(columns))]
-        half = (columns - COLUMN_GAP) // 2
-        return [Row(row) for row in arrange_in_columns(self._build_sections(half), half)]
+        column_width = (columns - COLUMN_GAP) // 2
+        return [Row(row) for row in arrange_in_columns(self._build_sections(column_width), column_width)]
 
     def _build_sections(self, width: int) -> list[list[Line]]:
         """Return the sections of the all keys page: the current scopes, the commands, then the other scopes."""
-        current_scopes = [Where.APP, *(where for where in self.key_places if where is not Where.OVER)]
-        playing_scopes = (Where.REPLAY,) if self.keys.is_replay else (Where.REPLAY, Where.DEMO)
-        other_scopes = [where for where in (Where.LIST, Where.DIALOG, *playing_scopes) if where not in current_scopes]
+        current_scopes = [Where.APP, *(scope for scope in self.scopes if scope is not Where.OVER)]
+        playing_scopes = (Where.REPLAY,) if self.help_keys.is_replay else (Where.REPLAY, Where.DEMO)
+        other_scopes = [scope for scope in (Where.LIST, Where.DIALOG, *playing_scopes) if scope not in current_scopes]
 
-        sections = [build_section(where.value, _list_key_help(where, self.keys), width) for where in current_scopes]
-        sections.append(build_section("Command line", _list_command_help(self.keys, width), width))
-        sections += [build_section(where.value, _list_key_help(where, self.keys), width) for where in other_scopes]
+        sections = [
+            build_section(scope.value, _list_key_help(scope, self.help_keys), width) for scope in current_scopes
+        ]
+        sections.append(build_section("Command line", _list_command_help(self.help_keys, width), width))
+        sections += [build_section(scope.value, _list_key_help(scope, self.help_keys), width) for scope in other_scopes]
         return sections
 
 
-def arrange_in_columns(blocks: list[list[Line]], half: int) -> list[Line]:
+def arrange_in_columns(blocks: list[list[Line]], column_width: int) -> list[Line]:
     """Arrange blocks in two columns of about the same height, in order."""
     target_height = (sum(map(len, blocks)) + 1) // 2
     left_column: list[Line] = []
-    # A block goes on the left if its middle is above the target height.
-    while blocks and len(left_column) + len(blocks[0]) // 2 < target_height:
-        left_column += blocks.pop(0)
-    right_column = chain.from_iterable(blocks)
+    left_count = 0
+    for block in blocks:
+        block_middle = len(left_column) + len(block) // 2
+        if block_middle >= target_height:
+            break
+        left_column += block
+        left_count += 1
+    right_column = chain.from_iterable(blocks[left_count:])
 
     lines = []
     for left, right in zip_longest(left_column, right_column, fillvalue=EMPTY_LINE):
         if measure_width(right):
-            lines.append(line(*pad(left, half), " " * COLUMN_GAP, *right))
+            lines.append(line(*pad(left, column_width), " " * COLUMN_GAP, *right))
         else:
             lines.append(left)
     return lines
@@ -226,12 +251,12 @@ class HelpScreen(ConsoleScreen):
     MAIN_LIST = HelpList
     PLACES = (Where.HELP, Where.OVER, Where.SCREEN)
 
-    def __init__(self, places: tuple[Where, ...]) -> None:
+    def __init__(self, scopes: tuple[Where, ...]) -> None:
         super().__init__()
-        self._places = places
+        self._scopes = scopes
 
     def compose_body(self) -> ComposeResult:
-        yield HelpList(self._places, HelpKeys(self.console.keymap, self.console.transport is not None))
+        yield HelpList(self._scopes, HelpKeys(self.console.keymap, self.console.transport is not None))
 
     def action_other_page(self) -> None:
         page = self.query_one(HelpList)

@@ -83,9 +83,9 @@ class KpisScreen(LoadedScreen):
 
     RELOAD_PERIOD_S = 30.0
     CSS_PATH = find_style_sheets("audit")
-    BINDINGS = build_bindings(Where.FIGURES)
+    BINDINGS = build_bindings(Where.KPIS)
     MAIN_LIST = KpiList
-    PLACES = (Where.FIGURES, Where.OVER, Where.SCREEN)
+    PLACES = (Where.KPIS, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield KpiList()

@@ -19,7 +19,7 @@ from .base import ConsoleScreen
 class EventList(LogListing):
     """Lists all events, oldest first."""
 
-    BINDINGS = build_bindings(Where.EVENTS)
+    BINDINGS = build_bindings(Where.TIMELINE)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
     def __init__(self) -> None:
@@ -48,7 +48,7 @@ class TimelineScreen(ConsoleScreen):
     """The timeline screen (`t`)."""
 
     MAIN_LIST = EventList
-    PLACES = (Where.EVENTS, Where.OVER, Where.SCREEN)
+    PLACES = (Where.TIMELINE, Where.OVER, Where.SCREEN)
 
     def compose_body(self) -> ComposeResult:
         yield EventList().data_bind(ConsoleScreen.view)

@@ -127,7 +127,7 @@ class TerminalApp(App[int], inherit_bindings=False):
     def _is_link_free(self) -> bool:
         """Return whether the terminal can accept another frame. A backlog of frames would block the event loop."""
         is_retry_scheduled = self._link.redraw_due
-        is_free = self._link.is_free(getattr(self._driver, "waiting", 0))
+        is_free = self._link.is_free(getattr(self._driver, "queued_write_count", 0))
         if not is_free and not is_retry_scheduled:
             self.set_timer(RETRY_DELAY_S, self._draw_skipped)
         return is_free

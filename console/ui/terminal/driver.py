@@ -30,28 +30,37 @@ from textual.widget import Widget
 
 from .plain_characters import make_plain
 
-# Encodings of ctrl+r: the control character, the Kitty protocol (excluding key release) and xterm's modifyOtherKeys.
+# The encodings of ctrl+r. The code points of "r" and "R" are 114 and 82.
 _KILL_SEQUENCES = re.compile(
-    rb"\x12|\x1b\[(?:114|82)(?::\d{0,9}){0,2};(\d{1,3})(?::[12])?(?:;[\d:]{0,40})?u|\x1b\[27;(\d{1,3});114~"
+    rb"""
+      \x12                              # the control character
+    | \x1b\[ (?:114|82)                 # the Kitty protocol: the key,
+      (?::\d{0,9}){0,2}                 #   its alternate keys,
+      ; (?P<kitty_modifiers>\d{1,3})
+      (?::[12])?                        #   press or repeat, but not release,
+      (?:;[\d:]{0,40})? u               #   and its text
+    | \x1b\[27; (?P<xterm_modifiers>\d{1,3}) ;114~  # xterm's modifyOtherKeys
+    """,
+    re.VERBOSE,
 )
 _CTRL_BIT = 4  # Terminals send the modifier bitmask plus one.
 _OTHER_MODIFIER_BITS = 2 | 8 | 16 | 32  # With alt, super, hyper or meta, it is a different key.
 PASTE_START = "\x1b[200~"
 PASTE_END = "\x1b[201~"
 MAX_PASTED = 4000  # Characters. Longer than any input that the console needs.
-MAX_SILENT_LOOKS = 10  # An unterminated paste is ended after this many idle polls.
+MAX_PASTE_IDLE_POLLS = 10  # An unterminated paste is ended after this many idle polls.
 MAX_TYPED_BYTES = 16  # A read with more bytes is treated as part of a paste.
 _UNSAFE_IN_PASTE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
-_UNFINISHED_SEQUENCE = re.compile(r"\x1b(?:[\[O][0-?]{0,40}+)?\Z")  # An incomplete escape sequence.
-_MAX_SEQUENCE_LENGTH = 50  # Longer than any match of `_UNFINISHED_SEQUENCE`.
+_PARTIAL_ESCAPE = re.compile(r"\x1b(?:[\[O][0-?]{0,40}+)?\Z")  # An escape sequence that lacks its end.
+_MAX_SEQUENCE_LENGTH = 50  # Longer than any match of `_PARTIAL_ESCAPE`.
 LOG = logging.getLogger(__name__)
 KEY_DEADLINE_S = 5.0  # If handling a key takes longer, the next key is delivered anyway.
 MAX_COMMANDS_AHEAD = 100  # Keys queued beyond this are delivered only to text inputs, never as commands.
-INPUT_CHECK_PERIOD_S = 0.1  # Textual's default period, which its parser uses to recognize a lone escape.
+POLL_PERIOD_S = 0.1  # Textual's default period, which its parser uses to recognize a lone escape.
 ESCAPE_TIMEOUT_S = 0.02
-PARSER_IDLE_LOOKS = 10  # After this many idle periods, the parser has nothing pending.
+PARSER_IDLE_POLLS = 10  # After this many idle polls, the parser has nothing pending.
 MAX_CHUNKS = 16  # Queued terminal reads, about 4 kB each.
-MAX_WAITING_EVENTS = 500  # Enough for a long line that is pasted as individual keys.
+MAX_QUEUED_EVENTS = 500  # Enough for a long line that is pasted as individual keys.
 # Larger sizes are not plausible for a real terminal.
 MAX_COLUMNS = 1000
 MAX_ROWS = 500
@@ -62,81 +71,89 @@ class Keystrokes:
 
     Calls `kill` immediately for every ctrl+r, even inside an unfinished paste. The output contains only complete escape
     sequences and complete pastes, so any chunk of it can be dropped safely.
+
+    The filter is either typing or pasting. `_consume_typed` switches to pasting at `PASTE_START`. `_finish_paste`
+    switches back at `PASTE_END`, or after too many idle polls, which are waits for input that timed out.
     """
 
     def __init__(self, kill: Callable[[], None]) -> None:
         self._kill = kill
         self._decode = getincrementaldecoder("utf-8")("ignore").decode
-        self._unfinished = ""  # The start of an incomplete escape sequence.
-        self._paste: list[str] | None = None
-        self._paste_room = 0
+        self._partial_escape = ""  # The start of an incomplete escape sequence.
+        self._paste: list[str] | None = None  # The text pasted so far, or None while typing.
+        self._paste_room = 0  # How many more characters the paste may have.
         self._idle_polls = 0
 
     @property
-    def waiting(self) -> bool:
+    def has_partial_escape(self) -> bool:
         """Whether an incomplete escape sequence is buffered.
 
-        If so, call `note_silence` after a short timeout, because a lone escape character is the Esc key.
+        If so, call `note_idle_poll` after a short timeout, because a lone escape character is the Esc key.
         """
-        return bool(self._unfinished) and self._paste is None
+        return bool(self._partial_escape) and self._paste is None
 
     @property
-    def pasting(self) -> bool:
+    def is_pasting(self) -> bool:
         """Whether a paste has started but not ended."""
         return self._paste is not None
 
-    def read_input(self, sent: bytes) -> str:
+    def read_input(self, data: bytes) -> str:
         """Filter raw input and return the text to pass to the key parser."""
-        if len(sent) > MAX_TYPED_BYTES:  # Typed keys must not keep an unterminated paste open.
+        if len(data) > MAX_TYPED_BYTES:  # Typed keys must not keep an unterminated paste open.
             self._idle_polls = 0
-        text = self._unfinished + self._decode(_KILL_SEQUENCES.sub(self._handle_kill_sequence, sent))
-        self._unfinished = ""
+        text = self._partial_escape + self._decode(_KILL_SEQUENCES.sub(self._handle_kill_sequence, data))
+        self._partial_escape = ""
         parts = []
         while text:
             if self._paste is None:
-                part, text = self._split_typed(text)
+                part, text = self._consume_typed(text)
             else:
-                part, text = self._split_pasted(self._paste, text)
+                part, text = self._consume_pasted(self._paste, text)
             parts.append(part)
         return "".join(parts)
 
-    def note_silence(self) -> str:
+    def note_idle_poll(self) -> str:
         """Handle an input timeout. Return the incomplete sequence, or the paste if its terminator is overdue."""
         self._idle_polls += 1
         if self._paste is None:
-            unfinished_sequence = self._unfinished
-            self._unfinished = ""
-            return unfinished_sequence
-        return self._finish_paste(self._paste) if self._idle_polls >= MAX_SILENT_LOOKS else ""
+            partial_escape = self._partial_escape
+            self._partial_escape = ""
+            return partial_escape
+        return self._finish_paste(self._paste) if self._idle_polls >= MAX_PASTE_IDLE_POLLS else ""
 
     def _handle_kill_sequence(self, match: re.Match[bytes]) -> bytes:
-        encoded_modifiers = match[1] or match[2]  # The plain control character has none.
+        encoded_modifiers = match["kitty_modifiers"] or match["xterm_modifiers"]  # The control character has none.
         modifiers = int(encoded_modifiers) - 1 if encoded_modifiers else _CTRL_BIT
         if not modifiers & _CTRL_BIT or modifiers & _OTHER_MODIFIER_BITS:
             return match[0]
         self._kill()
         return b""
 
-    def _split_typed(self, text: str) -> tuple[str, str]:
-        """Split the text at the start of a paste. An incomplete sequence is buffered for the next read."""
+    def _consume_typed(self, text: str) -> tuple[str, str]:
+        """Return the typed text and the remaining input, and start a paste if one begins between them.
+
+        A partial escape sequence at the end is buffered for the next read.
+        """
         typed_text, paste_start, rest = text.partition(PASTE_START)
         if paste_start:
             self._paste = []
             self._paste_room = MAX_PASTED
             self._idle_polls = 0
-        elif unfinished_match := _UNFINISHED_SEQUENCE.search(
-            typed_text, max(0, len(typed_text) - _MAX_SEQUENCE_LENGTH)
-        ):
-            typed_text = typed_text[: unfinished_match.start()]
-            self._unfinished = unfinished_match[0]
-        return typed_text, rest
+            return typed_text, rest
 
-    def _split_pasted(self, paste: list[str], text: str) -> tuple[str, str]:
+        search_start = max(0, len(typed_text) - _MAX_SEQUENCE_LENGTH)
+        partial_match = _PARTIAL_ESCAPE.search(typed_text, search_start)
+        if partial_match:
+            self._partial_escape = partial_match[0]
+            typed_text = typed_text[: partial_match.start()]
+        return typed_text, ""
+
+    def _consume_pasted(self, paste: list[str], text: str) -> tuple[str, str]:
         """Append sanitized text to a paste. Return the paste if it is complete, and the remaining input."""
         body, paste_end, rest = text.partition(PASTE_END)
         if not paste_end:
             whole_length = len(body) - _measure_partial_paste_end(body)
-            self._unfinished = body[whole_length:]
+            self._partial_escape = body[whole_length:]
             body = body[:whole_length]
         accepted_text = _UNSAFE_IN_PASTE.sub("", body)[: self._paste_room]
         self._paste_room -= len(accepted_text)
@@ -145,7 +162,7 @@ class Keystrokes:
 
     def _finish_paste(self, paste: list[str]) -> str:
         self._paste = None
-        self._unfinished = ""
+        self._partial_escape = ""
         self._idle_polls = 0
         return f"{PASTE_START}{''.join(paste)}{PASTE_END}"
 
@@ -168,14 +185,14 @@ class KeyQueue:
     def __init__(self, app: App[Any]) -> None:
         self._app = app
         self._turn = asyncio.Lock()  # asyncio locks are FIFO.
-        self._waiting = 0
+        self._queued_count = 0
 
     async def deliver(self, key: Message) -> None:
         """Post a key after all earlier keys have been handled, and wait until it has been handled too."""
-        is_far_ahead = self._waiting >= MAX_COMMANDS_AHEAD
-        self._waiting += 1
+        is_far_ahead = self._queued_count >= MAX_COMMANDS_AHEAD
+        self._queued_count += 1
         async with self._turn:
-            self._waiting -= 1
+            self._queued_count -= 1
             if not is_far_ahead or self._is_taking_text():
                 await self._post_key(key)
 
@@ -253,8 +270,8 @@ class TerminalDriver(LinuxDriver):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.exit_event: WakingEvent = WakingEvent()
-        self._event_slots = BoundedSemaphore(MAX_WAITING_EVENTS)
-        self._keys = KeyQueue(self._app)
+        self._event_slots = BoundedSemaphore(MAX_QUEUED_EVENTS)
+        self._key_queue = KeyQueue(self._app)
         self._frame_parts: list[str] | None = None
 
     def write(self, data: str) -> None:
@@ -284,7 +301,7 @@ class TerminalDriver(LinuxDriver):
             os.kill(os.getpid(), signal.SIGCONT)
 
     @property
-    def waiting(self) -> int:
+    def queued_write_count(self) -> int:
         """The number of writes still queued for the terminal."""
         return 0 if self._writer_thread is None else self._writer_thread._queue.qsize()
 
@@ -303,16 +320,16 @@ class TerminalDriver(LinuxDriver):
                 input_queue.put(None, timeout=1.0)
             parser_thread.join(timeout=1.0)
 
-    def _read_terminal(self, keys: Keystrokes, input_queue: Queue[str | None]) -> None:
+    def _read_terminal(self, keystrokes: Keystrokes, input_queue: Queue[str | None]) -> None:
         with selectors.SelectSelector() as selector:
             selector.register(self.fileno, selectors.EVENT_READ)
             selector.register(self.exit_event.descriptor, selectors.EVENT_READ)
             while not self.exit_event.is_set():
                 timeout_s = None
-                if keys.waiting:
+                if keystrokes.has_partial_escape:
                     timeout_s = ESCAPE_TIMEOUT_S
-                elif keys.pasting:
-                    timeout_s = INPUT_CHECK_PERIOD_S
+                elif keystrokes.is_pasting:
+                    timeout_s = POLL_PERIOD_S
                 if selector.select(timeout_s):
                     if self.exit_event.is_set():
                         return
@@ -322,9 +339,9 @@ class TerminalDriver(LinuxDriver):
                         return  # `run_app` detects the closed terminal.
                     if not data:
                         return
-                    text = keys.read_input(data)
+                    text = keystrokes.read_input(data)
                 else:
-                    text = keys.note_silence()
+                    text = keystrokes.note_idle_poll()
                 if text:
                     with suppress(Full):
                         input_queue.put_nowait(text)
@@ -334,8 +351,8 @@ class TerminalDriver(LinuxDriver):
         polls_left = 0  # Poll for a while after each input, so that the parser can time out a lone escape.
         while True:
             try:
-                text = input_queue.get(timeout=INPUT_CHECK_PERIOD_S if polls_left else None)
-                polls_left = PARSER_IDLE_LOOKS
+                text = input_queue.get(timeout=POLL_PERIOD_S if polls_left else None)
+                polls_left = PARSER_IDLE_POLLS
             except Empty:
                 text = ""
                 polls_left -= 1
@@ -373,8 +390,8 @@ class TerminalDriver(LinuxDriver):
         """Send an event to the app. Key, paste and mouse events are dropped if the queue is full."""
         if not isinstance(message, events.InputEvent | events.Paste):
             super().send_message(message)
-        elif self._app.message_queue_size < MAX_WAITING_EVENTS and self._event_slots.acquire(blocking=False):
-            post = self._app._post_message if isinstance(message, events.MouseEvent) else self._keys.deliver
+        elif self._app.message_queue_size < MAX_QUEUED_EVENTS and self._event_slots.acquire(blocking=False):
+            post = self._app._post_message if isinstance(message, events.MouseEvent) else self._key_queue.deliver
             future = asyncio.run_coroutine_threadsafe(post(message), loop=self._loop)
             future.add_done_callback(lambda _: self._event_slots.release())
 

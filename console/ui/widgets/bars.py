@@ -39,7 +39,7 @@ PLAYBACK_STATUS_WIDTH = 11
 
 def compose_footer(keys: Sequence[tuple[Key, bool]], columns: int) -> Line:
     """Return the highest-priority keys that fit, in key table order. Disabled keys are struck through."""
-    kept_keys = sorted((key for key, _ in keys), key=lambda key: -key.show)
+    kept_keys = sorted((key for key, _ in keys), key=lambda key: -key.footer_rank)
     width = sum(map(_measure_hint, kept_keys))
     while kept_keys and width > columns:
         width -= _measure_hint(kept_keys.pop())

@@ -29,7 +29,26 @@ _GLYPH_BY_SIDES = {
 }  # fmt: skip
 IntervalMeasure = Callable[[Interval], float | None]
 Points = Sequence[tuple[float, float]]  # (time, value) pairs, oldest first.
-Levels = Sequence[int | None]  # Each column's height in rows, or None if data is missing.
+Levels = Sequence[int | None]  # Each column's level (see `_Plot`), or None if data is missing.
+
+
+class _Plot:
+    """The cells of a chart, addressed by level. Level 1 is the bottom row, and `top_level` is the top row.
+
+    A value at level 0 has no row of its own, and is drawn as `FLOOR_CELL` at level 1.
+    """
+
+    def __init__(self, columns: int, top_level: int) -> None:
+        self.top_level = top_level
+        self.rows = [[BLANK_CELL] * columns for _ in range(top_level)]  # Top row first.
+
+    def get_row(self, level: int) -> list[Span]:
+        """Return the row at a level, to be changed in place."""
+        return self.rows[self.top_level - level]
+
+    def get_rows_down_from(self, level: int) -> list[list[Span]]:
+        """Return the rows from a level down to the bottom, to be changed in place."""
+        return self.rows[self.top_level - level :]
 
 
 def draw_sparkline(values: Sequence[float | None]) -> str:
@@ -53,20 +72,20 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
     return "".join(glyphs)
 
 
-def draw_throughput_line(shown: Measurement, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
-    """Draw recent throughput as a sparkline from zero to the baseline. Drops use the fill of their impact period."""
-    axis = scroll_time_axis(shown.samples, (), now, columns, columns * SPARKLINE_STEP_S)
-    values = fill_columns(shown.samples, axis)
-    top = _choose_reference(shown, values)
-    fills = map_fills(periods, axis)
+def draw_throughput_line(measurement: Measurement, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
+    """Draw recent throughput as a sparkline from zero to the baseline. Drops use the shading of their impact period."""
+    axis = scroll_time_axis(measurement.samples, (), now, columns, columns * SPARKLINE_STEP_S)
+    values = average_by_column(measurement.samples, axis)
+    scale_max = _choose_reference(measurement, values)
+    shading = map_fills(periods, axis)
     cells: list[Span] = []
     for column, value in enumerate(values):
-        if column in fills:
-            cells.append(fills[column])
+        if column in shading:
+            cells.append(shading[column])
         elif value is None:
             cells.append(("·", "faint"))
         else:
-            cells.append((BLOCK_GLYPHS[1 + round(5 * min(1.0, value / top))], "area"))
+            cells.append((BLOCK_GLYPHS[1 + round(5 * min(1.0, value / scale_max))], "area"))
     return merge_spans(cells)
 
 
@@ -80,7 +99,7 @@ def read_mean_ms(interval: Interval) -> float | None:
     return None if interval.mean_us is None else interval.mean_us / 1000
 
 
-def fill_columns(
+def average_by_column(
     intervals: Sequence[Interval], axis: TimeAxis, measure: IntervalMeasure = read_ops
 ) -> list[float | None]:
     """Return the mean value of each column, or None where no interval covers it."""
@@ -114,55 +133,59 @@ def fill_columns(
 
 
 def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
-    """Return whether a rate is so far above the baseline that the baseline is less than `DEGRADED_SHARE` of it."""
+    """Return whether a rate is well above the baseline, by the same ratio that makes a lower rate count as degraded."""
     return baseline_ops is not None and 0 < baseline_ops < DEGRADED_SHARE * ops
 
 
 def draw_chart(
-    shown: Measurement, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
+    measurement: Measurement, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
 ) -> list[Line]:
     """Draw a throughput chart in `rows` lines: event markers, the curve with impact periods, and the time axis."""
     has_mark_row = rows >= MIN_MARK_ROW_ROWS
-    height = rows - (2 if has_mark_row else 1)
-    if height < 1:
+    top_level = rows - (2 if has_mark_row else 1)
+    if top_level < 1:
         return []
 
-    values = fill_columns(shown.samples, axis)
-    reference = _choose_reference(shown, values)
-    baseline_level = max(1, min(height - 1, round(BASELINE_HEIGHT_SHARE * height)))
-    levels = _find_levels(values, reference / baseline_level, height)
-    canvas = _draw_curve_with_fills(values, levels, map_fills(periods, axis), baseline_level, height)
-    label_areas(canvas[height - baseline_level :], periods, axis)
-    if has_mark_row:
-        canvas.insert(0, draw_marks(marks, axis))
-    elif height > baseline_level:
-        canvas[0] = _overlay_row(canvas[0], draw_marks(marks, axis))
+    values = average_by_column(measurement.samples, axis)
+    reference = _choose_reference(measurement, values)
+    baseline_level = max(1, min(top_level - 1, round(BASELINE_HEIGHT_SHARE * top_level)))
+    levels = _find_levels(values, reference / baseline_level, top_level)
+    plot = _draw_shaded_curve(values, levels, map_fills(periods, axis), baseline_level, top_level)
+    label_areas(plot.get_rows_down_from(baseline_level), periods, axis)
 
-    unit = "%" if shown.source is Source.PROBES else ""
-    scale = {baseline_level: format_axis_number(reference) + unit}
+    if has_mark_row:
+        cell_rows = [draw_marks(marks, axis), *plot.rows]
+    elif top_level > baseline_level:  # The markers share the top row of the headroom.
+        top_row, *lower_rows = plot.rows
+        cell_rows = [_overlay_row(top_row, draw_marks(marks, axis)), *lower_rows]
+    else:
+        cell_rows = plot.rows
+
+    unit = "%" if measurement.source is Source.PROBES else ""
+    label_by_level = {baseline_level: format_axis_number(reference) + unit}
     if baseline_level % 2 == 0:
-        scale[baseline_level // 2] = format_axis_number(reference / 2) + unit
-    return _add_axes(canvas, scale, draw_band(draw_ticks(axis, values), periods, axis))
+        label_by_level[baseline_level // 2] = format_axis_number(reference / 2) + unit
+    return _add_axes(cell_rows, label_by_level, draw_band(draw_ticks(axis, values), periods, axis))
 
 
 def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
     """Draw the mean latency as a curve, with `points` overlaid as a heavy line."""
-    height = rows - 1
-    values = fill_columns(intervals, axis, read_mean_ms)
+    top_level = rows - 1
+    values = average_by_column(intervals, axis, read_mean_ms)
     point_values = _hold_points(points, axis, intervals[-1].t)
     highest = max((value for value in (*values, *point_values) if value is not None), default=0.0)
-    top = _round_up_scale(highest)
-    canvas = _draw_curve(_find_levels(values, top / height, height), height)
-    for column, level in enumerate(_find_levels(point_values, top / height, height)):
+    scale_max = _round_up_scale(highest)
+    plot = _draw_curve(_find_levels(values, scale_max / top_level, top_level), top_level)
+    for column, level in enumerate(_find_levels(point_values, scale_max / top_level, top_level)):
         if level is not None:
-            canvas[height - max(1, level)][column] = ("━", "info")
-    return _add_axes(canvas, {height: format_axis_number(top)}, draw_ticks(axis, values))
+            plot.get_row(max(1, level))[column] = ("━", "info")
+    return _add_axes(plot.rows, {top_level: format_axis_number(scale_max)}, draw_ticks(axis, values))
 
 
-def _choose_reference(shown: Measurement, values: Sequence[float | None]) -> float:
+def _choose_reference(measurement: Measurement, values: Sequence[float | None]) -> float:
     """Return the rate that sets the scale: the baseline, or the peak rate if there is no baseline yet."""
     highest = max((value for value in values if value is not None), default=0.0)
-    return round_to_two_digits(shown.baseline_ops or highest) or 1.0
+    return round_to_two_digits(measurement.baseline_ops or highest) or 1.0
 
 
 def _round_up_scale(value: float) -> float:
@@ -183,32 +206,34 @@ def _hold_points(points: Points, axis: TimeAxis, until: float) -> list[float | N
     return values
 
 
-def _find_levels(values: Sequence[float | None], value_per_row: float, height: int) -> list[int | None]:
-    """Round values to rows, so that a steady rate is a flat line that needs no repaint."""
-    return [None if value is None else min(height, round(value / value_per_row)) for value in values]
+def _find_levels(values: Sequence[float | None], value_per_level: float, top_level: int) -> list[int | None]:
+    """Round values to levels, so that a steady rate is a flat line that needs no repaint."""
+    return [None if value is None else min(top_level, round(value / value_per_level)) for value in values]
 
 
-def _draw_curve(levels: Levels, height: int) -> list[list[Span]]:
-    """Return the cells of a curve, top row first.
+def _draw_curve(levels: Levels, top_level: int) -> _Plot:
+    """Draw a curve through the levels.
 
     A step is drawn in the higher of its two columns, which leaves the full width of a dip for shading.
     """
-    canvas = [[BLANK_CELL] * len(levels) for _ in range(height)]
+    plot = _Plot(len(levels), top_level)
     for column, level in enumerate(levels):
         if level is None:
             continue
         if level == 0:
-            canvas[-1][column] = FLOOR_CELL
+            plot.get_row(1)[column] = FLOOR_CELL
         before = levels[column - 1] if column > 0 else None
         after = levels[column + 1] if column + 1 < len(levels) else None
         # The levels at which the curve enters and leaves this column.
         left = level if before is None else min(level, before)
         right = level if after is None else min(level, after)
         lowest = min(left, right)
-        for y in range(max(1, lowest), level + 1):
-            glyph = _choose_curve_glyph(left=y == left, right=y == right, up=y < level, down=y > lowest)
-            canvas[height - y][column] = (glyph, "curve")
-    return canvas
+        for cell_level in range(max(1, lowest), level + 1):
+            glyph = _choose_curve_glyph(
+                left=cell_level == left, right=cell_level == right, up=cell_level < level, down=cell_level > lowest
+            )
+            plot.get_row(cell_level)[column] = (glyph, "curve")
+    return plot
 
 
 def _choose_curve_glyph(*, left: bool, right: bool, up: bool, down: bool) -> str:
@@ -225,22 +250,22 @@ def _choose_curve_glyph(*, left: bool, right: bool, up: bool, down: bool) -> str
     return _GLYPH_BY_SIDES[sides]
 
 
-def _draw_curve_with_fills(
-    values: Sequence[float | None], levels: Levels, fills: Mapping[int, Span], baseline_level: int, height: int
-) -> list[list[Span]]:
-    """Return the cells of a curve, shading the given columns between the curve and the baseline."""
+def _draw_shaded_curve(
+    values: Sequence[float | None], levels: Levels, shading: Mapping[int, Span], baseline_level: int, top_level: int
+) -> _Plot:
+    """Draw a curve, shading the given columns between the curve and the baseline."""
     shown_levels = list(levels)
-    for column in fills:
+    for column in shading:
         if (level := levels[column]) is not None:
             shown_levels[column] = min(level, baseline_level - 1)  # Rounding must not hide a small drop.
-    canvas = _draw_curve(shown_levels, height)
-    for column, fill in fills.items():
-        for row in canvas[height - baseline_level :]:
+    plot = _draw_curve(shown_levels, top_level)
+    for column, shade in shading.items():
+        for row in plot.get_rows_down_from(baseline_level):  # Shade downward until the curve is reached.
             is_empty_floor = row[column] == FLOOR_CELL and not values[column]
             if row[column] != BLANK_CELL and not is_empty_floor:
                 break
-            row[column] = fill
-    return canvas
+            row[column] = shade
+    return plot
 
 
 def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
@@ -252,10 +277,10 @@ def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
     return [mark_row[column] if column in covered else cell for column, cell in enumerate(row)]
 
 
-def _add_axes(canvas: Sequence[Sequence[Span]], scale: Mapping[int, str], ticks: Sequence[Span]) -> list[Line]:
-    """Add the y-axis on the left and the time axis below. `scale` maps row levels to labels."""
+def _add_axes(rows: Sequence[Sequence[Span]], label_by_level: Mapping[int, str], ticks: Sequence[Span]) -> list[Line]:
+    """Add the y-axis on the left and the time axis below."""
     lines = list[Line]()
-    for level, row in zip(range(len(canvas), 0, -1), canvas, strict=True):
-        label = scale.get(level, "")
+    for level, row in zip(range(len(rows), 0, -1), rows, strict=True):
+        label = label_by_level.get(level, "")
         lines.append(((label.rjust(AXIS_WIDTH - 2), "dim"), (" ┤" if label else " │", "faint"), *merge_spans(row)))
     return [*lines, (("0".rjust(AXIS_WIDTH - 2), "dim"), (" └", "faint"), *merge_spans(ticks))]

@@ -1,6 +1,11 @@
-"""Draws event markers on a chart. Each marker is a glyph at the event's time, with a label next to it."""
+"""Draws event markers on a chart. Each marker is a glyph at the event's time, with a label next to it.
+
+A marker is a `ChartMark` value or, on a summary of several faults, a fault's number. That is drawn as `◆2`.
+"""
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 from console.model.view import ChartMark
 from console.ui.styled_text import Span
@@ -22,9 +27,19 @@ MAX_SHIFT_COLUMNS = len(_CELL_BY_MARK) - 1  # Enough to fit all markers of one f
 LABEL_MARGIN_COLUMNS = 2  # Minimum distance from other content. A label is one column from its own glyph.
 
 
+class _PlacedMark(NamedTuple):
+    mark: str
+    time_column: int  # The column of the event's time.
+    column: int  # The column where the glyph is drawn.
+
+
+def _is_fault_number(mark: str) -> bool:
+    return mark.isdecimal()
+
+
 def draw_mark(mark: str) -> Span:
     """Return the styled glyph for a marker."""
-    return _CELL_BY_MARK.get(ChartMark.FAULT if mark.isdecimal() else mark, ("·", "info"))
+    return _CELL_BY_MARK.get(ChartMark.FAULT if _is_fault_number(mark) else mark, ("·", "info"))
 
 
 def draw_marks(marks: Marks, axis: TimeAxis) -> list[Span]:
@@ -34,53 +49,63 @@ def draw_marks(marks: Marks, axis: TimeAxis) -> list[Span]:
     """
     row = [BLANK_CELL] * axis.columns
     placed_marks = _place_marks(marks, axis)
-    for column, mark in placed_marks:
-        row[column] = draw_mark(mark)
-    for column, mark in placed_marks:
-        glyph, style = draw_mark(mark)
-        gap = "" if mark.isdecimal() else " "
-        for label in filter(None, (ChartMark.find_label(mark), _SHORT_LABEL_BY_MARK.get(mark))):
-            if _try_label(row, column, (f"{glyph}{gap}{label}", style), column):
-                break
-            if _try_label(row, column, (f"{label}{gap}{glyph}", style), column - len(label + gap)):
-                break
+    for placed in placed_marks:
+        row[placed.column] = draw_mark(placed.mark)
+    for placed in placed_marks:
+        _write_label(row, placed.column, placed.mark)
     return row
 
 
-def _try_label(row: list[Span], column: int, label: Span, start: int) -> bool:
-    """Write a label that starts or ends at its marker's column. Return False if it does not fit."""
-    text, style = label
-    stop = start + len(text)
-    if start < 0 or stop > len(row):
-        return False
-    if start == column:
-        needed_cells = row[column + 1 : stop + LABEL_MARGIN_COLUMNS]
-    else:
-        needed_cells = row[max(0, start - LABEL_MARGIN_COLUMNS) : column]
-    is_anchor_free = row[column] in (BLANK_CELL, (text[column - start], style))
-    if not is_anchor_free or any(cell != BLANK_CELL for cell in needed_cells):
-        return False
-    # Styled spaces, unlike blank cells, are not available to other labels.
-    row[start:stop] = [(character, style) for character in text]
-    return True
+def _write_label(row: list[Span], column: int, mark: str) -> None:
+    """Write the longest label that fits, preferably to the right of the glyph at `column`."""
+    _, style = draw_mark(mark)
+    gap = "" if _is_fault_number(mark) else " "
+    for label in filter(None, (ChartMark.find_label(mark), _SHORT_LABEL_BY_MARK.get(mark))):
+        width = len(gap + label)
+        # The spaces of a label are styled, so unlike blank cells they are not available to other labels.
+        start = column + 1
+        stop = start + width
+        if stop <= len(row) and _is_blank(row[start : stop + LABEL_MARGIN_COLUMNS]):
+            row[start:stop] = [(character, style) for character in gap + label]
+            return
+
+        start = column - width
+        if start >= 0 and _is_blank(row[max(0, start - LABEL_MARGIN_COLUMNS) : column]):
+            row[start:column] = [(character, style) for character in label + gap]
+            return
 
 
-def _place_marks(marks: Marks, axis: TimeAxis) -> list[tuple[int, str]]:
-    """Return (column, marker) for each visible marker, in time order. Colliding markers are shifted sideways."""
+def _is_blank(cells: list[Span]) -> bool:
+    return all(cell == BLANK_CELL for cell in cells)
+
+
+def _place_marks(marks: Marks, axis: TimeAxis) -> list[_PlacedMark]:
+    """Give each visible marker its own column, in time order. A marker that would shift too far is omitted."""
     visible_marks = [(t, mark) for t, mark in marks if axis.began <= t <= axis.ended]
     visible_marks.sort(key=lambda each: (each[0], _RANK_BY_MARK.get(each[1], 0)))
-    columns = list[int]()
-    kept_marks = list[tuple[float, str]]()
-    for t, mark in visible_marks:
-        column = max(axis.find_column(t), columns[-1] + 1 if columns else 0)
-        if column - axis.find_column(t) <= MAX_SHIFT_COLUMNS:
-            columns.append(column)
-            kept_marks.append((t, mark))
-    # If markers were shifted past the right edge, shift them and their predecessors back.
-    placed_marks = list[tuple[int, str]]()
-    limit = axis.columns - 1
-    for column, (t, mark) in zip(reversed(columns), reversed(kept_marks), strict=True):
-        if limit >= max(0, axis.find_column(t) - MAX_SHIFT_COLUMNS):
-            placed_marks.append((min(column, limit), mark))
-            limit = min(column, limit) - 1
-    return placed_marks[::-1]
+    return _shift_left_of_edge(_shift_right_on_collision(visible_marks, axis), axis)
+
+
+def _shift_right_on_collision(marks: Marks, axis: TimeAxis) -> list[_PlacedMark]:
+    placed_marks = []
+    first_free_column = 0
+    for t, mark in marks:
+        time_column = axis.find_column(t)
+        column = max(time_column, first_free_column)
+        if column - time_column <= MAX_SHIFT_COLUMNS:
+            placed_marks.append(_PlacedMark(mark, time_column, column))
+            first_free_column = column + 1
+    return placed_marks
+
+
+def _shift_left_of_edge(placed_marks: list[_PlacedMark], axis: TimeAxis) -> list[_PlacedMark]:
+    """Move markers that were shifted past the right edge back, along with the predecessors that they then hit."""
+    fitted_marks = []
+    last_free_column = axis.columns - 1
+    for placed in reversed(placed_marks):
+        leftmost_allowed = max(0, placed.time_column - MAX_SHIFT_COLUMNS)
+        if last_free_column >= leftmost_allowed:
+            column = min(placed.column, last_free_column)
+            fitted_marks.append(placed._replace(column=column))
+            last_free_column = column - 1
+    return fitted_marks[::-1]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from enum import Enum, auto
 from itertools import dropwhile
 from typing import NamedTuple
 
@@ -55,24 +56,46 @@ _ABBREVIATIONS = (("TRANSACTIONS", "TXNS"), ("STATE UNKNOWN", "UNKNOWN"), (" FOR
 _UNITS = {LoadState.SERVED: "req/s", LoadState.IDLE: "req/s", LoadState.SQL: "QPS"}  # Must fit in `LOAD_ROOM`.
 
 
-class PartForm(NamedTuple):
-    """One variant of a header field. If space is tight, the variant with the lowest weight is dropped first."""
+# If space is tight, the variant with the lowest priority is replaced by a shorter one, or its field is dropped.
+_INJECTED_COUNT_PRIORITY = 10
+_LONG_BLIND_PRIORITY = 15
+_TITLE_PRIORITY = 20
+_LOAD_PRIORITY = 60
+_LONG_MODE_PRIORITY = 78
+_LONG_READ_ONLY_PRIORITY = 79
+_SHORT_BLIND_PRIORITY = 79
+_CLOCK_PRIORITY = 91
+_PROJECT_PRIORITY = 92
+_SHORT_READ_ONLY_PRIORITY = 97
+_CLUSTER_STATE_PRIORITY = 98
+_SHORT_MODE_PRIORITY = 99
+_CONSOLE_STATE_PRIORITY = 100
 
-    weight: int
+
+class Slot(Enum):
+    """Where a field is placed."""
+
+    LEFT = auto()
+    FILL = auto()  # The free space between the two sides. Only the cluster state uses it.
+    RIGHT = auto()  # Right-aligned, next to the kill switch.
+
+
+class Variant(NamedTuple):
+    """One way to show a header field."""
+
+    priority: int
     text: Line
     room: int | None = None  # Width to reserve so that neighbors do not shift. Defaults to the text width.
-    is_right: bool = False  # Whether the field is right-aligned, next to the kill switch.
-    # Alternative texts, longest first, with `text` as the fallback. Used only for the cluster state, which takes all
-    # the free space.
-    wordings: tuple[Line, ...] = ()
+    slot: Slot = Slot.LEFT
+    wordings: tuple[Line, ...] = ()  # For `Slot.FILL`: texts to use if they fit, longest first. `text` is the fallback.
 
 
-Part = tuple[PartForm, ...]  # A field's variants, longest first. If none fits, the field is omitted.
+Field = tuple[Variant, ...]  # A field's variants, longest first. If none fits, the field is omitted.
 
 
-def build_header_parts(
+def build_header_fields(
     view: View, connected: bool, failed: bool, quiet: int, read_only: bool, clock: str = ""
-) -> list[Part]:
+) -> list[Field]:
     """Return the header fields in display order.
 
     Args:
@@ -84,42 +107,45 @@ def build_header_parts(
     shortest_wording = wordings[-1] if wordings else EMPTY_LINE
     project = line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))
 
-    parts: list[Part] = [(PartForm(20, line(("Chaos Console", "title"))),)]
+    fields: list[Field] = [(Variant(_TITLE_PRIORITY, line(("Chaos Console", "title"))),)]
     if project:
-        parts.append((PartForm(92, project),))
+        fields.append((Variant(_PROJECT_PRIORITY, project),))
     if connected:
-        parts.append(_build_mode(view))
+        fields.append(_build_mode(view))
     else:
-        parts.append(_build_chips(("OFFLINE", 99), style="badge-quiet"))
+        fields.append(_build_chips(("OFFLINE", _SHORT_MODE_PRIORITY), style="badge-quiet"))
     if read_only or view.read_only:
-        parts.append(_build_chips(("READ-ONLY", 79), ("RO", 97), style="badge"))
+        labels = (("READ-ONLY", _LONG_READ_ONLY_PRIORITY), ("RO", _SHORT_READ_ONLY_PRIORITY))
+        fields.append(_build_chips(*labels, style="badge"))
     if connected and view.blind:  # Blind mode ignores most platform reports, so detection takes longer.
-        parts.append((PartForm(15, line(("blind diagnosis", "dim"))), PartForm(79, line(("blind", "dim")))))
-    parts.append((PartForm(98, shortest_wording, STATE_ROOM, wordings=wordings),))
+        long_blind = Variant(_LONG_BLIND_PRIORITY, line(("blind diagnosis", "dim")))
+        short_blind = Variant(_SHORT_BLIND_PRIORITY, line(("blind", "dim")))
+        fields.append((long_blind, short_blind))
+    fields.append((Variant(_CLUSTER_STATE_PRIORITY, shortest_wording, STATE_ROOM, slot=Slot.FILL, wordings=wordings),))
 
-    parts.append((PartForm(100, console_state, WORD_ROOM, is_right=True),))
-    parts.append((PartForm(60, _build_load(view), LOAD_ROOM, is_right=True),))
+    fields.append((Variant(_CONSOLE_STATE_PRIORITY, console_state, WORD_ROOM, slot=Slot.RIGHT),))
+    fields.append((Variant(_LOAD_PRIORITY, _build_load(view), LOAD_ROOM, slot=Slot.RIGHT),))
     if connected:
         count = f"{len(view.begun)}/{view.limit}"
         if len(view.begun) > view.limit:  # A confirmed host or zone fault is exempt from the limit.
             count = str(len(view.begun)).rjust(len(count))
         injected = line((count, "strong"), (" injected", "dim"))
-        parts.append((PartForm(10, injected, is_right=True),))
-        parts.append((PartForm(91, line((clock or format_clock(view.now), "dim")), is_right=True),))
-    return parts
+        fields.append((Variant(_INJECTED_COUNT_PRIORITY, injected, slot=Slot.RIGHT),))
+        fields.append((Variant(_CLOCK_PRIORITY, line((clock or format_clock(view.now), "dim")), slot=Slot.RIGHT),))
+    return fields
 
 
-def _build_chips(*words: tuple[str, int], style: str) -> Part:
-    return tuple(PartForm(weight, line((f" {text} ", style))) for text, weight in words)
+def _build_chips(*words: tuple[str, int], style: str) -> Field:
+    return tuple(Variant(priority, line((f" {text} ", style))) for text, priority in words)
 
 
-def _build_mode(view: View) -> Part:
+def _build_mode(view: View) -> Field:
     words = view.mode.value
     brief = _MODE_BRIEF.get(view.mode, words)
     if view.was_simulated:
         words = f"{Mode.SIMULATED.value} {words}"
         brief = f"{_MODE_BRIEF[Mode.SIMULATED]} {brief}"
-    return _build_chips((words, 78), (brief, 99), style=_MODE_STYLE[view.mode])
+    return _build_chips((words, _LONG_MODE_PRIORITY), (brief, _SHORT_MODE_PRIORITY), style=_MODE_STYLE[view.mode])
 
 
 def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
@@ -183,7 +209,7 @@ def _build_load(view: View) -> Line:
     return line((f"{shorten_number(ops)} {unit}", style))
 
 
-def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
+def compose_header(fields: list[Field], kill_style: str, columns: int) -> Line:
     """Lay out as many fields as fit beside the kill switch, which is always shown.
 
     At `MIN_STEADY_COLUMNS` or wider, the fields and their positions depend only on the width. The cluster state uses
@@ -194,24 +220,37 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
     gap = 2 if columns >= MIN_WIDE_COLUMNS else 1
     room = kill_start - (gap - 1)  # The label's padding provides one cell of the gap.
     is_steady = columns >= MIN_STEADY_COLUMNS
-    measure = _measure_kept_room if is_steady else _measure_text
-    forms = [part[0] for part in _drop_lightest(all_parts, room, lambda form: measure(form, gap))]
+    measure = _measure_reserved_room if is_steady else _measure_text
+    variants = [field[0] for field in _drop_until_fit(fields, room, lambda variant: measure(variant, gap))]
 
-    right_forms = [form for form in forms if form.is_right]
-    if is_steady:
-        right_forms = [_align_right(form) for form in right_forms]
-    right = _join_forms(right_forms, gap)
-    right = tuple(dropwhile(lambda span: span[0].isspace(), right))  # The state may extend into an empty field.
-
-    left = _join_forms([form for form in forms if not form.is_right and not form.wordings], gap)
-    margin = (" ", "t")  # Replaces the first gap.
-    left = (margin, *left[1:], (" " * gap, "t")) if left else (margin,)
-
+    left = _lay_out_left(variants, gap)
+    right = _lay_out_right(variants, gap, is_steady)
     free_width = room - measure_width(left) - measure_width(right) - 1
-    state_forms = [form for form in forms if form.wordings]
-    state = _choose_wording(state_forms[0], free_width) if state_forms else EMPTY_LINE
-    row = (*pad((*left, *state), room - measure_width(right)), *right)
-    return (*pad(row, kill_start), (kill_label, kill))
+    fill_variants = [variant for variant in variants if variant.slot is Slot.FILL]
+    fill = _choose_wording(fill_variants[0], free_width) if fill_variants else EMPTY_LINE
+    row = (*pad((*left, *fill), room - measure_width(right)), *right)
+    return (*pad(row, kill_start), (kill_label, kill_style))
+
+
+def _lay_out_left(variants: list[Variant], gap: int) -> Line:
+    """Return a one-cell margin and the left fields, each followed by a gap."""
+    spans: list[Span] = [(" ", "t")]
+    for variant in variants:
+        if variant.slot is Slot.LEFT and variant.text:
+            spans += [*variant.text, (" " * gap, "t")]
+    return tuple(spans)
+
+
+def _lay_out_right(variants: list[Variant], gap: int, is_steady: bool) -> Line:
+    """Return the right fields without leading spaces, so that the cluster state can extend into an empty field."""
+    spans: list[Span] = []
+    for variant in variants:
+        if variant.slot is not Slot.RIGHT:
+            continue
+        text = _align_right(variant) if is_steady else variant.text
+        if text:
+            spans += [(" " * gap, "t"), *text]
+    return tuple(dropwhile(lambda span: span[0].isspace(), spans))
 
 
 def _choose_kill_label(columns: int) -> str:
@@ -224,51 +263,44 @@ def _choose_kill_label(columns: int) -> str:
     return " ^R "
 
 
-def _choose_wording(form: PartForm, cells: int) -> Line:
+def _choose_wording(variant: Variant, cells: int) -> Line:
     """Return the longest text that fits.
 
     A one-digit duration is measured as two digits, so that the choice does not change when it reaches 10s.
     """
-    for wording in form.wordings:
+    for wording in variant.wordings:
         if count_cells(_ONE_DIGIT_DURATION.sub("00s", get_plain_text(wording))) <= cells:
             return wording
-    return form.text
+    return variant.text
 
 
-def _measure_text(form: PartForm, gap: int) -> int:
-    return measure_width(form.text) + gap if form.text else 0
+def _measure_text(variant: Variant, gap: int) -> int:
+    return measure_width(variant.text) + gap if variant.text else 0
 
 
-def _measure_kept_room(form: PartForm, gap: int) -> int:
-    width = measure_width(form.text) if form.room is None else form.room
+def _measure_reserved_room(variant: Variant, gap: int) -> int:
+    width = measure_width(variant.text) if variant.room is None else variant.room
     return width + gap if width else 0
 
 
-def _drop_lightest(parts: list[Part], room: int, measure: Callable[[PartForm], int]) -> list[Part]:
-    """Drop the lowest-weight variants until the fields fit. Each returned field starts with the variant to show."""
-    kept_parts = list(parts)
-    while len(kept_parts) > 1 and sum(measure(forms[0]) for forms in kept_parts) > room:
-        weight_by_index = {index: forms[0].weight for index, forms in enumerate(kept_parts) if measure(forms[0])}
-        lightest = min(weight_by_index, key=lambda index: weight_by_index[index])
-        shorter_forms = kept_parts[lightest][1:]
-        if shorter_forms:
-            kept_parts[lightest] = shorter_forms
+def _drop_until_fit(fields: list[Field], room: int, measure: Callable[[Variant], int]) -> list[Field]:
+    """Drop the lowest-priority variants until the fields fit. Each returned field starts with the variant to show."""
+    kept_fields = list(fields)
+    while len(kept_fields) > 1 and sum(measure(variants[0]) for variants in kept_fields) > room:
+        priority_by_index = {
+            index: variants[0].priority for index, variants in enumerate(kept_fields) if measure(variants[0])
+        }
+        lowest = min(priority_by_index, key=lambda index: priority_by_index[index])
+        shorter_variants = kept_fields[lowest][1:]
+        if shorter_variants:
+            kept_fields[lowest] = shorter_variants
         else:
-            del kept_parts[lightest]
-    return kept_parts
+            del kept_fields[lowest]
+    return kept_fields
 
 
-def _align_right(form: PartForm) -> PartForm:
-    return form._replace(text=line(" " * ((form.room or 0) - measure_width(form.text)), *form.text))
-
-
-def _join_forms(forms: list[PartForm], gap: int) -> Line:
-    """Join the texts of the fields, each preceded by a gap."""
-    spans: list[Span] = []
-    for form in forms:
-        if form.text:
-            spans += [(" " * gap, "t"), *form.text]
-    return tuple(spans)
+def _align_right(variant: Variant) -> Line:
+    return line(" " * ((variant.room or 0) - measure_width(variant.text)), *variant.text)
 
 
 class Header(Board):
@@ -293,10 +325,12 @@ class Header(Board):
 
     def show_clock(self, now: float) -> None:
         """Advance only the clock. Advancing the view's time would make its sources appear silent."""
-        before = self._clock or format_clock(self.view.now)
+        old_clock = self._clock or format_clock(self.view.now)
         self._clock = format_clock(now)
-        if self._rows and (before, "dim") in self._rows[0] and len(before) == len(self._clock):
-            self.replace_spans(0, self._rows[0].index((before, "dim")), [line((self._clock, "dim"))])
+        # If the clock is on screen and keeps its width, replace its span instead of laying out the header again.
+        old_span = (old_clock, "dim")
+        if self._rows and old_span in self._rows[0] and len(old_clock) == len(self._clock):
+            self.replace_spans(0, self._rows[0].index(old_span), [line((self._clock, "dim"))])
         else:
             self.rebuild()
 
@@ -306,11 +340,11 @@ class Header(Board):
     def rebuild(self) -> None:
         if not self.is_mounted or not self.size.width:
             return
-        all_parts = build_header_parts(
+        fields = build_header_fields(
             self.view, self.connected, failed=self.failed, quiet=self.quiet, read_only=self.read_only, clock=self._clock
         )
         kill_style = "kill" if has_active_faults(self.view) else "kill-idle"
-        self.paint([compose_header(all_parts, kill_style, self.size.width)])
+        self.paint([compose_header(fields, kill_style, self.size.width)])
 
     def on_click(self, event: events.Click) -> None:
         if not self.rows_shown:

@@ -326,8 +326,12 @@ class Listing(Board, can_focus=True):
         if not key or not any(r.key == key for r in self._all_rows):
             return False
         self.cursor = key
-        self.move_cursor(0)
+        self.scroll_to_cursor()
         return True
+
+    def scroll_to_cursor(self) -> None:
+        """Scroll the selected row into view."""
+        self.move_cursor(0)
 
     def _scroll_to_row(self, index: int, selectable: list[int]) -> None:
         """Scroll to the selected row.
