@@ -51,7 +51,7 @@ class AudienceGuess:
         return f"{truth}, so the audience's guess, {self.text}, was {verdict}."
 
 
-OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD metrics"}
+NAME_BY_SOURCE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD metrics"}
 
 
 def describe_detection(record: FaultRecord) -> str:
@@ -70,11 +70,11 @@ def describe_detection(record: FaultRecord) -> str:
     return f"{detection_text}; {control_plane} took {record.pd_noticed - record.began:.1f}s."
 
 
-def describe_explanations(explanations: list[str]) -> str:
+def describe_diagnosis_change(diagnosed_faults: list[str]) -> str:
     """Describe how the diagnosis changed as evidence arrived, or return an empty string if it did not."""
-    if len(explanations) < 2:
+    if len(diagnosed_faults) < 2:
         return ""
-    return f"The console first suspected {explanations[0]}, but later evidence showed {explanations[-1]}."
+    return f"The console first suspected {diagnosed_faults[0]}, but later evidence showed {diagnosed_faults[-1]}."
 
 
 def summarize_demo(outcome: FaultOutcome, check: CheckState | None) -> str:

@@ -83,7 +83,7 @@ class ConsistencyChapters:
         began = self._session.now()
         self._session.consistency.set_stale_reads(on=True)
         try:
-            is_caught = await self._stage.wait_until(self.is_violated, VIOLATION_TIMEOUT_S, skips=False)
+            is_caught = await self._stage.wait_until(self.is_violated, VIOLATION_TIMEOUT_S, is_skippable=False)
         finally:
             self._session.consistency.set_stale_reads(on=False)
         if is_caught:

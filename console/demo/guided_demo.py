@@ -53,6 +53,9 @@ AVERAGED_INTERVALS = 5
 RECOVERY_TIMEOUT_S = 90.0
 MAX_DEMO_S = 1e6
 
+# Performs a chapter's action (`chapter.does`). Returns None to continue, or an exit code to end the demo.
+ChapterHandler = Callable[[ScriptChapter], Awaitable[int | None]]
+
 
 class GuidedDemo:
     """Runs a scripted demo and implements the session's `Demo` interface.
@@ -63,25 +66,29 @@ class GuidedDemo:
 
     def __init__(self, session: Session, script: Script, options: PlayOptions) -> None:
         self._session = session
-        self._script = script
+        self._chapters = script.chapter
         self._options = options
         self._stage = DemoStage(session, script, options)
         self._guess = AudienceGuess(session)
         self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
         self._tuning = TuningChapters(session, self._stage, self._note_deviation)
         self._detection = DetectionChapters(session, self._stage, options.detect_s, self._note_deviation)
-        self._injected_chapters: list[int] = []  # Chapters whose faults are still active.
-        self._is_recovered = False  # Whether the cluster was healthy after the last revert.
+        self._injected_indexes: list[int] = []  # The chapters whose faults are still active.
+        self._was_healthy_after_revert = False
         self._app_trial: FaultTrial | None = None  # The verdict of an application demo.
         self.reverts: list[Revert] = []
         self.deviations: list[str] = []  # Any deviation makes the demo a failure.
-        self.skipped = self._detection.skipped  # Waits that were cut short.
         self.fault_s = 0.0  # The longest duration limit among this demo's faults.
 
     @property
     def target(self) -> str:
         """The override for the scenario's target, or an empty string."""
         return self._options.target
+
+    @property
+    def skipped(self) -> list[str]:
+        """A description of each wait for detection that was cut short."""
+        return self._detection.skipped
 
     async def run(self) -> int:
         """Run all chapters. Injected faults are always reverted at the end.
@@ -97,7 +104,7 @@ class GuidedDemo:
         except DemoAbortedError:
             code = ExitCode.INTERRUPTED
         finally:
-            self._session.hide_opinion(hidden=False)
+            self._session.hide_opinion(hidden=False)  # Reveal any diagnosis that was hidden for a guess.
             results = await self._session.operations.revert_all("the demo has ended", disarm=False)
             self.reverts += results
             if not _are_complete(results):
@@ -109,10 +116,10 @@ class GuidedDemo:
 
     def summarize_end(self, code: int) -> DemoEnd:
         """Return the demo's outcome for its stored run. Quitting after full recovery does not count as a failure."""
-        remaining_acts = [chapter.does for chapter in self._script.chapter[self._stage.number :]]
+        remaining_acts = [each.does for each in self._chapters[self._stage.index :]]
         has_shown_result = remaining_acts == [ChapterAct.REPORT]
         if remaining_acts == [ChapterAct.REVERT, ChapterAct.REPORT]:
-            has_shown_result = self._is_recovered
+            has_shown_result = self._was_healthy_after_revert
         if code == ExitCode.INTERRUPTED and has_shown_result and _are_complete(self.reverts):
             code = ExitCode.OK
         return DemoEnd(
@@ -154,7 +161,7 @@ class GuidedDemo:
     # Chapters
 
     async def _play_chapters(self) -> int:
-        acts: dict[ChapterAct, Callable[[ScriptChapter], Awaitable[int | None]]] = {
+        handlers: dict[ChapterAct, ChapterHandler] = {
             ChapterAct.HEALTH: self._show_health,
             ChapterAct.LOAD: self._show_load,
             ChapterAct.INJECT: self._inject_fault,
@@ -171,31 +178,31 @@ class GuidedDemo:
             ChapterAct.REVERT: self._revert_fault,
             ChapterAct.REPORT: self._show_report,
         }
-        while self._stage.number < len(self._script.chapter):
-            part = self._script.chapter[self._stage.number]
+        while self._stage.index < len(self._chapters):
+            chapter = self._chapters[self._stage.index]
             try:
-                self._open_chapter(part)
-                exit_code = await acts[part.does](part)
+                self._open_chapter(chapter)
+                exit_code = await handlers[chapter.does](chapter)
                 if exit_code is not None:
                     return exit_code
-                self._stage.number += 1
+                self._stage.index += 1
             except WentBackError:
                 await self._go_back()
         return ExitCode.OK if _are_complete(self.reverts) else ExitCode.ROLLBACK
 
     async def _go_back(self) -> None:
-        if self._script.chapter[self._stage.number].does is ChapterAct.TUNE:
+        if self._chapters[self._stage.index].does is ChapterAct.TUNE:
             await self._tuning.restore_defaults()
         self._stage.open_previous()
-        if any(n >= self._stage.number for n in self._injected_chapters):
+        if any(index >= self._stage.index for index in self._injected_indexes):
             await self._revert_all("returning to the previous chapter")
 
-    async def _show_health(self, part: ScriptChapter) -> int | None:
-        healthy = await self._stage.wait_until(self._is_healthy, SETTLE_S, skips=False)
-        if not healthy and await self._repair_lab(part):
-            healthy = await self._stage.wait_until(self._is_healthy, HEALTH_TIMEOUT_S, skips=False)
+    async def _show_health(self, chapter: ScriptChapter) -> int | None:
+        healthy = await self._stage.wait_until(self._is_healthy, SETTLE_S, is_skippable=False)
+        if not healthy and await self._repair_lab(chapter):
+            healthy = await self._stage.wait_until(self._is_healthy, HEALTH_TIMEOUT_S, is_skippable=False)
         if healthy:
-            self._stage.show_caption(part.shown_caption)
+            self._stage.show_caption(chapter.shown_caption)
         cluster = self._session.view().cluster
         self._stage.print_line(
             f"{self._count_healthy_stores()} of {len(cluster.stores)} stores are Up, PD leader: "
@@ -204,10 +211,10 @@ class GuidedDemo:
         if not healthy:
             level = self._session.view().level.value
             self._note_deviation(f"the cluster is {level}, so no fault is injected ({self._describe_unhealthy()})")
-        await self._stage.wait_for_presenter(part, next_step="" if healthy else "ends the demo")
+        await self._stage.wait_for_presenter(chapter, next_step="" if healthy else "ends the demo")
         return None if healthy else ExitCode.NOT_RUN
 
-    async def _repair_lab(self, part: ScriptChapter) -> bool:
+    async def _repair_lab(self, chapter: ScriptChapter) -> bool:
         """Report why the cluster is unhealthy, and return whether it may still become healthy.
 
         If containers are stopped, the presenter can start them. An automatic demo never does, because they may have
@@ -223,7 +230,7 @@ class GuidedDemo:
             return False
         else:
             self._stage.show_caption(f"{names} is not running. Press Space to start it.")
-            await self._stage.wait_for_presenter(part, next_step=f"starts {names}")
+            await self._stage.wait_for_presenter(chapter, next_step=f"starts {names}")
             await start_instances(self._session, stopped_instances)
         return True
 
@@ -234,7 +241,7 @@ class GuidedDemo:
     def _count_healthy_stores(self) -> int:
         return count_well(self._session.view().cluster, Role.STORE) or 0
 
-    async def _show_load(self, part: ScriptChapter) -> int | None:
+    async def _show_load(self, chapter: ScriptChapter) -> int | None:
         if not await self._start_load():
             return ExitCode.NOT_RUN
         has_load = has_client(self._session.view().cluster) or await self._wait_for_foreign_load()
@@ -244,7 +251,7 @@ class GuidedDemo:
             await self._check.start_in_background()
         else:
             self._note_deviation("no workload is running, so the demo does not wait for clients")
-        await self._stage.wait_for_presenter(part)
+        await self._stage.wait_for_presenter(chapter)
         return None
 
     async def _start_load(self) -> bool:
@@ -291,47 +298,48 @@ class GuidedDemo:
         await self._stage.wait_until(lambda: bool(self._session.view().cluster.workload.intervals), LOAD_TIMEOUT_S)
         return is_serving_load(self._session.view().cluster)
 
-    async def _inject_fault(self, part: ScriptChapter) -> int | None:
-        if not self._injected_chapters and not self._check.is_refused:
+    async def _inject_fault(self, chapter: ScriptChapter) -> int | None:
+        expected_refusal = chapter.refused  # A refusal code, if the chapter demonstrates the guard.
+        if not self._injected_indexes and not self._check.is_refused:
             await self._check.start_in_background()
-        await self._stage.wait_for_presenter(part, next_step="injects the fault")
-        if not part.refused:
-            self._stage.show_caption(f"Now: {self._describe_fault(part)}")
-        later_chapters = self._script.chapter[self._stage.number + 1 :]
-        self._session.hide_opinion(any(chapter.does is ChapterAct.GUESS for chapter in later_chapters))
+        await self._stage.wait_for_presenter(chapter, next_step="injects the fault")
+        if not expected_refusal:
+            self._stage.show_caption(f"Now: {self._describe_fault(chapter)}")
+        later_chapters = self._chapters[self._stage.index + 1 :]
+        will_ask_for_guess = any(each.does is ChapterAct.GUESS for each in later_chapters)
+        self._session.hide_opinion(hidden=will_ask_for_guess)
         self._detection.reset()
 
-        result = await self._session.operations.inject(
-            InjectionRequest(part.kind, self._choose_target(part), part.params)
-        )
+        request = InjectionRequest(chapter.kind, self._choose_target(chapter), chapter.params)
+        result = await self._session.operations.inject(request)
         if isinstance(result, Refusal):
-            if result.code == part.refused:
+            if result.code == expected_refusal:
                 self._stage.show_caption(f"Refused by the guard: {result.reason}.")
                 self._stage.print_line(f"refused, as expected ({result.code}): {result.reason}")
-                await self._stage.wait_for_presenter(part)
+                await self._stage.wait_for_presenter(chapter)
                 return None
             self._note_deviation(f"refused ({result.code}): {result.reason}")
             return ExitCode.REFUSED
 
-        self._injected_chapters.append(self._stage.number)
-        self._is_recovered = False
-        if part.refused:
-            self._note_deviation(f"the guard should have refused this ({part.refused})")
+        self._injected_indexes.append(self._stage.index)
+        self._was_healthy_after_revert = False
+        if expected_refusal:
+            self._note_deviation(f"the guard should have refused this ({expected_refusal})")
         first = result[0]
         duration_s = first.expires_wall - first.began_wall
         self.fault_s = max(self.fault_s, duration_s)
         self._stage.print_line(f"{first.kind} on {first.component} for up to {duration_s:.0f}s")
         return None
 
-    def _choose_target(self, part: ScriptChapter) -> str:
+    def _choose_target(self, chapter: ScriptChapter) -> str:
         if self._tuning.target:
             return self._tuning.target
         # Limit "random" to stores. An audience expects a store, and losing one of three PD members shows little.
         if self._options.target == "random":
             return "random:store"
-        return self._options.target or part.target
+        return self._options.target or chapter.target
 
-    async def _show_application(self, part: ScriptChapter) -> None:
+    async def _show_application(self, chapter: ScriptChapter) -> None:
         """Wait until the app has recovered, exited, or stayed down too long after the failover, and show the result."""
         session = self._session
         began = session.now()
@@ -350,9 +358,9 @@ class GuidedDemo:
         if await self._stage.wait_until(lambda: bool(describe_result()), RECOVERY_TIMEOUT_S):
             self._stage.show_caption(f"{describe_result().capitalize()}.")
             self._stage.print_line(describe_result())
-        await self._stage.wait_for_presenter(part)
+        await self._stage.wait_for_presenter(chapter)
 
-    async def _revert_fault(self, part: ScriptChapter) -> None:
+    async def _revert_fault(self, chapter: ScriptChapter) -> None:
         results = await self._revert_all("demo revert step")
         if not results:
             self._stage.show_caption("The fault already ended; there is nothing to revert.")
@@ -361,22 +369,22 @@ class GuidedDemo:
 
         # Keep the consistency check running during recovery. If it finds a violation, stop it, because the violation's
         # incident stays open until the check ends.
-        await self._stage.wait_until(lambda: self._has_recovered() or self._check.is_violated(), RECOVERY_TIMEOUT_S)
+        await self._stage.wait_until(lambda: self._is_fault_over() or self._check.is_violated(), RECOVERY_TIMEOUT_S)
         if self._check.is_violated():
             await self._check.end_check()
-            await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
-        self._is_recovered = self._session.view().level is Level.GREEN
+            await self._stage.wait_until(self._is_fault_over, RECOVERY_TIMEOUT_S)
+        self._was_healthy_after_revert = self._session.view().level is Level.GREEN
 
         if results and not self._has_guess:
             healthy = "The fault is fully reverted and the cluster is healthy."
             unhealthy = f"The fault is reverted, but the cluster is not healthy ({self._describe_unhealthy()})."
-            self._stage.show_caption(healthy if self._is_recovered else unhealthy)
-        if self._is_recovered:
+            self._stage.show_caption(healthy if self._was_healthy_after_revert else unhealthy)
+        if self._was_healthy_after_revert:
             self._stage.print_line("the cluster has recovered")
         else:
             self._stage.print_line(f"the cluster is not healthy yet: {self._describe_unhealthy()}")
         await self._check.end_check()
-        await self._stage.wait_for_presenter(part)
+        await self._stage.wait_for_presenter(chapter)
 
     @property
     def _has_guess(self) -> bool:
@@ -392,7 +400,7 @@ class GuidedDemo:
             self._stage.show_caption(truth)
             self._stage.print_line(truth)
 
-    def _has_recovered(self) -> bool:
+    def _is_fault_over(self) -> bool:
         """Return whether the fault's incident has ended, and the cluster is healthy or has an unrelated incident."""
         view = self._session.view()
         record = self._session.tracker.latest_injected
@@ -418,10 +426,10 @@ class GuidedDemo:
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)
         self.reverts += results
-        self._injected_chapters.clear()
+        self._injected_indexes.clear()
         return results
 
-    async def _show_report(self, part: ScriptChapter) -> None:
+    async def _show_report(self, chapter: ScriptChapter) -> None:
         await self._check.end_check()
         record = self._session.tracker.latest_injected
         comparison = self._tuning.summarize()
@@ -440,13 +448,13 @@ class GuidedDemo:
             self._stage.print_line(comparison)
         if self._options.save_result is not None:
             await self._options.save_result()
-        await self._stage.wait_for_presenter(part)
+        await self._stage.wait_for_presenter(chapter)
 
     def _show_summary(self, record: FaultRecord, comparison: str) -> None:
         """Show the final caption: the app's verdict, or else the tuning comparison, or else the fault's outcome."""
         outcome = build_outcome(record)
         summary = comparison or captions.summarize_demo(outcome, self._session.consistency.state)
-        if any(chapter.does is ChapterAct.APPLICATION for chapter in self._script.chapter):
+        if any(each.does is ChapterAct.APPLICATION for each in self._chapters):
             self._app_trial = evaluate_application(self._session.cluster, record)
         if self._app_trial is not None:
             summary = f"{describe_verdict(self._app_trial)} {describe_advice(self._app_trial)}".strip()
@@ -461,17 +469,17 @@ class GuidedDemo:
 
     # Output
 
-    def _open_chapter(self, part: ScriptChapter) -> None:
-        caption = part.shown_caption
-        if part.does is ChapterAct.GUESS:
+    def _open_chapter(self, chapter: ScriptChapter) -> None:
+        caption = chapter.shown_caption
+        if chapter.does is ChapterAct.GUESS:
             self._guess.requested = True
-        if part.does is ChapterAct.INJECT:  # The fault is not injected until the presenter continues.
-            caption = f"Next: {self._describe_fault(part)}"
+        if chapter.does is ChapterAct.INJECT:  # The fault is not injected until the presenter continues.
+            caption = f"Next: {self._describe_fault(chapter)}"
         self._stage.show_caption(caption)
         self._stage.print_line("")
 
-    def _describe_fault(self, part: ScriptChapter) -> str:
-        return f"{part.kind} on {self._options.target}." if self._options.target else part.shown_caption
+    def _describe_fault(self, chapter: ScriptChapter) -> str:
+        return f"{chapter.kind} on {self._options.target}." if self._options.target else chapter.shown_caption
 
     def _note_deviation(self, text: str) -> None:
         self.deviations.append(text)

@@ -48,7 +48,7 @@ class DemoStage:
         self._session = session
         self._script = script
         self._options = options
-        self.number = 0  # The zero-based index of the current chapter.
+        self.index = 0  # The position of the current chapter in the script.
         self.fault_labels: dict[str, str] = {}  # Keyed by injection ID.
         self._next_step = ""  # What `space` does, if it does not open the next chapter.
         self._caption = ""
@@ -65,13 +65,13 @@ class DemoStage:
 
     def go_back(self) -> None:
         """Interrupt the current chapter to return to the previous one."""
-        if self.number:
+        if self.index:
             self._going_back = True
             self._wake_up()
 
     def abort(self) -> None:
         """Stop the demo immediately. In the last chapter, it ends normally instead."""
-        self._is_aborted = self.number < len(self._script.chapter) - 1
+        self._is_aborted = self.index < len(self._script.chapter) - 1
         self._wake_up()
 
     def _wake_up(self) -> None:
@@ -83,7 +83,7 @@ class DemoStage:
     def open_previous(self) -> None:
         """Make the previous chapter the current one."""
         self._going_back = False
-        self.number -= 1
+        self.index -= 1
 
     def show_caption(self, caption: str) -> None:
         """Set the current chapter's caption."""
@@ -95,32 +95,32 @@ class DemoStage:
         self._options.print_line(self._build_chapter(), text)
 
     def _build_chapter(self) -> Chapter:
-        parts = self._script.chapter
-        part = parts[self.number]
-        next_title = self._next_step or (parts[self.number + 1].shown_title if self.number + 1 < len(parts) else "")
+        chapters = self._script.chapter
+        chapter = chapters[self.index]
+        next_title = self._next_step or (chapters[self.index + 1].shown_title if self.index + 1 < len(chapters) else "")
         return Chapter(
-            number=self.number + 1,
-            total=len(parts),
-            title=part.shown_title,
+            number=self.index + 1,
+            total=len(chapters),
+            title=chapter.shown_title,
             caption=self._caption,
             waiting=self._is_waiting,
-            notes=part.notes,
+            notes=chapter.notes,
             following=next_title,
             until=self._wait_deadline,
-            focus=DEFAULTS_BY_ACT[part.does].focus,
+            focus=DEFAULTS_BY_ACT[chapter.does].focus,
             fault_labels=tuple(self.fault_labels.items()),
         )
 
     # Waiting
 
-    async def wait_for_presenter(self, part: ScriptChapter, next_step: str = "") -> None:
+    async def wait_for_presenter(self, chapter: ScriptChapter, next_step: str = "") -> None:
         """Wait until the presenter continues or goes back. An automatic run waits for the chapter's `read_s`.
 
         Args:
             next_step: What `space` does, if it does not open the next chapter.
         """
         if self._options.auto:
-            await self._session.clock.sleep(part.read_s)
+            await self._session.clock.sleep(chapter.read_s)
         else:
             self._continue.clear()
             self._is_waiting = True
@@ -133,22 +133,22 @@ class DemoStage:
             self.show_caption(self._caption)
         self._raise_if_stopped()
 
-    async def wait_until(self, condition: Callable[[], bool], seconds: float, *, skips: bool = True) -> bool:
+    async def wait_until(self, condition: Callable[[], bool], seconds: float, *, is_skippable: bool = True) -> bool:
         """Wait up to `seconds` of cluster time for `condition`, and return whether it holds.
 
         Args:
-            skips: Allow the presenter to skip the wait.
+            is_skippable: Allow the presenter to skip the wait.
         """
         real_s = self._session.clock.to_real_seconds(seconds)
         began = self._session.now()
         self._skip = False
 
         def is_over() -> bool:
-            is_skipped = skips and self._skip and self._session.now() - began >= MIN_SKIP_DELAY_S
+            is_skipped = is_skippable and self._skip and self._session.now() - began >= MIN_SKIP_DELAY_S
             is_interrupted = self._is_aborted or self._going_back or is_skipped
             return is_interrupted or condition()
 
-        if skips and not self._options.auto and not condition():
+        if is_skippable and not self._options.auto and not condition():
             self._wait_deadline = began + seconds
             self.show_caption(self._caption)
         await self._session.wait_until(is_over, real_s)

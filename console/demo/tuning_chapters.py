@@ -48,7 +48,7 @@ class TuningChapters:
         if (settings := find_slowest(read_raft_settings(self._session.cluster))) is not None:
             self._stage.show_caption(describe_raft_wait(settings))
             self._stage.print_line(describe_raft_wait(settings))
-        await self._stage.wait_until(lambda: self._measure_stall() is not None, OUTAGE_TIMEOUT_S, skips=False)
+        await self._stage.wait_until(lambda: self._measure_stall() is not None, OUTAGE_TIMEOUT_S, is_skippable=False)
         stalled_s = self._measure_stall()
         if (record := self._session.tracker.latest_injected) is not None:
             self._stage.fault_labels[record.injection] = "after tuning" if self._is_tuned else "before tuning"
@@ -81,7 +81,7 @@ class TuningChapters:
     async def tune_stores(self, part: ScriptChapter) -> None:
         """Apply the tuned settings, and wait until the stores report them and the first target has leaders again."""
         await self._apply_settings(TUNED_RAFT)
-        if not await self._stage.wait_until(self._is_ready, REBALANCE_TIMEOUT_S, skips=False):
+        if not await self._stage.wait_until(self._is_ready, REBALANCE_TIMEOUT_S, is_skippable=False):
             self._note_deviation(f"the tuned cluster was not ready within {REBALANCE_TIMEOUT_S:.0f}s")
         await self._stage.wait_for_presenter(part)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.demo.captions import describe_detection, describe_explanations, summarize_demo
+from console.demo.captions import describe_detection, describe_diagnosis_change, summarize_demo
 from console.model.consistency import Analysis, CheckState, Verdict
 from console.model.fault_outcome import FaultOutcome
 from console.model.fault_record import FaultRecord
@@ -50,5 +50,5 @@ def test_the_last_caption_says_what_clients_and_data_suffered(check: CheckState 
 
 
 def test_changed_diagnosis_is_reported() -> None:
-    assert describe_explanations(["kill"]) == ""
-    assert describe_explanations(["kill", "partition"]).startswith("The console first suspected kill,")
+    assert describe_diagnosis_change(["kill"]) == ""
+    assert describe_diagnosis_change(["kill", "partition"]).startswith("The console first suspected kill,")
