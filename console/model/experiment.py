@@ -358,10 +358,7 @@ class PlayedActivity(Struct, frozen=True):
 
 
 class Run(Struct, frozen=True):
-    """The record of one experiment run. Times are session seconds, except `began_wall` and `ended_wall`.
-
-    Runs are stored, so the field names are fixed.
-    """
+    """The record of one experiment run. Times are session seconds, except `began_wall` and `ended_wall`."""
 
     # Identity and result
     id: str

@@ -312,10 +312,6 @@ def _read_label(labels: str, name: str) -> str:
     return labels[start : labels.find('"', start)]
 
 
-class _NoMetricsEndpointError(Exception):
-    """The server does not serve `/metrics`."""
-
-
 class StoreMetricsSource:
     """Periodically scrapes the metrics of one store or TiDB server."""
 
@@ -374,7 +370,7 @@ class StoreMetricsSource:
             return  # the status probe already reports the store's health
         except caps.ExcessError as error:
             raise SourceError(f"{self.name}: metrics response rejected: {error}") from error
-        except _NoMetricsEndpointError:
+        if text is None:
             await self._clock.sleep(UNSERVED_PERIOD_S)
             return
 
@@ -386,10 +382,10 @@ class StoreMetricsSource:
         self.health.period_s = self._get_period()
         self.health.report_ok()
 
-    async def _read_page(self, connections: HttpConnections, url: str, tls_name: str) -> str:
-        """Return the metrics text, which is empty if a proxy did not forward the request.
+    async def _read_page(self, connections: HttpConnections, url: str, tls_name: str) -> str | None:
+        """Return the metrics text, or None if the server does not serve `/metrics`.
 
-        Raises _NoMetricsEndpointError, or ExcessError if the text is too large.
+        The text is empty if a proxy did not forward the request. Raises ExcessError if it is too large.
 
         Args:
             tls_name: The name that the server's certificate must have.
@@ -399,7 +395,7 @@ class StoreMetricsSource:
             if response.status_code in NOT_FORWARDED_STATUSES:
                 return ""
             if response.status_code != 200:
-                raise _NoMetricsEndpointError
+                return None
             page = await http_body.read_body(response, caps.METRICS_PAGE)
         caps.METRICS_PAGE.check_count(page.count(b"\n"), "lines")
         return page.decode(errors="replace")

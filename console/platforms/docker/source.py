@@ -41,7 +41,7 @@ class DockerSource:
         """Create the source.
 
         Args:
-            probe_pace: The polling pace of the health probe_pace, which slows down while the cluster is healthy.
+            probe_pace: The polling pace of the health probes, which slows down while the cluster is healthy.
         """
         self._project = project
         self._directory = directory

@@ -9,7 +9,12 @@ from typing import cast
 import pytest
 
 from console.extras.advisor.fact import AdviceRequest, FactSources
-from console.extras.advisor.tension_facts import FIGURE_READERS, NOT_MEASURED, describe_trade_off, load_trade_offs
+from console.extras.advisor.tension_facts import (
+    MEASUREMENT_FORMATTERS,
+    NOT_MEASURED,
+    describe_trade_off,
+    load_trade_offs,
+)
 from console.extras.advisor.wording import Question
 from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.fault import Injection
@@ -28,7 +33,7 @@ def test_every_figure_of_the_records_has_a_reader() -> None:
     assert set(load_trade_offs()) == {"privacy", "speed", "simplicity", "openness", "locality"}
     for tension in load_trade_offs().values():
         for claim in tension.claims:
-            claim.format(**dict.fromkeys(FIGURE_READERS, "1"))
+            claim.format(**dict.fromkeys(MEASUREMENT_FORMATTERS, "1"))
 
 
 @pytest.mark.parametrize("name", list(load_trade_offs()))
