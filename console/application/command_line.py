@@ -104,5 +104,8 @@ def find_program_mistake(words: Sequence[str]) -> str:
 
 
 def _quote_if_spaced(argument: str) -> str:
-    """Quote an argument of several words. Others stay unquoted, so that a lone `|` is still seen as shell syntax."""
+    """Shell-quote an argument only if it contains several words.
+
+    Quoting a single word such as `|` would hide it from the check for shell syntax.
+    """
     return shlex.quote(argument) if len(argument.split()) > 1 else argument

@@ -117,18 +117,27 @@ def _parse_header(header: str) -> tuple[str, str]:
 
 
 def _register_named_secrets(text: str) -> None:
-    """Register values such as `"password": "x"`, because an app may log them without their names."""
+    """Register the values of secret fields for redaction, such as `x` in `"password": "x"`.
+
+    An app may log such a value without its field name, so the value itself must be known.
+    """
     values = [match[2] or match[3] or "" for match in _NAMED_VALUE.finditer(text) if is_secret_name(match[1])]
     _register_values(*values, *map(unquote_plus, values))
 
 
 def _register_values(*values: str) -> None:
-    """Register secrets, except for literals and placeholders, whose redaction would corrupt unrelated output."""
+    """Register secret values for redaction.
+
+    Placeholders and common literals such as `true` are skipped, because redacting them would corrupt unrelated output.
+    """
     register_secret(*(value for value in values if not _NOT_A_SECRET.fullmatch(value)))
 
 
 async def _read_body_start(response: Response) -> bytes:
-    """Read the whole body, and return its start. A server may send the status line before it does the work."""
+    """Read the whole response body, and return only its first bytes.
+
+    The rest is read because a server may send the status line before it has finished processing the request.
+    """
     start = b""
     size = 0
     async for piece in response.aiter_raw():

@@ -10,7 +10,10 @@ from .command_line import PD_VARIABLE, SQL_VARIABLES, fill_placeholders, uses_sq
 
 
 def asks_for_sql(settings: ApplicationSettings) -> bool:
-    """Return whether a command or request has a SQL placeholder, ignoring variables that the user has set."""
+    """Return whether the app's commands or HTTP request contain a SQL placeholder.
+
+    A variable such as `$SQL_ENDPOINT` does not count if it is already set in the user's environment.
+    """
     text = _join_texts(settings)
     for variable in filter(os.environ.__contains__, SQL_VARIABLES.values()):
         text = text.replace(f"${variable}", "").replace(f"${{{variable}}}", "")

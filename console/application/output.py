@@ -21,7 +21,7 @@ _PANIC = re.compile(r"panicked at |\bpanic(?:: | serving )|PanicException|Except
 
 
 class LineSink(Protocol):
-    """Receives each line of a program as it is printed."""
+    """Receives each line of a program's output as it is printed."""
 
     def add_line(self, line: str, /) -> None: ...
 

@@ -141,9 +141,10 @@ class Prober:
 
     @contextlib.asynccontextmanager
     async def pause(self) -> AsyncIterator[None]:
-        """Send no probes during a block, which starts once all pending probes have finished.
+        """Suspend probing for the duration of an `async with` block.
 
-        A pause covers whole report periods, so that no report shows a reduced rate.
+        Before the block starts, this waits a limited time for pending probes to finish. A pause covers whole report
+        periods, so that no report shows a reduced rate.
         """
         self._is_pause_requested = True
         try:

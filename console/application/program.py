@@ -56,7 +56,10 @@ class Program:
         self._guardian.stdin.close()
 
     async def stop(self) -> None:
-        """Terminate the program and wait up to `STOP_DEADLINE_S`. The guardian keeps retrying any survivors."""
+        """Terminate the program, and wait up to `STOP_DEADLINE_S` for it to exit.
+
+        If any of its processes are still running after that, the guardian process keeps trying to kill them.
+        """
         self.terminate()
         await asyncio.wait({self._ending}, timeout=STOP_DEADLINE_S)
 

@@ -64,7 +64,10 @@ class RealApplication:
             self._has_started = True
 
     async def _require_no_other_instance(self) -> None:
-        """Refuse to start while something else answers the probe, because the test would measure that instead."""
+        """Raise `ProgramError` if the probe is answered before the app has been started.
+
+        In that case another process is responding, and the test would measure it instead of the app.
+        """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + (RELEASE_TIMEOUT_S if self._has_started else 0.0)
         while await self._is_probe_answered():

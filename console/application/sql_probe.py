@@ -127,7 +127,10 @@ class SqlProbe:
         return SqlRound(error=clean_line(error, MAX_ERROR_LENGTH), failed_servers=failed)
 
     async def _probe_endpoint(self) -> str:
-        """Return the error, or an empty string."""
+        """Read a row through the app's SQL endpoint.
+
+        Returns the error message, or an empty string if the read succeeds or no endpoint is known.
+        """
         if not self.endpoint:
             return ""
         try:

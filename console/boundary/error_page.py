@@ -12,7 +12,10 @@ _TAG_PATTERN = re.compile(r"<[^<>]*>")
 
 
 def is_html(raw: bytes) -> bool:
-    """Return whether a body looks like markup, which neither PD nor a Docker engine sends."""
+    """Return whether a response body looks like HTML.
+
+    PD and Docker engines do not send HTML, so such a body comes from something else, such as a proxy.
+    """
     return raw[:200].lstrip().startswith(b"<")
 
 

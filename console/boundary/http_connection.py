@@ -83,7 +83,8 @@ class HttpConnection(asyncio.Protocol):
         """Close the connection immediately, even during a request. This is idempotent.
 
         Args:
-            failure: The error that reads of an incomplete response raise. The default is ConnectionAbortedError.
+            failure: The exception to raise if a caller then reads an incomplete response. The default is
+                ConnectionAbortedError.
         """
         if not self._is_closed:
             self._failure = failure or ConnectionAbortedError("the connection was closed")

@@ -32,7 +32,10 @@ def install_thread_pool() -> None:
 
 
 class _BulkheadExecutor(ThreadPoolExecutor):
-    """Runs calls in daemon threads. It has this base class only because asyncio accepts no other."""
+    """Runs calls in daemon threads, with a separate queue and thread limit for each function.
+
+    It subclasses `ThreadPoolExecutor` only because asyncio requires that type for its default executor.
+    """
 
     def __init__(self) -> None:
         super().__init__()

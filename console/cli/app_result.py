@@ -107,7 +107,10 @@ def print_result(result: ApplicationResult) -> None:
 
 
 def _print_problems(trials: Sequence[FaultTrial]) -> None:
-    """Print each trial's details. A panic or a reason to skip often repeats under every fault, and is printed once."""
+    """Print the details of each trial.
+
+    The same panic message or skip reason often occurs for every fault, so each is printed only once.
+    """
     seen_reasons = set[str]()
     seen_panics = set[str]()
     for trial in trials:
@@ -121,7 +124,7 @@ def _print_problems(trials: Sequence[FaultTrial]) -> None:
 
 
 def _format_result(trial: FaultTrial) -> str:
-    """Return FAIL if the app is at fault, SKIP if the fault was not injected, or else PASS or ERROR."""
+    """Return the result label: FAIL if the app is to blame, SKIP if nothing was injected, else PASS or ERROR."""
     if trial.verdict.is_blame:
         return "FAIL"
     if trial.verdict is Survival.NOT_PLAYED:
@@ -138,7 +141,11 @@ def _build_row(trial: FaultTrial) -> tuple[str, ...]:
 
 
 def _format_recovery_time(seconds: float | None) -> str:
-    """Format the time from injection to recovery, which is None without a recovery and 0 without a stall."""
+    """Format the time from injection to recovery.
+
+    None means that there was no recovery, and is shown as `never`. 0 means that there was no stall, and is shown as
+    `always`.
+    """
     if seconds is None:
         return "never"
     if seconds == 0:

@@ -129,7 +129,11 @@ def add_application(
 
 
 def _choose_application(options: Options, args: ApplicationArgs, fallback_url: str) -> ApplicationSettings:
-    """Return the app that the command line probes, or else the fallback if it applies, or else the configured app."""
+    """Return the settings of the app to test.
+
+    `--url` or `--check` takes precedence. Otherwise, `fallback_url` is used if no program was given, and either the
+    cluster is simulated or the config file has no probe. In all other cases, the app in the config file is used.
+    """
     configured = options.settings.app
     if args.has_probe:
         return _replace_probe(configured, args.url or "", args.check or "")
@@ -140,7 +144,11 @@ def _choose_application(options: Options, args: ApplicationArgs, fallback_url: s
 
 
 def _validate_application(application: ApplicationSettings, *, is_requested: bool) -> None:
-    """Raise CommandError if the settings are invalid. An optional app's launch errors are reported at startup."""
+    """Raise CommandError if the app's settings are invalid.
+
+    Its commands and HTTP probe are checked here only if `is_requested` is set. An app that appears only in the config
+    file is optional, so those errors are reported when the session starts.
+    """
     mistake = application.find_mistake()
     if not mistake and is_requested:
         mistake = _find_launch_mistake(application)
@@ -168,7 +176,10 @@ def _selects_real_cluster(options: Options) -> bool:
 
 
 def _replace_probe(application: ApplicationSettings, url: str, check: str) -> ApplicationSettings:
-    """Return the settings for a different app, which keeps only the configured time limits."""
+    """Return a copy of the settings with a new probe URL or check command.
+
+    The commands and request options are cleared, because they belong to the configured app. Time limits are kept.
+    """
     return replace(application, url=url, check=check, command=[], request="", data="", headers=[], verify="")
 
 

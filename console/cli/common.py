@@ -275,10 +275,12 @@ def build_options(
         simulate: Fall back to a simulated cluster if none is specified or found. In contrast, `args.sim` requires one.
         read_only: Refuse all injections.
         detached: Let injected faults outlive this process. The watchdog reverts them.
-        detaches_if_locked: If another console holds the lab, run detached instead of read-only.
+        detaches_if_locked: If another console has locked the lab, behave as with `detached` instead of becoming
+            read-only.
         reverts_own_only: On close, revert only this session's injections.
         record: Write a recording of the session.
-        brief: For a quick look at the cluster: write no recording, and no tickets if a console has the lab open.
+        brief: Set for commands that only inspect the cluster and exit. The session is not recorded, and it writes
+            tickets only if no other console has the lab open.
     """
     from console.session.options import Options
 

@@ -121,9 +121,9 @@ async def _diagnose_incident(
 
 
 def _find_incident_id(session: Session, name: str) -> str:
-    """Return the ID of the newest incident with this ID or component.
+    """Return the ID of the newest incident whose ID or component is `name`.
 
-    If none matches, an empty name returns an empty string, and any other name raises CommandError.
+    Returns an empty string if `name` is empty. Raises CommandError if a name is given and no incident matches.
     """
     incidents = [diagnosed.incident for diagnosed in session.diagnosed]
     for incident in reversed(incidents):

@@ -285,7 +285,10 @@ def _build_run_options(args: _RunArgs, cluster_args: ClusterArgs, application_ar
 
 
 def _obtain_approval(chosen_experiment: Experiment, options: Options, args: _RunArgs) -> Experiment:
-    """Return the experiment with its approver. `--approve` suffices unless the settings require a prompt."""
+    """Prompt for approval if it is needed, and return the experiment with the approver added.
+
+    `--approve` skips the prompt, unless `safety.ask_person` is set.
+    """
     needs_interactive_approval = options.settings.safety.ask_person
     if args.approve and not needs_interactive_approval:
         return chosen_experiment

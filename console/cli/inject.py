@@ -262,7 +262,10 @@ def _report_preview(preview: Preview, as_json: bool) -> int:
 
 
 def _keep_watchdog_ready(options: Options) -> AbstractContextManager[None]:
-    """Import the modules shared with the watchdog, then fork it, so that they are loaded only once."""
+    """Return a context manager that forks the watchdog process in advance.
+
+    The modules that both processes need are imported before the fork, so that they are loaded only once.
+    """
     with pause_garbage_collection():
         from console.faults import watchdog
         from console.faults.platform import find_platform
@@ -316,7 +319,10 @@ def _find_fault(kind: str, target: str) -> Fault:
 
 
 def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
-    """Return a refusal if the request is invalid on any cluster. This check does not contact the engine."""
+    """Return a refusal if the request has an invalid parameter, duration or abort condition, or else None.
+
+    These checks do not depend on the cluster, so the container engine is not contacted.
+    """
     if reason := guard.describe_wrong_parameter(fault, request.params):
         return Refusal(RefusalCode.BAD_PARAMETER, reason)
     if request.duration_s is not None and (reason := guard.describe_wrong_duration(request.duration_s)):
@@ -475,7 +481,8 @@ async def _expire_in_simulated_time(session: Session, injections: Sequence[Injec
 async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
     """Close the session and return the revert results.
 
-    If another console owns the injections, closing would not revert them, so they are reverted first.
+    If another console owns the injections, closing the session would not revert them. In that case, the faults that
+    this command injected are reverted explicitly first.
     """
     # `called` is a time on this session's clock, so injections from other processes do not have it.
     injected_here = [injection.id for injection in session.view().active if injection.called is not None]

@@ -42,7 +42,8 @@ async def wait_until_observed(
     """Wait until the platform, PD and the stores have all reported their state. Returns False on timeout.
 
     Args:
-        trusts_healthy_startup: Accept data from the busy startup period if it shows that all components are healthy.
+        trusts_healthy_startup: Accept data collected while the console is still busy starting up, if it shows that all
+            components are healthy. Such data is otherwise considered unreliable.
     """
     from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
     from console.model.health.component_health import evaluate_components, list_silent

@@ -113,7 +113,10 @@ def _log_in_before_screen(address: str) -> None:
 
 
 def _import_session() -> None:
-    """Import the session's modules, which are about half of the total. Runs in a thread so the UI stays responsive."""
+    """Import the session modules, which are about half of all the modules that the console loads.
+
+    This runs in a thread so that the UI stays responsive.
+    """
     with pause_garbage_collection():
         import console.experiments.runs.in_session
         import console.session.factory  # noqa: F401

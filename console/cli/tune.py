@@ -221,7 +221,11 @@ class _Tuner:
         return tuple(sorted(settings))
 
     async def _run_in_lab(self, request: ScratchRequest, side: str) -> None:
-        """Add one run and its cost to a side. Completed measurements are kept even if a later step fails."""
+        """Run the experiment in a new scratch lab, and measure what its settings cost in idle CPU and elections.
+
+        The results are recorded under `side`, which is the baseline or the candidate. Completed measurements are kept
+        even if a later step fails.
+        """
         from console.experiments.runs import tuning_cost
         from console.experiments.runs.run_load import start_own_load
 
@@ -276,7 +280,7 @@ class _Tuner:
 
 
 def _list_target_roles(step: Step) -> list[Role]:
-    """Return the roles that hold elections and that the injection can affect."""
+    """Return the server roles that the injection step can target, limited to those that elect leaders."""
     allowed = FAULTS[step.kind].targets
     selected = guess_target_roles(step.target).intersection(allowed) or allowed
     return [role for role in ELECTION_ROLES if role in selected]

@@ -39,7 +39,10 @@ MIN_REPORT_S = 0.001
 
 
 def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
-    """Apply a `report` observation. An invalid report is dropped, so its second counts as not measured."""
+    """Apply a `report` observation, which holds one second of app probe results.
+
+    An invalid report is ignored, which leaves a gap in the measurements.
+    """
     try:
         report = msgspec.convert(obs.data, ApplicationReport)
     except msgspec.ValidationError:
@@ -90,9 +93,10 @@ def _has_lock_waits(cluster: Cluster, t: float) -> bool:
 
 
 def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
-    """Keep the application probes as the source of throughput.
+    """Return `after`, but keep the throughput data of `before` if it comes from the app probes.
 
-    Once a probe has passed, the rates of other clients are ignored. Their error messages are still taken from `after`.
+    Once a probe has passed, the probes are the only source of throughput, and rates from other clients are ignored. The
+    error messages of those clients are still taken from `after`.
     """
     if not before.workload.by_application or after.workload is before.workload:
         return after

@@ -220,7 +220,10 @@ def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: s
 
 
 def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
-    """Attach a crash log or shutdown message to the server's latest exit before the `noticed` time."""
+    """Attach a crash log or shutdown message to the server exit that it belongs to.
+
+    That is the latest exit at or before the time in the observation's `noticed` field.
+    """
     data = read_mapping(obs.data)
     instance = cluster.instances.get(str(data.get("service")))
     if instance is None:

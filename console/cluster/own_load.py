@@ -23,7 +23,10 @@ MAX_FIGURE = 2**63
 
 
 def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
-    """Apply a workload report. If the project has its own load generator, the built-in workload is not tracked."""
+    """Apply a status report from the built-in workload.
+
+    The report is ignored if the cluster already has a load generator instance.
+    """
     try:
         state = msgspec.convert(obs.data, OwnLoadState)
     except msgspec.ValidationError:

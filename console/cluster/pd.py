@@ -79,7 +79,10 @@ def _read_stores(value: Any) -> tuple[int, ...]:
 
 
 def _add_change(old_region: PdRegion | None, region: PdRegion, t: float) -> PdRegion:
-    """Attach the latest change to a region. Unchanged regions reuse the old object, so replay frames share it."""
+    """Return the region with its latest leader or replica change recorded.
+
+    If nothing has changed, the old object is returned, so that the snapshots of a replay share it in memory.
+    """
     if old_region is None:
         return region
     old_stores = {*old_region.voters, *old_region.learners}
@@ -134,10 +137,10 @@ def fold_response(cluster: Cluster, obs: Observation, endpoint: str) -> tuple[Cl
 
 
 def has_current_leader_response(cluster: Cluster) -> bool:
-    """Return whether the latest responses served by the PD leader are current.
+    """Return whether the console has an up-to-date response from the PD endpoints that the leader serves.
 
-    Sparse recordings omit repeated responses and pending requests. In those, one member's last good response is stale
-    if another member has since timed out or returned an error.
+    A sparse recording omits repeated responses and pending requests. When one is replayed, a member's last successful
+    response is therefore treated as stale if another member has since timed out or returned an error.
     """
     probes = []
     for name in cluster.members:

@@ -53,7 +53,10 @@ def _has_resumed_recently(cluster: Cluster, t: float) -> bool:
 def _reveals_new_leader(
     cluster: Cluster, t: float, rows: Sequence[Mapping[str, Any]], known_stores: Mapping[int, Store]
 ) -> bool:
-    """Return whether a heartbeat unexpectedly went back in time, which means that a new leader serves stale data."""
+    """Return whether a store's last heartbeat is unexpectedly older than the one that PD reported before.
+
+    This indicates a new PD leader, which starts with stale heartbeat data.
+    """
     if _has_resumed_recently(cluster, t):
         return False
     return any(_is_older_heartbeat(known_stores, row) for row in rows)
@@ -251,9 +254,10 @@ def _build_pd_store(
 
 
 def _date_heartbeat(old_store: PdStore | None, beat_ns: int | None, clock_offset: float | None) -> float | None:
-    """Convert a heartbeat time to the session clock.
+    """Convert a heartbeat timestamp from PD's clock to the session clock.
 
-    If PD's clock has jumped since, a known heartbeat keeps its time, and a new one gets the time of the previous poll.
+    A jump in PD's clock can make the result too early. In that case, a heartbeat that was seen before keeps its
+    previous time, and a new heartbeat is given the time of the previous poll.
     """
     if beat_ns is None or clock_offset is None:
         return None

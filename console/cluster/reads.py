@@ -19,7 +19,10 @@ MAX_SHORT_ELECTION_ROUNDS = 5  # elections shorter than this many rounds need su
 
 
 def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
-    """Append a read probe round. An invalid round is dropped, so its second counts as not measured."""
+    """Append the results of one round of read probes.
+
+    An invalid round is ignored, which leaves a gap in the measurements.
+    """
     try:
         latest = replace(msgspec.convert(obs.data, ReadRound), t=obs.t)
     except msgspec.ValidationError:
@@ -33,9 +36,9 @@ def fold_round(cluster: Cluster, obs: Observation) -> Cluster:
 def _date_short_stall(cluster: Cluster, latest: ReadRound) -> ReadRound:
     """If election timeouts are short, measure the stall from the time that the region's leader went down.
 
-    A read starts up to one round after the failure and counts as a stall only in its second round, so counting whole
-    rounds can miss a 2.5s outage. A pending read is known to be stalled if its leader has also stopped responding to
-    probes.
+    Read probes alone can miss a 2.5s outage: a read starts up to one round after the failure, and counts as stalled
+    only if it is still pending in the next round. If the leader's store has also stopped responding to port probes, a
+    pending read is already known to be stalled.
     """
     settings = find_slowest(read_raft_settings(cluster)) if latest.stalled else None
     if settings is None or settings.min_election_s > MAX_SHORT_ELECTION_ROUNDS * latest.seconds:

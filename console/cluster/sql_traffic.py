@@ -67,7 +67,10 @@ def _read_counts(metrics: StoreMetrics) -> SqlCounts:
 
 
 def _add_downtime(history: SqlHistory, down_since: float, now: float) -> SqlHistory:
-    """Extend the history until `now`. The server is assumed to have kept its last rate until it failed."""
+    """Extend a failed TiDB server's traffic history until `now`.
+
+    The server is assumed to have kept its last measured rate until `down_since`, and to have had no traffic since.
+    """
     last = history.spans[-1]
     if now <= last.ended:
         return history

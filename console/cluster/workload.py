@@ -209,9 +209,12 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
 
 
 def _drop_empty_reports(intervals: tuple[Interval, ...], after: float) -> tuple[tuple[Interval, ...], ErrorCodes]:
-    """Drop trailing empty reports that end after `after`. Return the remaining intervals and the dropped error codes.
+    """Drop trailing empty reports that end after `after`.
 
-    `add_empty_report` also adds one when a report is merely late. The late report then replaces it.
+    Return the remaining intervals and the dropped error codes.
+
+    `add_empty_report` cannot tell a missing report from a late one. When a late report arrives, the empty reports that
+    were added in its place must be removed.
     """
     kept_count = len(intervals)
     codes = list[ErrorCodes]()
@@ -282,7 +285,10 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
 
 
 def _combine_ops(interval: Interval, row: IntervalRow, seconds: float) -> float:
-    """Return the ops/s of an interval plus a row. A row with its own duration is weighted by that duration."""
+    """Return an interval's ops/s after adding the row for another operation type.
+
+    If the row states how long it covers, its rate is weighted by that duration.
+    """
     if not row.active_s:
         return interval.ops + row.ops
     return (interval.ops * interval.seconds + row.ops * row.active_s) / seconds

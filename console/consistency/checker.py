@@ -110,8 +110,9 @@ def _describe_untested(histories: list[_KeyHistory]) -> str | None:
 def _count_unread_writes(succeeded: list[Operation]) -> tuple[int, int]:
     """Return the number of blind writes that began after the last read, and the number of all blind writes.
 
-    A few unread writes are normal, because many histories end without a final read and each write overwrites the
-    previous one. If most writes are unread, the history is inconclusive.
+    A blind write is one whose effect only a later read can verify. A few unread writes are normal, because many
+    histories end without a final read and each write overwrites the previous one. If most writes are unread, the
+    history is inconclusive.
     """
     blind_writes: set[str] = set()
     for workload in WORKLOADS.values():

@@ -60,7 +60,10 @@ class FaultCoverage:
         return list(begun.values())
 
     def finish(self) -> None:
-        """Mark all remaining unmatched faults as not covered. Call this when recording has ended."""
+        """Record each fault that has still not affected any operation as not covered.
+
+        Call this after recording ends.
+        """
         self.unmet += map(_describe_fault, self._unmatched_faults)
         self._unmatched_faults = []
 

@@ -89,7 +89,10 @@ class KeySpace:
         await add_keys(self._db, config.lab, config.run, raw_parts, config.cluster_id)
 
     def hold_lab(self, stop: Callable[[], None]) -> contextlib.AbstractAsyncContextManager[None]:
-        """Prevent a scratch lab from being rebuilt or removed during a block, and call `stop` if that is requested."""
+        """Return a context manager that prevents a scratch lab from being rebuilt or removed while it is in use.
+
+        `stop` is called if a rebuild or removal is requested in the meantime.
+        """
 
         def stop_for_teardown() -> None:
             self._is_lab_ending = True

@@ -102,8 +102,8 @@ async def remove_keys(
     """Delete a check's keys, and verify that they stay deleted. Raises RemovalError.
 
     Args:
-        is_leftover: The run comes from the journal, so also delete the unencoded keys that version 0.6.0 and earlier
-            wrote.
+        is_leftover: Whether the keys were left behind by an earlier run that is listed in the journal. If so, keys in
+            the unencoded format of version 0.6.0 and earlier are deleted too.
     """
     prefixes = [format_prefix(part, run_id) for part in range(parts)]
     if is_leftover:

@@ -135,7 +135,10 @@ class _Chains:
         return writer.outcome is OperationOutcome.DONE or value in self._readers
 
     def _list_proof(self, swap: Operation) -> list[Operation]:
-        """Return the first read of a swap's value, if the swap's own outcome does not prove that it took effect."""
+        """Return the first read that proves that a swap with an unknown outcome took effect.
+
+        The list is empty if the outcome is known, or if no read returned the swap's new value.
+        """
         if swap.outcome is not OperationOutcome.UNKNOWN:
             return []
         return self._readers.get(swap.value[1], [])[:1]

@@ -106,7 +106,10 @@ class CheckProcess:
         self._stop.set()
 
     async def _record_in_own_cluster(self) -> None:
-        """Record until stopped or until the cluster is replaced. A replacement is reported during key removal."""
+        """Record the history until the check is stopped or the cluster is replaced by a different one.
+
+        A replacement is not raised here. It is reported later, when the check tries to remove its keys.
+        """
         try:
             async with self._keys.cluster.cancel_on_replacement():
                 await self._record()
@@ -251,7 +254,7 @@ class CheckProcess:
         self._emit(state)
 
     def _add_recorder_results(self, state: CheckState, recorder: Recorder) -> CheckState:
-        """Evaluate the history so far, and take the recorder's tick. Each tick is returned only once."""
+        """Return the state with the verdict so far and a summary of the operations since the previous call."""
         analysis = recorder.evaluate()
         if analysis.verdict is Verdict.VALID and (uncovered_faults := self._coverage.describe_unmet()):
             analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason=uncovered_faults)

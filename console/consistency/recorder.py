@@ -248,7 +248,10 @@ class Recorder:
         return step.workload.generate_value(step.function, key, self.context)
 
     def _open_key(self, key_range: _KeyRange, workload: Workload) -> Key:
-        """Return the workload's current key in a range, replacing it if it is full."""
+        """Return the key that a workload currently uses in a range.
+
+        A new key is started if there is none, or if the current key's history has reached the workload's limit.
+        """
         key = key_range.current_keys.get(workload.model)
         if key is None or workload.is_full(key):
             name = f"{workload.model[0]}{next(self._key_numbers)}"

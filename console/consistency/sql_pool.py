@@ -173,7 +173,11 @@ def _read_login(settings: SqlSettings) -> dict[str, Any]:
 
 
 def _build_tls(settings: SqlSettings) -> ssl.SSLContext | None:
-    """Build the TLS context. Host names are not verified, as ports are forwarded and TiDB self-signs by default."""
+    """Build the TLS context, or return None if TLS is off.
+
+    The server certificate is verified only if `sql.ca` is set. The host name is never verified, because connections may
+    use forwarded ports and TiDB's default certificate is self-signed.
+    """
     if not (settings.tls or settings.ca):
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -65,7 +65,7 @@ class DetectionChapters:
             await self._stage.wait_for_presenter(chapter)
 
     def _choose_sources(self, chapter: ScriptChapter) -> list[Vantage]:
-        """Return the chapter's sources that are worth waiting for."""
+        """Return the chapter's detection sources, except those that cannot see the fault or were already waited for."""
         view = self._session.view()
         is_partition = any(injection.kind == FaultWord.PARTITION for injection in view.active)
         is_hidden_from_platform = is_partition and not view.cluster.traits.shows_networks

@@ -451,7 +451,11 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(chapter)
 
     def _show_summary(self, record: FaultRecord, comparison: str) -> None:
-        """Show the final caption: the app's verdict, or else the tuning comparison, or else the fault's outcome."""
+        """Show the final caption.
+
+        This is the verdict on the app if the demo tested one, or the tuning comparison if there is one. Otherwise, it
+        summarizes the outcome of the fault.
+        """
         outcome = build_outcome(record)
         summary = comparison or captions.summarize_demo(outcome, self._session.consistency.state)
         if any(each.does is ChapterAct.APPLICATION for each in self._chapters):

@@ -124,7 +124,7 @@ class Cause:
     def rebuild(self, kept_episodes: list[Episode], merged_until: float) -> None:
         """Reset the cause to these episodes, and recompute every field that derives from them.
 
-        To limit their number, a repeat that ended before `merged_until` is merged into its first occurrence.
+        To limit the number of episodes, those of the same finding that ended before `merged_until` are merged into one.
         """
         self.episodes = []
         self.components = set()

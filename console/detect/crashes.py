@@ -30,7 +30,10 @@ class OrderedEnd(NamedTuple):
 
 
 def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
-    """Return the exit windows for an injection, or an empty list if the fault leaves processes running."""
+    """Return the time windows in which an injection is expected to make server processes exit.
+
+    The list is empty if the fault leaves processes running.
+    """
     fault = FAULTS.get(injection.kind)
     if fault is None:
         return []

@@ -194,7 +194,10 @@ class Detection:
         return self._run_detectors() or has_changed
 
     def _record_console_stall(self, until: float) -> None:
-        """Fold a gap in all sources as event loop lag, so that the late responses that follow count as noise."""
+        """Record a period with no observations from any source as a stall of the console's own event loop.
+
+        Detectors then treat the late responses that follow as noise rather than as cluster symptoms.
+        """
         lag = {"lag_ms": (until - self.cluster.t) * 1000}
         self._fold_observation(Observation(until, CONSOLE, "tick", lag))
 
@@ -228,7 +231,11 @@ class Detection:
                 self._report_failure(name, obs.t, error)
 
     def _remove_detector(self, detector: Detector, error: Exception) -> None:
-        """Remove a failed detector, and clear its findings, because no other detector would."""
+        """Remove a detector that raised an exception, and report the failure.
+
+        Findings with symptoms that no remaining detector handles are cleared, because they would otherwise stay active
+        forever.
+        """
         self._detectors.remove(detector)
         orphaned_symptoms = set(detector.raises)
         for other_detector in self._detectors:
@@ -248,7 +255,11 @@ class Detection:
         return pauses_known and t - self._last_observation_t > max(MIN_RECORD_GAP_S, 2 * self._longest_pause)
 
     def _choose_detectors(self) -> list[Detector]:
-        """Return the detectors to run now. If that is all of them, record the scan."""
+        """Return the detectors to run now.
+
+        In a large cluster, the full set runs only periodically, and only `PROMPT_DETECTORS` run in between. The time of
+        each full run is recorded to schedule the next one.
+        """
         scan_period_s = len(self.cluster.stores) / EVALUATED_STORES_PER_S
         if self._ledger.active:
             factor = ACTIVE_SCAN_FACTOR

@@ -201,7 +201,10 @@ class Fusion:
         return has_changed
 
     def _find_next_onsets(self) -> dict[Cause, float]:
-        """Map each cause to the onset of the next cause on its components, or to infinity if they overlap."""
+        """Map each cause to the start time of the next cause that affects any of the same components.
+
+        The value is infinity if there is no such cause, or if it began before this one ended.
+        """
         next_onset_by_component: dict[str | None, float] = {}
         next_onsets: dict[Cause, float] = {}
         for cause in reversed(self._causes):
@@ -228,10 +231,10 @@ class Fusion:
                     self._active[finding.key] = remainder
 
     def _find_restarts_before(self, own_id: str, cause: Cause, role: RoleOf) -> tuple[str, ...]:
-        """Return the earlier components of the rolling restart that this stop continues, if any.
+        """Return the components restarted so far, if this cause is the next step of a rolling restart.
 
         The previous incident must be a graceful stop of another component with the same role, which has since
-        restarted.
+        restarted. Otherwise, the result is empty.
         """
         onset = cause.root.finding.onset
         previous = self._find_previous_incident(own_id, onset)
@@ -314,8 +317,9 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
 def _can_be_root(episode: Episode, t: float) -> bool:
     """Return whether an episode can open an incident.
 
-    Slowness can outlast a cause harmlessly, for example until leaders are rebalanced. A stall cannot, so it opens an
-    incident once it outlasts its cause by more than the timing tolerance between signals.
+    Normally, any strong finding can. The exception is a side effect that continues after its cause has ended. Slowness
+    can do that harmlessly, for example until leaders are rebalanced, so it opens no incident. A stall does open one if
+    it continues for more than `MOMENT_S`.
     """
     finding = episode.finding
     if not episode.is_remainder or episode.strength is not EvidenceStrength.SHARED_EFFECT:

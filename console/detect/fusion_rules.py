@@ -106,7 +106,10 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Relation | Non
 
 
 def reject_stronger(episode: Episode, cause: Cause, _t: float) -> Relation | None:
-    """Reject facts that were not joined above, and symptoms that are stronger evidence than the cause's root."""
+    """Keep an episode out of a cause if it is stronger evidence than the cause's first episode, its root.
+
+    A fact reported by the platform or PD is always kept out, unless an earlier rule has already joined it.
+    """
     # Stronger evidence has a lower value.
     is_stronger = episode.strength is EvidenceStrength.FACT or episode.strength < cause.root.strength
     return Relation.NO_MATCH if is_stronger else None
@@ -137,7 +140,10 @@ def _can_affect(cause: Cause, episode: Episode) -> bool:
 
 
 def reject_earlier(episode: Episode, cause: Cause, _t: float) -> Relation | None:
-    """Reject episodes that began before the cause. The remainder of an earlier cause's episode may still join."""
+    """Keep an episode out of a cause if it began before that cause.
+
+    An exception is made for a remainder, which is the part of an episode that continued after an earlier cause ended.
+    """
     root = cause.root
     early_s = root.finding.onset - episode.finding.onset
     if episode.is_remainder:
@@ -150,7 +156,10 @@ def reject_earlier(episode: Episode, cause: Cause, _t: float) -> Relation | None
 
 
 def _was_seen_before(episode: Episode, root: Episode) -> bool:
-    """Return whether an episode was detected before the root began. Ongoing refusals count as the same outage."""
+    """Return whether an episode was detected before the root episode began.
+
+    Refused requests that continue after the root began are treated as part of the same outage, so they return False.
+    """
     finding = episode.finding
     is_refusal = finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED)
     if is_refusal and episode.end > root.finding.onset:

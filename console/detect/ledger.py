@@ -143,7 +143,10 @@ class Ledger:
             self._peak_values[key] = max(value, self._peak_values.get(key, value))
 
     def _promote(self, finding: Finding, onset: float) -> Finding:
-        """Make a weak finding strong. Its weak phase is discarded, because it may have been noise."""
+        """Mark a weak finding as strong, which allows it to open an incident.
+
+        Its onset moves forward to `onset`, because the earlier, weak readings may have been noise.
+        """
         seen_at = finding.seen if self._t - finding.seen <= MOMENT_S else self._t
         return replace(finding, alone=True, onset=max(finding.onset, onset), seen=seen_at)
 
@@ -205,7 +208,10 @@ class Ledger:
         return changes
 
     def _end_finding(self, finding: Finding, t: float) -> None:
-        """End a finding, keeping its peak value, because the last value reflects the recovery."""
+        """End a finding at `t`.
+
+        Its peak value is kept instead of its last value, which was measured during the recovery.
+        """
         del self.active[finding.key]
         del self._updated_at[finding.key]
         peak_value = self._peak_values.pop(finding.key, finding.value)

@@ -24,7 +24,10 @@ CATCH_UP_S = 30.0  # after an outage, a store receives the data that it missed
 
 
 class NoiseReason(Enum):
-    """Why a signal is unreliable. BUSY_HOST still allows extreme findings, and the other reasons allow none."""
+    """Why a signal is unreliable.
+
+    With BUSY_HOST, detectors can still report extreme deviations. With any other reason, the signal is ignored.
+    """
 
     CONSOLE_DELAYED = "the console is CPU-starved"
     ALL_SILENT = "most processes are timing out, which suggests a host or network problem"

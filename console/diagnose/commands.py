@@ -31,7 +31,11 @@ class KnownComponent(Struct, frozen=True):
 
 
 def find_component(name: str, cluster: Cluster) -> KnownComponent:
-    """Look up a component's identifiers. The network comes from its peers, because it may be disconnected."""
+    """Look up a component's identifiers.
+
+    The network name is taken from any instance with the same role and host, because the component itself may have been
+    disconnected from its network.
+    """
     own_instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
     store_id = str(store.pd.id) if store and store.pd else ""

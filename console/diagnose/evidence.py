@@ -54,7 +54,7 @@ class Evidence:
         self.clues.setdefault(clue, line)
 
     def is_missing(self, clue: str) -> bool:
-        """Return whether a clue is absent although its signal is available."""
+        """Return whether a clue is absent even though the console has the data in which it would appear."""
         signal = SYMPTOMS[Symptom(clue)].signal if clue in SYMPTOMS else Signal.PORT  # any other clue uses the port
         return clue not in self.clues and signal in self.signals and clue not in self.impossible
 
@@ -71,9 +71,10 @@ def format_evidence(finding: Finding, began: float, text: str = "", *, platform:
 
 
 def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
-    """Return the components that a hypothesis can name, normally those of the incident.
+    """Return the components that may be the cause of an incident.
 
-    If the incident has none, return the hot store, mildly slow components, the cluster as a whole and the load client.
+    These are normally the incident's own components. If it has none, they are the store that serves nearly all traffic,
+    any mildly slow components, the cluster as a whole and the load client.
     """
     if incident.components:
         return incident.components
@@ -94,9 +95,10 @@ def _find_load_client(cluster: Cluster) -> str:
 
 
 def list_findings(incident: Incident, component: str) -> list[Finding]:
-    """List the findings that are evidence for the cause on a component.
+    """List the incident's findings that are about this component or about the whole cluster.
 
-    Aftermath is excluded. Findings left over from a previous cause count only if they are cluster-wide.
+    Findings that began after the cause ended are excluded. So are the component's findings that are left over from a
+    previous cause.
     """
     findings = []
     for finding in incident.findings:

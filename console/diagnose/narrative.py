@@ -197,7 +197,10 @@ def _name_cause(signature: Signature, confidence: float) -> str:
 
 
 def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> list[str]:
-    """Return the components whose evidence is quoted. One server represents a whole zone or host."""
+    """Return the components whose evidence the diagnosis quotes.
+
+    If a whole zone or host has failed, one of its servers is chosen as an example.
+    """
     if incident.domain is None:
         return names
     role = Role.STORE
@@ -314,7 +317,7 @@ def _is_described_elsewhere(finding: Finding, headline_signature: Signature, *, 
 
 
 def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> bool:
-    """Return whether a finding supports the diagnosis. A fact always does."""
+    """Return whether a finding supports the diagnosis. An event reported directly by the platform or PD always does."""
     if finding.is_fact:
         return True
     if finding.alone and incident.facts:
@@ -325,7 +328,10 @@ def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> 
 
 
 def _list_strongest_per_signal(findings: Sequence[Finding], signature: Signature) -> list[Finding]:
-    """Return the strongest finding of each signal, strongest first. Facts are kept per symptom instead."""
+    """Return the strongest finding of each signal, strongest first.
+
+    For events reported directly by the platform or PD, one finding is kept per symptom instead of per signal.
+    """
 
     def rank(finding: Finding) -> tuple[EvidenceStrength, float]:
         return SYMPTOMS[finding.symptom].strength, -signature.weights.get(finding.symptom, 0.0)

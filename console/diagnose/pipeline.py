@@ -34,7 +34,11 @@ CROWD_SIZE = 50  # above this many open incidents, unchanged ones are rediagnose
 
 
 def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bool, bool, int, float]:
-    """Return a priority sort key: open, confirmed, cause active, client impact, severity, confidence."""
+    """Return a sort key that ranks more important incidents higher.
+
+    Incidents are compared by whether they are open, are confirmed, have an active cause and affect clients, in that
+    order, and then by severity and confidence.
+    """
     incident = diagnosed_incident.incident
     diagnosis = diagnosed_incident.diagnosis
     has_client_impact = any(
@@ -53,7 +57,8 @@ def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bo
 def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: DiagnosedIncident | None) -> bool:
     """Return whether an incident's diagnosis can replace the one being displayed.
 
-    A suspected incident can replace a confirmed one only after that has ended, and only if its fault is known.
+    An incident that is only suspected can replace a confirmed incident only if the confirmed one has ended and the
+    suspected one has an identified fault type.
     """
     if shown_incident is None or not _is_suspicion(diagnosed_incident) or _is_suspicion(shown_incident):
         return True
@@ -196,10 +201,11 @@ class DiagnosisPipeline:
         return summaries | summarize_faults(impact, unsettled, rivals=spans, periods=self._periods)
 
     def _rank_hypotheses(self, incident: Incident, previous_result: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
-        """Rank an incident's hypotheses again.
+        """Rank an incident's hypotheses again, or keep the previous ranking.
 
-        An inferred diagnosis is kept once it has high confidence, or once its cause has ended and there is no new
-        evidence. Later cluster state reflects other causes.
+        The cluster's later state may reflect unrelated faults. An inferred diagnosis is therefore kept if its cause has
+        ended and there is no new evidence. It is also kept if it had high confidence, and the new ranking names another
+        cause or no longer has high confidence.
         """
         if previous_result is None or incident.facts or previous_result.incident.components != incident.components:
             return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)

@@ -255,7 +255,7 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
 
 
 def _find_main_evidence(evidences: list[Evidence]) -> Evidence:
-    """Return the evidence for the unknown component if there is any, otherwise the first candidate's."""
+    """Return the evidence that is not tied to a specific component, or else that of the first candidate component."""
     for evidence in evidences:
         if evidence.component == UNKNOWN_COMPONENT:
             return evidence
@@ -263,7 +263,10 @@ def _find_main_evidence(evidences: list[Evidence]) -> Evidence:
 
 
 def _score_unknown(signature: Signature, evidence: Evidence) -> ScoredSignature:
-    """Give `unknown` its fixed score, supported by the symptoms that are stronger than a hint."""
+    """Score the `unknown` diagnosis.
+
+    Its score is fixed. Its supporting evidence lists the symptoms that are stronger than `EvidenceStrength.HINT`.
+    """
     lines = []
     for clue, line in evidence.clues.items():
         if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].strength < EvidenceStrength.HINT:

@@ -213,9 +213,10 @@ def _describe_diagnoses(state: RunState) -> str:
 
 
 def _find_refusal_code(state: RunState) -> str:
-    """Return the code if the run counts as refused, or else an empty string.
+    """Return the refusal code if the run counts as refused, or else an empty string.
 
-    A finding outranks a refusal, which it may have caused: the guard refuses further faults once a server is down.
+    A run that found a crash, a failed data verification or an oracle violation never counts as refused. That problem
+    may itself have caused the refusal, because the safety checks refuse further faults once a server is down.
     """
     oracle_results = state.check.oracles if state.check is not None else ()
     has_oracle_violation = state.has_injected and any(result.violations for result in oracle_results)

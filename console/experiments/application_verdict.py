@@ -242,7 +242,11 @@ def _judge_recovery(
     baseline: ProbeBaseline,
     downtime: _Downtime,
 ) -> _Judgment:
-    """Judge by the probes, unless a hung request shows a longer lag than they do."""
+    """Judge how the app recovered, based on its probe results.
+
+    If a hung request shows that the app trailed the cluster's recovery by longer than the probes indicate, and by more
+    than the allowed time, that request decides the verdict instead.
+    """
     within_s = discounted_app.within_s
     verdict, reason = _judge_probes(fault, cluster, discounted_app, injected, baseline, downtime.lag_s)
     is_hang_worse = downtime.hang_lag_s > max(downtime.lag_s, within_s)
@@ -293,8 +297,9 @@ def _has_delayed_probes(application: ApplicationState, period: Period, baseline:
 def _find_matching_cluster_recovery(cluster_outages: Sequence[Period], outage: Period | None, lease_s: float) -> float:
     """Return the cluster recovery time that corresponds to an app outage, or 0 if the cluster had no outage.
 
-    This is the end of the last cluster outage that began before the app's lag or outage ended. If `outage` is None, it
-    is the end of the longest cluster outage.
+    This is normally the end of the last cluster outage that began before the app's outage ended. If the app stayed down
+    after a cluster recovery, cluster outages that began after that period are ignored. If `outage` is None, it is the
+    end of the longest cluster outage.
     """
     if outage is None:
         longest = max(cluster_outages, key=lambda period: period.seconds, default=Period(0.0, 0.0))
@@ -313,7 +318,10 @@ def _judge_probes(
     baseline: ProbeBaseline,
     lag_s: float,
 ) -> tuple[Survival, str]:
-    """Judge by the app's outages. A sustained error rate overrides a milder verdict."""
+    """Return the verdict and reason based on the app's probe results.
+
+    The verdict comes from the app's outages, unless probes kept failing after the cluster recovered and that is worse.
+    """
     verdict, reason = _judge_lag(fault, replace(cluster, application=discounted_app), injected, lag_s)
     if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
         by_error_rate = _judge_error_rate(fault, cluster, injected, baseline.counts)
@@ -426,7 +434,10 @@ def withhold_untested_pass(trial: FaultTrial, *, uses_cluster: bool | None, are_
 
 
 def add_verification(trial: FaultTrial, verification: Verification) -> FaultTrial:
-    """Add the verify command's result to a trial. Existing data damage is not attributed to this fault."""
+    """Return the trial with the verify command's result added, and its verdict updated.
+
+    Data that was already damaged before this fault does not count as a failure of this trial.
+    """
     trial = replace(trial, data=verification)
     if verification.status is DataStatus.FAILED:
         failure = f"the verify command failed after the recovery ({verification.reason})"

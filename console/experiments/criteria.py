@@ -113,7 +113,10 @@ class Criterion(Struct, frozen=True):
         return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, meaning)
 
     def _evaluate_probe_stall(self, measures: RunMeasures) -> CriterionVerdict | None:
-        """Judge a worst-case client metric by a read probe stall. Return None for other metrics or without a stall."""
+        """Evaluate this criterion from the longest stall of the read probes.
+
+        Returns None if the probes did not stall, or if the metric cannot be derived from a stall.
+        """
         metric = CRITERION_METRICS[self.metric]
         stalled_s = _find_longest_probe_stall(measures)
         if metric.read_stall is None or not stalled_s:
@@ -157,7 +160,10 @@ _DATA_CRITERION = Criterion(VERIFY_METRIC, "=", 0.0)
 
 
 def is_counted_by_client(samples: Sequence[Sample]) -> bool:
-    """Return whether all throughput values come from clients. Store metrics cannot show worst-case client impact."""
+    """Return whether no sample takes its throughput from the stores' request counters.
+
+    Those counters cannot show the worst-case client impact.
+    """
     return all(sample.counted_by != Source.STORES for sample in samples if sample.ops is not None)
 
 

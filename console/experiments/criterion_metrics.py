@@ -187,7 +187,10 @@ def _find_worst_level(run: RunMeasures) -> str | None:
 def _build_steps_reader(
     read_load: Callable[[MeasuredLoad], float | None], aggregate: Callable[[Sequence[float]], float]
 ) -> Callable[[RunMeasures], float | None]:
-    """Build a reader over all load steps except the peak. The reader returns None if any step was not measured."""
+    """Return a function that aggregates one value over a run's load steps, except the step that measures peak load.
+
+    The function returns None if any of those steps was not measured.
+    """
 
     def read_steps(run: RunMeasures) -> float | None:
         values = [read_load(load) for load in run.loads if load.percent is not None]

@@ -217,7 +217,7 @@ def _list_unused_texts(request: PromptFields) -> list[str]:
 
 
 def _infer_missing_fields(stated_fields: dict[str, Any], kind: str | None) -> dict[str, Any]:
-    """Infer the experiment type for faults that change no data, and the minimum blast radius, unless stated."""
+    """Return defaults for the experiment type and blast radius, if the request omits them and they can be inferred."""
     candidates: dict[str, Any] = {}
     if kind is not None and FAULTS[kind].family in _INFRASTRUCTURE_FAMILIES:
         candidates["experiment_type"] = "Infrastructure"
@@ -285,7 +285,10 @@ def _read_success_criteria(request: PromptFields) -> _Conditions:
 
 
 def _translate_entries(name: str, entries: list[str], parse: Callable[[str], object]) -> _Conditions:
-    """Translate the entries for the field `name` to conditions. Those that `parse` rejects become gaps."""
+    """Translate the plain-English entries of the field `name` to conditions.
+
+    An entry that `parse` rejects is returned in `gaps`, as an error message for the author.
+    """
     # Any abort condition stops a run, and all criteria must pass, so each part is an independent condition.
     separator = r",? or " if name == "abort_if" else r",? and "
     conditions = []

@@ -96,7 +96,10 @@ def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tu
 
 
 def _count_lost_replicas(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[int, int] | None:
-    """Return the replicas on lost stores before and at the end of the fault, or None if none is lost or known."""
+    """Return how many replicas the lost stores held before the fault and at its end.
+
+    Returns None if no store was lost, or if PD has no region count for one of them.
+    """
     lost_stores = {
         h.name for h in evaluate_components(cluster_under_fault, Role.STORE) if h.condition is Condition.LOST
     }

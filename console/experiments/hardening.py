@@ -121,7 +121,10 @@ def advise_on_tso_stall(stall_s: float | None, elections: ElectionSettings) -> l
 
 
 def _advise_on_run_outage(state: RunState, given_advice: Sequence[str], elections: ElectionSettings) -> list[str]:
-    """Return advice on an outage, skipping any that a failed criterion has already produced."""
+    """Return advice on the run's outage, omitting any that is already in `given_advice`.
+
+    If the experiment has no throughput criterion, this also suggests adding one.
+    """
     recommendations = advise_on_outage(state.impact or ImpactSummary(), elections)
     if not recommendations:
         return []

@@ -55,7 +55,10 @@ def read_percent(kind: str, arguments: Mapping[str, Any]) -> tuple[float | None,
 
 
 def mark_peaks(steps: Sequence[Step | None]) -> tuple[list[Step | None], dict[int, str]]:
-    """Mark the steps that measure a peak. Return all steps, and any ordering errors keyed by step index."""
+    """Mark the unthrottled load steps that measure peak throughput for later `percent_of_peak` steps.
+
+    Returns all steps, and any errors in their order, keyed by step index.
+    """
     percent_indexes = [n for n, step in enumerate(steps) if step is not None and step.percent is not None]
     if not percent_indexes:
         return list(steps), {}

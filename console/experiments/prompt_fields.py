@@ -110,7 +110,10 @@ class PromptFields:
         return has_value and _ONE_LINE_LABEL.fullmatch(self._label.name) is not None
 
     def _add_labels(self, text: str, depth: int) -> None:
-        """Add a field for each `Name: value` in a line. The last becomes the open label, unless one is already open."""
+        """Add a field for each `Name: value` in a line.
+
+        Subsequent lines continue the last of these fields, unless this line is itself nested under an earlier label.
+        """
         is_nested = self._label is not None
         for part in _NEXT_LABEL.split(text):
             match = _LABEL.match(part)

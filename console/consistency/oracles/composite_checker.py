@@ -42,7 +42,7 @@ class CompositeChecker:
                 self._obstacles[checker.oracle] = str(error)
 
     async def watch(self) -> None:
-        """Run all oracles until canceled."""
+        """Run the oracles until canceled, skipping those that `prepare` found unable to run."""
         await asyncio.gather(*(checker.watch() for checker in self._checkers if checker.oracle not in self._obstacles))
 
     async def conclude(self) -> tuple[OracleResult, ...]:

@@ -88,7 +88,10 @@ class ReplicaChecker(Checker):
         return OracleResult(self.oracle, 0, summary)
 
     async def _compare_ballast(self) -> list[str]:
-        """Return a message for each range whose ballast has changed. Raises PlatformError if none can be evaluated."""
+        """Return a message for each range in which the keys written before the faults have changed.
+
+        Raises PlatformError if no change was found but some range could not be checked.
+        """
         differences = []
         is_complete = True
         for prefix, written_records in self._ballast.items():

@@ -132,7 +132,10 @@ class SettlingChecker(Checker):
         return ClusterSnapshot(counts, leaders, resolved_ts if isinstance(resolved_ts, int) else 0)
 
     async def _count_learners(self, stores: set[int]) -> int:
-        """Count the learners on these stores. PD's own count includes every region with a TiFlash replica."""
+        """Count the learner replicas on these stores.
+
+        PD's cluster-wide learner count is not used, because it includes every region with a TiFlash replica.
+        """
         listed_stores = read_list(read_mapping(await pd_admin.request_pd(self._lab, "GET", "/stores")).get("stores"))
         rows = [
             (read_mapping(row.get("store")), read_mapping(row.get("status")))

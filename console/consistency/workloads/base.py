@@ -48,7 +48,10 @@ class TransactionClient(Protocol):
 
 
 class RollbackError(Exception):
-    """Raised inside a transaction to roll it back. `args` becomes `RawResult.found`."""
+    """Raised inside a transaction to roll it back.
+
+    The exception's arguments are returned to the caller in `RawResult.found`.
+    """
 
 
 class Context(Struct):

@@ -49,10 +49,10 @@ class RegisterWorkload(Workload):
         return Response(result, found=tuple(map(decode_value, result.found)))
 
     async def _read(self, request: Request, context: Context) -> Response:
-        """Read a register, normally from the leader.
+        """Read a register, normally from the region leader.
 
-        A stale read goes to a random replica. If the request allows it, the read goes to a former leader, which is
-        expected to reject it.
+        If stale reads are enabled, the read goes to a random replica. Otherwise, if `request.may_ask_former_leader` is
+        set, it goes to a former leader, which is expected to reject it.
         """
         client = context.key_value
         key = request.key

@@ -150,7 +150,10 @@ class _StagedUndo(MarkedUndo):
 
 
 class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
-    """A fault that modifies the simulated world directly, using its function in `ACT_BY_NAME` at full strength."""
+    """A fault type that modifies the simulated world directly instead of using a helper container.
+
+    It calls the matching function in `ACT_BY_NAME`, with the maximum intensity of 1.0.
+    """
 
     def __init__(self, spec: Fault) -> None:
         self.spec = spec

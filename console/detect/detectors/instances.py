@@ -134,7 +134,11 @@ class InstanceDetector(Detector):
             ledger.clear(Symptom.EXITED, name, up_at)
 
     def _is_exit_harmless(self, instance: Instance, cluster: Cluster) -> bool:
-        """Return whether a stopped instance is harmless: a stopped workload, or a leftover that PD does not list."""
+        """Return whether a stopped instance should not be reported as a failure.
+
+        This applies to a load generator that ended normally or was never seen running, and to a store that was never
+        seen running and that PD does not list.
+        """
         if instance.role is Role.LOAD:
             return instance.service not in self._seen_running or instance.exit_code in _EXIT_CODES_OF_ENDED_LOAD
         is_old_store = instance.role is Role.STORE and instance.service not in self._seen_running and not instance.died
@@ -186,8 +190,9 @@ def _describe_exit(instance: Instance, code: float | None, reason: str) -> str:
 def _read_exit_status(instance: Instance, open_exit: Finding | None) -> tuple[float | None, str]:
     """Return the exit code, or None and a reason if there is no code.
 
-    A restart resets the instance's status, so the first known status is read back from the open finding. Its `value`
-    is the exit code. Without a code, its detail (`other`) is the reason or one of `_PLAIN_ENDS`.
+    A restart resets the status that the platform reports, so the status saved in the active exit finding, `open_exit`,
+    takes precedence. That finding holds the exit code in `value`. If there was no code, its `other` field holds the
+    reason or one of `_PLAIN_ENDS`.
     """
     if open_exit and open_exit.value is not None:
         return open_exit.value, ""
@@ -204,9 +209,10 @@ def _read_exit_status(instance: Instance, open_exit: Finding | None) -> tuple[fl
 def _may_be_interrupted_pd(
     instance: Instance, events: list[EngineEvent], code: float | None, died_at: float, t: float
 ) -> bool:
-    """Return whether to wait for the log that distinguishes a PD shutdown from a crash.
+    """Return whether to wait for a PD member's log before classifying its exit.
 
-    Repeated exits indicate a crash loop, so the log is not needed.
+    The exit code alone does not distinguish a shutdown from a crash. There is no need to wait after repeated exits,
+    because they indicate a crash loop.
     """
     if instance.role is not Role.PD or code != _EXIT_CODE_OF_INTERRUPTED_PD:
         return False

@@ -57,7 +57,10 @@ class _Meter:
         self._excess_rounds: Counter[str] = Counter()
 
     def evaluate_round(self, latest: _Round, ledger: Ledger) -> None:
-        """Report or clear foreign load, and record the round as a normal one or as one with excess load."""
+        """Report or clear load from unmonitored clients, based on one sample of every store.
+
+        The sample is also recorded as normal or as having excess load, for use by `report_spread`.
+        """
         self.evaluated_at = latest.ended
         ratios = self._ratios
         if ledger.noise.is_unusable(self.signal) and not ratios.is_unusual:
@@ -173,7 +176,10 @@ class ForeignLoadDetector(Detector):
 
 
 def _identify_load(cluster: Cluster) -> object:
-    """Return a value that changes whenever the monitored load does, which invalidates the baselines."""
+    """Return a value that changes when the monitored client restarts or a consistency check changes phase.
+
+    The caller resets its baselines when the value changes.
+    """
     restarts = cluster.workload.counters.restarts
     check = cluster.consistency
     if check is None:
@@ -260,7 +266,10 @@ class HotStoreDetector(Detector):
         self._sampled_at = 0.0
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Learn each store's share of traffic or leaders while healthy, and report the hot store during impact."""
+        """Report the store that serves nearly all traffic, if clients are currently affected.
+
+        While they are not, record each store's normal share of the traffic or leaders.
+        """
         impact = self._find_client_impact(ledger)
         if impact is None:
             ledger.clear(Symptom.CARRIES_ALL, None, cluster.t)

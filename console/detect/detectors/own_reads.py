@@ -56,9 +56,10 @@ class OwnReadsDetector(Detector):
         ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, detail=str(latest_round.regions))
 
     def _evaluate_waits(self, latest_round: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
-        """Evaluate each store's fastest read, because slower ones may have waited for an election.
+        """Detect slow stores from the latency of the read probes.
 
-        One read per second is sensitive to host noise, so slow reads can support an incident but never open one.
+        Only each store's fastest read is used, because slower ones may have waited for an election. One read per second
+        is sensitive to host noise, so slow reads can support an incident but never open one.
         """
         fastest_ms: dict[str, float] = {}
         for read in latest_round.served:

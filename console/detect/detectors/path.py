@@ -82,7 +82,7 @@ def _evaluate_length(name: str, path: _Path, t: float, ms: float, ledger: Ledger
 
 
 def _is_queue(lengths: Sequence[float]) -> bool:
-    """Return whether the round-trip times vary too much to be a constant delay."""
+    """Return whether the round-trip times vary enough to indicate queueing rather than a constant delay."""
     middle = median(lengths)
     deviating_count = sum(abs(x - middle) > QUEUE_DEVIATION * middle for x in lengths)
     return len(lengths) > MIN_DEVIATING and deviating_count >= max(MIN_DEVIATING, MIN_DEVIATING_SHARE * len(lengths))

@@ -141,7 +141,7 @@ class SlowHoldDetector(Detector):
         self._other_symptom_at: dict[str | None, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Report evicted stores that have had no other symptom for `SETTLED_S`."""
+        """Report stores that PD still evicts as slow, although they have had no other symptom for `SETTLED_S`."""
         if "slow" not in cluster.config:
             return
         for _, symptom, component in ledger.active:

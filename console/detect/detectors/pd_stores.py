@@ -73,7 +73,10 @@ class PdStoreDetector(Detector):
 
 
 def _find_failure_onset(name: str, ledger: Ledger) -> float:
-    """Return when a store went down or lost its peers, or minus infinity. Earlier leader moves are unrelated."""
+    """Return when a store went down or lost contact with its peers, or minus infinity if it has not.
+
+    Leaders that moved away before this time did not move because of the failure.
+    """
     findings = (f for f in ledger.active.values() if f.component == name and f.alone)
     onsets = (f.onset for f in findings if SYMPTOMS[f.symptom].indicates in (Kind.OUTAGE, Kind.PEER_LINK))
     return min(onsets, default=-math.inf)

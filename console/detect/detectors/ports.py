@@ -70,9 +70,10 @@ def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
 
 
 def _is_closed_by_failure(idle: Probe, probe: Probe) -> bool:
-    """Return whether the idle connection was closed when the port stopped responding.
+    """Return whether the console's idle connection was closed at about the time that the port stopped responding.
 
-    A connection that closes long into a series of timeouts has expired, which is no sign that the process ended.
+    If it closed long after the probes began to time out, it has merely expired, which does not show that the process
+    exited.
     """
     if idle.reach is not Reach.RESET:
         return False

@@ -109,7 +109,10 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
 
 
 def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
-    """Report a constant delay. If TCP path statistics are available, the finding cannot open an incident."""
+    """Report a process whose responses are all delayed by about the same amount.
+
+    If TCP round-trip statistics are available for the process, this finding can only support an incident, not open one.
+    """
     series = target.series
     if not series.is_unusual or not series.deviates(series.values[-1]):
         ledger.clear(Symptom.DELAYED, name, target.answered_at)

@@ -97,7 +97,10 @@ class SlowScoreDetector(Detector):
         ledger.clear_all((Symptom.NETWORK_SCORE,), but=linked_stores)
 
     def _record_score(self, key: _ScoreKey, score: int, reported_at: float) -> bool:
-        """Record a score and return whether it rose within two heartbeats. The first score seen never counts."""
+        """Record a slow score, and return whether it has increased within the last `RECENT_RISE_S`.
+
+        The first score for a key does not count as an increase.
+        """
         before = self._scores.get(key) or _Score(score)
         rose_at = reported_at if score > before.value else before.rose_at
         self._scores[key] = _Score(score, rose_at)

@@ -142,7 +142,10 @@ def build_bundle(
 
 
 def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
-    """Map a unique, safe name to each component. The incident's components come first, to survive truncation."""
+    """Return the components, keyed by unique names that are safe to include in the prompt.
+
+    The incident's components come first, so that they are kept if the list is truncated.
+    """
     all_names = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
     known_components: dict[str, KnownComponent] = {}
     for name in sorted(all_names, key=lambda n: n not in incident.components):

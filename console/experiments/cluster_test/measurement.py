@@ -206,7 +206,10 @@ def _is_measured(impact: ClientImpact, fault: Period, fault_samples: Sequence[In
 
 
 def add_worst_restart(series: ScenarioMeasurement, restarts: Sequence[ScenarioMeasurement]) -> ScenarioMeasurement:
-    """Include each restart's own measurement, because a long rolling restart outlasts the sample history."""
+    """Return the measurement of a rolling restart, updated with the worst durations of its individual restarts.
+
+    A long rolling restart outlasts the retained samples, so the overall measurement can miss its early restarts.
+    """
     measurements = [series, *restarts]
     return replace(
         series,

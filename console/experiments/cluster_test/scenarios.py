@@ -141,7 +141,11 @@ def _measure_load(name: str, cluster: Cluster) -> _ServerLoad:
 
 
 def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, float]:
-    """Return a sort key that ranks the worst case highest: stores, TiDB and the PD leader failing together."""
+    """Return a sort key that ranks highest the zone or host whose failure would be the most disruptive.
+
+    Domains are compared by whether they contain region leaders, a TiDB server and, in a cluster with TiDB, the PD
+    leader, and then by request rate.
+    """
     stores = domain.servers & cluster.stores.keys()
     has_pd_leader = has_tidb(cluster) and cluster.leader in domain.servers
     has_sql_server = not domain.servers.isdisjoint(list_components(cluster, Role.TIDB))
@@ -154,7 +158,8 @@ def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, fl
 def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float) -> list[InjectionRequest]:
     """Return the injection requests for one run.
 
-    A rolling restart has one per server, to avoid an overall time limit.
+    A rolling restart has one request per server, so that the time limit applies to each restart instead of the whole
+    series.
     """
     if scenario.scope is Scope.EVERY_SERVER:
         return [InjectionRequest(scenario.kind, name, {"evict": 1}, RESTART_TIMEOUT_S) for name in target.servers]

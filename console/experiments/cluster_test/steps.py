@@ -83,7 +83,10 @@ class ScenarioRun:
         return replace(result, rollback=rollback, duration_s=self._session.now() - began)
 
     async def _judge_unfinished(self, reason: str, began: float) -> ScenarioResult:
-        """Return the result of a run without a measurement, after checking that its fault did no damage."""
+        """Return the result of a run that produced no measurement.
+
+        If a fault was injected, this first checks for unrecovered servers, data damage and crashes.
+        """
         data = DataResult()
         crash = unrecovered = ""
         if self._reverts or self._injections:

@@ -163,7 +163,10 @@ def _find_gap(evidence: ScenarioEvidence) -> Judgment | None:
 
 
 def _can_pass_without_impact(evidence: ScenarioEvidence) -> bool:
-    """Return whether a lack of impact shows resilience, rather than a fault that missed the workload."""
+    """Return whether the scenario may pass even though clients saw no impact.
+
+    For most scenarios, no impact suggests that the fault missed the workload, so nothing was tested.
+    """
     scenario = evidence.scenario
     if scenario.scope is Scope.EVERY_SERVER:
         return True

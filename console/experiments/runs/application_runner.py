@@ -178,7 +178,7 @@ class ApplicationTest:
         return sum(instance.role is Role.TIDB for instance in self._session.cluster.instances.values())
 
     async def _test_until_app_is_hit(self, fault: ApplicationFault) -> FaultTrial:
-        """Run a fault, and repeat it if it missed the app."""
+        """Run a fault, and repeat it up to `MAX_REPEATS` times if it affected none of the app's requests."""
         trial = await self._test_fault(fault)
         for _ in range(MAX_REPEATS):
             if not trial.has_missed_app or trial.verdict.is_blame or self._stop_reason:
@@ -357,7 +357,7 @@ class ApplicationTest:
         return withhold_untested_pass(trial, uses_cluster=self.probe_uses_cluster, are_stores_idle=are_stores_idle)
 
     async def _run_control(self, trial: FaultTrial) -> FaultTrial:
-        """Restart a stuck or crashed app as a control run.
+        """Restart a stuck or crashed app, to check that a fresh process works on the recovered cluster.
 
         If the app still fails after the restart, the outage cannot be attributed to the fault, and the test stops.
         """

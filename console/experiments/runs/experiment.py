@@ -380,7 +380,10 @@ async def _find_refusal(
 
 
 async def _run_under_load(harness: RunHarness, execution: Execution, report: StepListener) -> None:
-    """Run the phases, with the load tool or the built-in workload if needed. A load that cannot start is a refusal."""
+    """Run the experiment's phases, starting the user's load tool or the built-in workload if needed.
+
+    If the load cannot be started, the run is recorded as refused.
+    """
     session = harness.session
     state = execution.state
     if session.load_tool is not None and not state.experiment.runtime.dry:

@@ -317,7 +317,10 @@ class Exploration:
         return InjectionRequest(kind, random.choice(stores), {}, seconds)
 
     async def _add_if_allowed(self, draw: _Draw, request: InjectionRequest) -> bool:
-        """Add a fault to the draw, or else the guard's refusal. Return whether the fault was added."""
+        """Add a fault to the round's schedule if the safety checks allow it, and return whether it was added.
+
+        Otherwise, the refusal is saved in `draw.last_refusal`.
+        """
         preview = await self._session.operations.preview(request)
         if preview.refusal is not None:
             draw.last_refusal = preview.refusal

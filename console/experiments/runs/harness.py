@@ -64,7 +64,11 @@ class RunHarness:
             return None
 
     async def check_blast_radius(self, experiment: Experiment) -> Refusal | None:
-        """Return a refusal if a multi-target experiment has no confirmed earlier run with fewer targets."""
+        """Return a refusal if an experiment targets several servers before it has passed with fewer, or else None.
+
+        The earlier run must have confirmed its hypothesis. It is a run of the experiment named in `widens`, or of this
+        one by default.
+        """
         smaller = experiment.widens or experiment.title
         if experiment.max_targets <= 1 or await runs.is_confirmed(self.db, smaller, experiment.max_targets - 1):
             return None

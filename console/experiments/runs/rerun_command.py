@@ -27,7 +27,10 @@ def name_source(experiment: Experiment) -> str:
 
 
 def build_rerun_command(harness: RunHarness, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
-    """Return the command that repeats the run on an equivalent cluster. A simulated run is never repeated live."""
+    """Return the command that repeats the run on an equivalent cluster.
+
+    If the run was simulated, the command also selects the simulator, so that it never targets a real cluster.
+    """
     words = [
         "chaos-console experiment run",
         shlex.quote(source),
