@@ -79,5 +79,8 @@ def is_dry(activity: Mapping[str, Any], dry: str) -> bool:
 
 
 def get_pauses(step: Step, dry: str) -> tuple[float, float]:
-    """Return the seconds to pause before and after a step. Both are 0 if a dry run skips the step or pauses."""
+    """Return the seconds to pause before and after a step.
+
+    Both are 0 if the dry-run mode is `pause`, or if the dry run skips this step.
+    """
     return (0.0, 0.0) if dry == "pause" or is_dry(step.raw, dry) else (step.before_s, step.after_s)

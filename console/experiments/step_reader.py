@@ -83,7 +83,10 @@ class StepReader:
         return {"name": "?", "provider": {}}  # A placeholder that causes no further problems.
 
     def read_rollbacks(self) -> tuple[Step, ...]:
-        """Return the third-party rollbacks. The protocol reverts the console's injections itself."""
+        """Return the rollback steps that call third-party activities.
+
+        Rollbacks that call the console's own actions are omitted, because a run reverts its injections automatically.
+        """
         steps = []
         for n, raw_step in enumerate(read_list(self.data.get("rollbacks"))):
             step = self._read_step(n, raw_step, "rollbacks")

@@ -72,7 +72,10 @@ class _Validator:
             self.add_problem(path, message)
 
     def add_problem(self, path: str, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
-        """Report a problem, unless the field is a placeholder, which is only reported as missing."""
+        """Report a problem, unless the field still holds the `FILL IN` placeholder from an import.
+
+        Such a field is reported separately as missing.
+        """
         if self.own_block.get(path) != FILL_IN:
             self._append_problem(path, message, exit_code, code)
 

@@ -197,7 +197,8 @@ class Actor(LabControl):
     def list_to_revert(self, *, disarm: bool) -> list[Injection]:
         """Return the injections that the kill switch reverts.
 
-        This is all live injections, unless `disarm` is false and the policy restricts the console to its own.
+        These are normally all live injections. If `disarm` is false and `policy.reverts_only_own` is set, injections
+        made by other consoles are excluded.
         """
         includes_all = disarm or not self.policy.reverts_only_own
         return [i for i in self.live if includes_all or i.owner == self.policy.owner]
@@ -240,7 +241,7 @@ class Actor(LabControl):
         await self.record_action("detach", ids=[i.id for i in self.live])
 
     async def ensure_leftovers_watched(self) -> None:
-        """Start a watchdog if earlier consoles left live injections, because those may outlive this console.
+        """Start a watchdog if an earlier console left faults active, so that they are reverted even if this one exits.
 
         Raises OSError or StorageError.
         """

@@ -131,7 +131,10 @@ class Applier:
             await asyncio.sleep(EFFECT_POLL_S)
 
     async def _advance_state(self, injection: Injection, event: InjectionEvent, note: str = "") -> Injection:
-        """Record the state transition, unless a revert is in progress and has taken over the state."""
+        """Record a state transition.
+
+        Does nothing while the injection is being reverted, since the revert sets its state.
+        """
         if injection.id in self._registry.reverts:
             return injection
         return await self._registry.transition(injection, event, note, lands_boot=injection.lands_boot)

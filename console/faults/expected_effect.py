@@ -123,7 +123,8 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, us
 def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
     """Predict the effect of CPU stress.
 
-    The scheduler favors threads that mostly sleep, so busy loops only slow the target by exhausting its CPU quota.
+    The kernel scheduler gives priority to threads that mostly sleep, such as a server's, over busy loops. The loops
+    therefore slow the target only if they use up its CPU quota.
     """
     if use.cores is None:
         return Effect()

@@ -158,7 +158,10 @@ class InjectionPlanner:
         return kind
 
     async def _predict_effect(self, guard_input: GuardInput) -> Effect:
-        """Return the predicted effect on the least affected target. Raises PlatformError."""
+        """Predict the fault's effect. If any target is not expected to be affected, return the prediction for it.
+
+        Raises PlatformError.
+        """
         stores = sum(c.role is Role.STORE for c in guard_input.instances)
         if guard_input.fault.kind == FaultWord.SHUFFLE_REGION and stores <= guard_input.placement.fewest_voters:
             return Effect(f"No effect expected: each of the {stores} stores holds every region.", is_felt=False)
@@ -323,7 +326,11 @@ class InjectionPlanner:
         targets: Sequence[InstanceFacts],
         availability: Availability,
     ) -> Availability:
-        """Refine a fault's general availability for the targets' hosts, and for its host or zone variant."""
+        """Return whether the fault is available for these specific targets, given its availability in the lab.
+
+        In a multi-host lab, the targets' hosts are checked. If a different implementation is used because the request
+        targets a whole host or zone, that implementation is checked too.
+        """
         if len(self._lab.hosts) > 1 and targets:  # capabilities can differ between hosts
             availability = await self._control.check_availability(request.kind, {t.host for t in targets})
         if availability.ok and kind is not self._kinds[request.kind]:  # `_choose_kind` chose the variant
@@ -428,8 +435,8 @@ def _describe_revert_steps(kind: FaultKind[Any, Any], undos: Sequence[Undo], tar
 def _choose_lifetime_s(guard_input: GuardInput) -> float:
     """Return the number of seconds until an injection expires.
 
-    For a momentary fault, such as a restart, this is at least the grace period plus `CALL_AFTER_GRACE_S`. Expiring
-    earlier would not end the fault, and would report a slow shutdown as a failure.
+    For a one-shot fault, such as a restart, this is at least the shutdown grace period plus `CALL_AFTER_GRACE_S`. An
+    earlier expiry could not interrupt the restart, and would cause a slow shutdown to be reported as a failure.
     """
     if guard_input.fault.momentary and not guard_input.fault.one_by_one:
         return max(guard_input.duration_s, guard_input.params.get("grace", 0.0) + CALL_AFTER_GRACE_S)

@@ -88,7 +88,10 @@ class InstanceUndo(Undo):
 
 
 class TargetPlan(InstanceUndo, closed=True):
-    """The keys of a plan that identify its target. The dict is closed so that mypy can check `**` unpacking."""
+    """The keys of a revert plan that identify its target.
+
+    This TypedDict allows no extra keys (`closed=True`), so that mypy can check `**` unpacking.
+    """
 
 
 class MarkedUndo(InstanceUndo):
@@ -310,7 +313,10 @@ async def require_instance(lab: Lab, undo: InstanceUndo) -> InstanceFacts:
 
 
 async def find_lost_effect(kind: FaultKind[LabT, UndoT], lab: LabT, undo: UndoT) -> str:
-    """Implement `FaultKind.find_end` for a fault whose effect can be verified at any time."""
+    """Return a message if the fault's effect has disappeared, or else an empty string.
+
+    A fault whose `check_effect` can be called at any time can use this to implement `FaultKind.find_end`.
+    """
     try:
         await kind.check_effect(lab, undo)
     except NoEffectError as error:

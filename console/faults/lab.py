@@ -269,7 +269,7 @@ class Lab(SharedRequests, ABC):
         return ("",)
 
     def at_host(self, host: str) -> Lab:
-        """Return a view of the lab for running faults on the given host."""
+        """Return a `Lab` whose fault operations run on the given host. By default, this is the lab itself."""
         return self
 
     async def list_machines(self) -> list[Machine]:

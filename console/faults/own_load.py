@@ -34,7 +34,8 @@ def read_own_load(lab: Lab) -> Heartbeat | None:
 def find_own_load(lab: Lab) -> InstanceFacts | None:
     """Return the built-in workload as a fault target, or None if it is not running.
 
-    The target carries the allow label because starting the workload already required consent.
+    The result has the label that permits faults (`ALLOW_LABEL`), because the user already gave consent when starting
+    the workload.
     """
     heartbeat = read_own_load(lab)
     if heartbeat is None or heartbeat.state.phase is not LoadPhase.RUNNING:
@@ -65,7 +66,10 @@ class OwnLoadUndo(Undo):
 
 
 class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
-    """A fault that the workload process applies for as long as a control file requests it."""
+    """A fault on the built-in workload.
+
+    The console writes the fault to a control file, and the workload process applies it for as long as it is there.
+    """
 
     interruptible: ClassVar[bool] = True
 

@@ -157,11 +157,18 @@ class Platform(ABC, Generic[LabT]):
         return await self.sweep_helpers(lab, live_ids)
 
     async def sweep_helpers(self, lab: LabT, live_ids: Collection[str]) -> Sweep:
-        """Remove only the orphans that can be found with a single query. Raises PlatformError."""
+        """Remove leftover helper resources, such as containers, that belong to no injection in `live_ids`.
+
+        This is a faster alternative to `sweep` that covers only what a single query can find. Raises PlatformError.
+        """
         return []
 
     async def find_drift(self, lab: LabT) -> list[str]:
-        """Return a message for each untagged deviation from the normal state. Raises PlatformError."""
+        """Return a message for each way in which the cluster differs from its normal state, such as a paused instance.
+
+        Unlike the resources that `find_orphans` returns, these changes carry no tag that links them to the console.
+        Raises PlatformError.
+        """
         return [f"{c.service} is {c.state_text}" for c in await lab.list_instances() if c.paused or not c.running]
 
 

@@ -68,7 +68,10 @@ class RestartPlan(TypedDict, total=False):
 
 
 class _SignalKeys(RestartPlan, total=False):
-    """The keys of `SignalPlan`. That type is closed for `**` unpacking, so `SignalUndo` cannot extend it."""
+    """The keys that `SignalPlan` and `SignalUndo` share.
+
+    They need a separate base class because `SignalPlan` is a closed TypedDict, which `SignalUndo` cannot extend.
+    """
 
     id: str  # the injection ID, which also names the revert timer on the host
     seconds: int  # delay until the revert timer fires
@@ -328,7 +331,7 @@ class RollingRestart(Restart):
         return [*await super().verify(lab, undo), *await check_handover_ended(lab, undo.get("handover", {}))]
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
-        """Verify the restart, then wait for recovery, which delays the restart of the next target."""
+        """Verify the restart, and wait for the target to recover so that the next one is not restarted too early."""
         effect = await super().check_effect(lab, undo)
         note = await _wait_for_recovery(lab, undo)
         return f"{effect}; it has recovered{note}"

@@ -119,9 +119,9 @@ class Registry:
                 self.elsewhere(before, after, revert)
 
     async def _adopt_ended(self, injection: Injection) -> None:
-        """Add another process's injection that started and ended between two journal reads, such as a restart.
+        """Add an injection that another process started and ended between two reads of the journal.
 
-        It is skipped if it was never applied.
+        This happens with short faults, such as a restart. An injection that was never applied is skipped.
         """
         if await self.journal.was_applied(injection.id):
             revert = await self.journal.find_revert_steps(injection.id)

@@ -181,7 +181,10 @@ class RevertScheduler:
         return replace(pace, poll_s=pace.poll_s * max(1.0, len(self._registry.reverts) / FULL_PACE_REVERTS))
 
     async def _revert_after_landing(self, call: asyncio.Task[None], injection: Injection) -> None:
-        """Revert once more after an unanswered engine call, which may have taken effect after the first revert."""
+        """Wait for a pending inject call to finish, and then revert the injection again.
+
+        The call may have applied the fault after the first revert.
+        """
         await asyncio.wait({call})
         self._registry.calls.pop(injection.id, None)
         injection = _clear_landing_if_answered(injection, call)
@@ -192,9 +195,9 @@ class RevertScheduler:
         await self._registry.read_result(injection)
 
     async def _wait_for_call(self, call: asyncio.Task[None], injection: Injection) -> Injection:
-        """Wait up to `APPLY_GRACE_S` for an engine call that is still applying the fault.
+        """Wait up to `APPLY_GRACE_S` for a platform call that is still applying the fault.
 
-        Returns the injection, with `lands_boot` cleared if the engine has responded.
+        The call is canceled first if the fault type allows that. Returns the result of `_clear_landing_if_answered`.
         """
         kind = find_kind(self._lab, injection)
         if kind is not None and kind.interruptible:
@@ -204,5 +207,9 @@ class RevertScheduler:
 
 
 def _clear_landing_if_answered(injection: Injection, call: asyncio.Task[None]) -> Injection:
-    """Return the injection without its landing deadline if the engine has responded, so that a revert can close it."""
+    """Return the injection with `lands_boot` cleared if the inject call has ended with a definite result.
+
+    `lands_boot` is the deadline until which a pending call may still apply the fault. A revert can close the injection
+    only when that is no longer possible.
+    """
     return replace(injection, lands_boot=0.0) if has_answered(call) else injection

@@ -86,11 +86,11 @@ class ListedStore(NamedTuple):
 
 
 class StoreIdentity(Struct, frozen=True):
-    """Identifies the store that an injection added among PD's stores.
+    """The data needed to find the store that `scale-out` added in PD's store list.
 
     The store is normally matched by `STORE_LABEL`. It has no such label if PD accepts only location labels, or if
-    version 0.4.0 added it. In that case, both its address and its start time must match the process that the console
-    launched.
+    console version 0.4.0 added it. In that case, both its address and its start time must match the process that the
+    console launched.
     """
 
     injection: str

@@ -80,7 +80,8 @@ def describe_self_end(undo: SelfEndUndo) -> str:
 async def has_ended_itself(lab: Lab, undo: SelfEndUndo) -> bool:
     """Return whether the target has exited and must be restarted after its disk recovers. Raises TargetGoneError.
 
-    A store that has started to exit does so even if the disk recovers, so this waits up to `LAST_MOMENTS_S`.
+    Once a store has begun to exit, it exits even if the disk recovers. If that may have happened, this function waits
+    up to `LAST_MOMENTS_S` for the exit.
     """
     if "self_end" not in undo:
         return False

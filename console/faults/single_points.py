@@ -36,7 +36,7 @@ class SinglePointSearch:
         self._domains = list_failure_domains(placement)
 
     def find_points(self) -> list[SinglePoint]:
-        """Return the servers, then the labeled locations, then the platform's hosts and zones."""
+        """Return the single points of failure: servers, locations from store labels, then platform hosts and zones."""
         return [
             *self._find_server_points(),
             *self._find_label_points(),

@@ -167,7 +167,10 @@ def select_sides(
 
 
 def _select_next_store(near_side: Instances, instances: Instances) -> list[InstanceFacts]:
-    """Return the first running store after the near side, wrapping around. The list is empty if there is none."""
+    """Return the default other side of a partition: the first running store after `near_side` in name order.
+
+    The search wraps around, and the list is empty if there is no such store.
+    """
     stores = _sort_by_service(each for each in instances if each.role is Role.STORE)
     start = 0
     if near_side and near_side[-1] in stores:

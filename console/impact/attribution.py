@@ -152,7 +152,10 @@ def summarize_span(impact: ClientImpact, began: float, ended: float | None = Non
 
 
 def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -> bool:
-    """Return whether a summary is final. The caller must then keep it, because old samples are discarded."""
+    """Return whether a fault's impact summary is final.
+
+    The caller must store a final summary. It cannot be computed again later, because old samples are discarded.
+    """
     if impact.t < fault.ended or summary.is_ongoing:
         return False
     measurement = impact.probes if summary.source is Source.PROBES else impact.traffic
@@ -240,7 +243,11 @@ def _list_impact(impact: ClientImpact) -> list[ImpactPeriod]:
 
 
 def _choose_measurement(impact: ClientImpact, fault: FaultSpan, own: Sequence[ImpactPeriod]) -> Measurement | None:
-    """Return the traffic measurement if it applies to the fault, otherwise the read probes if they do."""
+    """Choose the data from which a fault's impact is reported, or return None if nothing was measured.
+
+    Client traffic is preferred, and the read probes are the fallback. Store counters are used only if they are the
+    source of one of the fault's impact periods (`own`).
+    """
     traffic = impact.traffic
     if traffic is not None:
         if any(period.source is traffic.source for period in own):

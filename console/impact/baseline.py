@@ -136,13 +136,15 @@ def rate_samples(
     fixed_baseline: Baseline | None = None,
     restarts: Sequence[float] = (),
 ) -> list[list[RatedSample]]:
-    """Return the samples with their baselines, split into runs wherever data is missing.
+    """Pair each sample with its baseline, and group the results into runs of consecutive samples.
+
+    A new run starts wherever data is missing.
 
     Args:
         faults: The periods in which faults or incidents were active, oldest first and not overlapping.
-        fixed_baseline: The baseline to use for samples that show only availability.
-        restarts: The times at which the load tool failed. Each ends a run but keeps the baseline, because the same
-            command resumes.
+        fixed_baseline: A baseline to use instead of computing one, for samples that show only availability.
+        restarts: The times at which the load tool failed. A new run starts at each of them, but the baseline is kept,
+            because the tool is restarted with the same command.
     """
     runs = list[list[RatedSample]]()
     learner = _BaselineLearner(source)

@@ -49,7 +49,11 @@ def classify_samples(
 
 
 def _classify_run(samples: Samples, source: Source, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
-    """Find stalls first, then slowdowns between them, then high latency in the rest. Errors can overlap any type."""
+    """Return the impact periods in a series of consecutive samples.
+
+    Stalls take precedence over slowdowns, and both over high latency, so these types never overlap. Periods with errors
+    can overlap any type.
+    """
     periods = _find_stall_periods(samples, source, probe_stalls)
     periods += _find_slowdowns(samples, source, excluded=periods)
     periods += _find_high_latency(samples, source, excluded=periods)

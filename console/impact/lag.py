@@ -78,7 +78,7 @@ def list_cluster_outages(cluster: Cluster) -> list[Period]:
 
 
 def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period]:
-    """Yield the period from each failed round to the next round, and any periods without rounds."""
+    """Yield the periods in which the SQL probe failed or did not run. A failure lasts until the probe's next round."""
     for current, following in pairwise(rounds):
         next_began = following.t - following.seconds
         if current.error:
@@ -111,9 +111,10 @@ def _list_lock_windows(rounds: Sequence[SqlRound], storage_outages: Sequence[Per
 
 
 def _list_lock_outages(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:
-    """Yield the period from each failure to the last wait for a lock that it may have left behind.
+    """Yield the periods in which rows were probably still locked because of a server failure.
 
-    No client can use the locked rows in that time. Later waits are attributed to the app.
+    Each period lasts from the failure to the last lock wait within its window from `_list_lock_windows`. It counts as a
+    cluster outage, because no client can use the locked rows. Later waits are attributed to the app.
     """
     waiting_rounds = [each for each in rounds if each.has_lock_waits]
     for window in _list_lock_windows(rounds, storage_outages):
@@ -137,8 +138,8 @@ def find_lease(cluster: Cluster) -> float:
 def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) -> Period:
     """Return the longest part of an app outage during which the cluster was continuously available.
 
-    A partitioned leader serves reads until its lease expires, but writes stall immediately. One lease duration is
-    therefore subtracted from the time before the first cluster outage.
+    A partitioned leader keeps serving reads until its lease expires, but writes stall immediately, so the read probes
+    detect the outage late. The first cluster outage is therefore assumed to have started one lease duration earlier.
     """
     unavailable = clip_periods(cluster_outages, outage)
     if not unavailable:

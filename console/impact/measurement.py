@@ -158,7 +158,7 @@ def _list_traffic_periods(
 
 
 def _is_traffic_preferred(traffic: Measurement, periods: Sequence[ImpactPeriod], *, is_live: bool) -> bool:
-    """Return whether the traffic shows the current state better than running read probes do."""
+    """Return whether the current state should be taken from client traffic even though read probes are running."""
     if traffic.source is Source.STORES:
         return False
     return is_live or any(period.is_ongoing and period.source is traffic.source for period in periods)
@@ -339,7 +339,10 @@ def _interpret_server_period(
 
 
 def _split_overdue_stall(period: ImpactPeriod, cause: Period, probe_stalls: Sequence[Period]) -> list[ImpactPeriod]:
-    """Split a stall that outlasted its fault into the part that the read probes confirm, and one with no traffic."""
+    """Split a stall that outlasted its fault into two periods.
+
+    The part that the read probes confirm remains a stall, unless it is very short. The rest becomes `NO_TRAFFIC`.
+    """
     confirmed = (stall.ended for stall in probe_stalls if stall.began < cause.ended and period.began < stall.ended)
     stalled_until = min(max(confirmed, default=period.began), period.ended)
     no_traffic = replace(period, type=ImpactType.NO_TRAFFIC, began=stalled_until, gaps=())
@@ -399,7 +402,7 @@ def _adds_information(
 
 
 def _replace_losses(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> list[ImpactPeriod]:
-    """Replace the throughput losses around a read probe stall with a single stall."""
+    """Replace the stalls and slowdowns that overlap or just precede a read probe stall with a single stall."""
     nearby = Period(probed.began - MIN_RESUMED_S, probed.ended)
     losses = [period for period in periods if period.type in _LOSS_TYPES and measure_overlap(period.span, nearby)]
     stalls = [period for period in losses if period.type is ImpactType.STALLED]
@@ -410,8 +413,8 @@ def _replace_losses(periods: Sequence[ImpactPeriod], probed: ImpactPeriod) -> li
 def _merge_stalls(probed: ImpactPeriod, counted: Sequence[ImpactPeriod]) -> ImpactPeriod:
     """Merge a read probe stall with the matching stalls from the store counters or the consistency check.
 
-    Neither shows the whole stall. Writes stall a full leader lease before reads do, so the probes miss its start. A
-    client that is catching up inflates the counters, so they miss its end.
+    Neither source shows the whole stall. The probes miss its start, because reads keep working for one leader lease
+    after writes have stalled. The counters miss its end, because a client that is catching up inflates them.
     """
     if not counted:
         return probed

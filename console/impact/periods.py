@@ -31,7 +31,8 @@ class Source(StrEnum):
     def is_conclusive(self) -> bool:
         """Whether the source shows every client stall, so that read probes add no information.
 
-        Stores publish their counters in bursts, and the check abandons requests that a real client would wait for.
+        Store counters can miss a stall because they are published in bursts. The consistency check can miss one because
+        it abandons requests that a real client would wait for.
         """
         return self in (Source.APPLICATION, Source.CLIENT, Source.TIDB)
 

@@ -26,7 +26,7 @@ INSTANT_S = 0.001  # the duration of a sample that represents one failed probe
 
 
 def find_traffic_source(cluster: Cluster) -> Source | None:
-    """Return the source of the workload's intervals, or None if they do not represent client traffic."""
+    """Return where the samples in `cluster.workload` were counted, or None if they do not represent client traffic."""
     source = Source(cluster.workload.counted_by)
     if not cluster.workload.intervals:
         return None

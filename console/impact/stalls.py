@@ -76,7 +76,11 @@ def _find_runs(samples: Samples, indexes: range, is_member: Callable[[RatedSampl
 
 
 def _list_low_runs(samples: Samples) -> Iterator[range]:
-    """Yield the index ranges of consecutive samples below `STALL_SHARE`, excluding long stretches without a gap."""
+    """Yield the index ranges of consecutive samples whose throughput is below `STALL_SHARE` of the baseline.
+
+    Stretches in which throughput stays above `GAP_SHARE` for longer than `MAX_TRICKLE_S` are excluded, because clients
+    were still being served.
+    """
     for low in _find_runs(samples, range(len(samples)), lambda sample: sample.share < STALL_SHARE):
         start = low.start
         for trickle in _find_runs(samples, low, lambda sample: not _is_gap(sample)):
@@ -94,7 +98,10 @@ def _list_gaps(samples: Samples) -> tuple[Period, ...]:
 
 
 def _is_brief_dip(samples: Samples, low: range) -> bool:
-    """Return whether throughput was normal just before and after, which suggests a gap hidden by the sampling."""
+    """Return whether throughput was normal just before and after the low samples.
+
+    Such a dip suggests a complete stall that was too short to fill a whole sample.
+    """
     before = samples[max(0, low.start - 2) : low.start]
     after = samples[low.stop : low.stop + 2]
     was_normal_before = any(sample.share > DEGRADED_SHARE for sample in before)
@@ -145,9 +152,10 @@ def _measure_edge(outward: Samples) -> float:
 
 
 def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
-    """Return a stall that the read probes saw but that is too short to appear as a gap in long samples.
+    """Return a stall that the read probes detected, but that was too short to fill a whole traffic sample.
 
-    The result is empty unless the samples' missed work is at least half of the probe stall's duration.
+    The result is empty unless the traffic confirms the stall: at the baseline rate, the missing operations must account
+    for at least half of its duration.
     """
     overlapping = [
         sample for sample in samples if sample.began < probe_stall.ended and probe_stall.began < sample.ended

@@ -34,7 +34,10 @@ _LABEL_BY_TYPE = {
 
 
 def round_rate(ops: float, baseline_ops: float | None = None) -> float:
-    """Round a rate to two significant digits for display. A rate within noise of the baseline becomes the baseline."""
+    """Round a rate to two significant digits for display.
+
+    If the rate is within `MAX_NOISE_SHARE` of the baseline, the rounded baseline is returned instead.
+    """
     if baseline_ops is not None and abs(ops - baseline_ops) <= MAX_NOISE_SHARE * baseline_ops:
         ops = baseline_ops
     return float(f"{ops:.2g}")

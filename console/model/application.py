@@ -37,7 +37,7 @@ class ApplicationPhase(StrEnum):
 
 
 class ProbeOutcome(StrEnum):
-    """What a probe's result proves about its write. The verify command receives these values."""
+    """Whether a probe's write was applied, as far as its response shows. The verify command receives these values."""
 
     ACKNOWLEDGED = "acknowledged"  # must have been applied exactly once
     FAILED = "failed"  # never reached the app, or was rejected, so it must not have been applied
@@ -85,7 +85,7 @@ class Verification(Struct, frozen=True):
 
     @property
     def shows_damage(self) -> bool:
-        """Whether this is a new failure that app downtime or a timeout cannot explain."""
+        """Whether the verification found new data damage: it failed, and not because of app downtime or a timeout."""
         return self.status is DataStatus.FAILED and not (self.was_app_down or self.has_timed_out)
 
     def summarize(self) -> str:

@@ -231,9 +231,10 @@ class SqlHistory(Struct, frozen=True):
 
 
 class SqlTraffic(Struct, frozen=True):
-    """TiDB traffic that is waiting to be summed, because the servers are scraped at different times.
+    """Per-server TiDB traffic that has not been added to the cluster total yet.
 
-    See `cluster/sql_traffic.py`.
+    The servers are scraped at different times, so their counts are buffered until they can be summed over the same
+    period. See `cluster/sql_traffic.py`.
     """
 
     servers: Mapping[str, SqlHistory] = EMPTY_MAPPING

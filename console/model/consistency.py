@@ -135,7 +135,7 @@ class CheckState(Struct, frozen=True):
         return self.phase is not CheckPhase.ENDED
 
     def describe_unled(self) -> str:
-        """Return a warning about stores that lead none of the checked keys, or an empty string."""
+        """Return a warning that names the stores that are not the leader for any checked key, or an empty string."""
         if not self.unled:
             return ""
         return f"no checked key has its leader on {join_words(self.unled)}, so a fault there would test nothing"

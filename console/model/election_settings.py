@@ -35,9 +35,10 @@ class RaftSettings(Struct, frozen=True):
 
     @property
     def max_lease_s(self) -> float:
-        """The longest lease that the store's peers can hold, even if the reported lease was changed online.
+        """The longest leader lease that the store can hold, even if the lease setting was changed at runtime.
 
-        TiKV starts only with a lease of at most the election timeout minus one tick. Neither can be changed online.
+        At startup, TiKV rejects a lease longer than the election timeout minus one tick. The timeout and the tick
+        cannot be changed at runtime, so they give an upper bound for the lease that the store started with.
         """
         return max(self.lease_s, self.tick_s * (self.election_ticks - 1))
 
@@ -58,7 +59,10 @@ class RaftSettings(Struct, frozen=True):
 
     @property
     def min_outage_s(self) -> float:
-        """The shortest measured outage that an election can explain. The timeout runs from the last heartbeat."""
+        """The shortest measured outage that an election can explain.
+
+        This is less than the election timeout, which starts at the last heartbeat before the failure.
+        """
         return self.min_election_s - self.heartbeat_s - MEASUREMENT_ERROR_S
 
     @property
@@ -83,10 +87,10 @@ class PdSettings(Struct, frozen=True):
 
     @property
     def min_failover_s(self) -> float:
-        """The shortest time to replace a lost leader that also led etcd.
+        """The shortest time to replace a failed PD leader that was also the etcd leader.
 
-        etcd elects a leader after one to two election intervals. That leader extends every lease by one more interval,
-        and a new PD leader is elected when the old one's lease expires.
+        etcd elects a new leader after one to two election intervals, and that leader extends every lease by one more
+        interval. A new PD leader is elected when the lease of the old PD leader expires.
         """
         return 2 * self.election_s + self.effective_lease_s
 

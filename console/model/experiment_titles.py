@@ -1,6 +1,7 @@
 """Former titles of the library experiments and the `app test` faults.
 
-A title identifies an experiment in stored runs and in `widens`, so a renamed one must still match its former title.
+Stored runs refer to an experiment by its title. So does the `widens` field, which names the smaller experiment that
+must be confirmed first. A renamed experiment must therefore still match its former title.
 """
 
 from __future__ import annotations

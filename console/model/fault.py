@@ -274,7 +274,7 @@ class Injection(Struct, frozen=True):
 
     @property
     def is_called_here(self) -> bool:
-        """Whether this process has made the engine call. Injections of other processes have no call time."""
+        """Whether this process, rather than another one, made the platform call that applies the fault."""
         return self.called is not None
 
     @property

@@ -74,7 +74,7 @@ def _describe_diagnosis(record: FaultRecord) -> str:
 
 
 def name_side_effect(side_effect: RecordedIncident) -> str:
-    """Return a side effect in a few words. An uncertain diagnosis is not named."""
+    """Return a short label with the symptom and component of a side effect, such as `degradation on tikv1`."""
     incident = side_effect.incident
     names = [fact.symptom.side_effect_name for fact in incident.facts if fact.symptom.has(Trait.SIDE_EFFECT)]
     name = names[0] if names else "degradation"

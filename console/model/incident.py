@@ -105,7 +105,7 @@ class Incident(Struct, frozen=True):
     def find_detection_times(self, since: float = -math.inf, until: float = math.inf) -> dict[str, float]:
         """Return each source's first detection time between `since` and `until`, in session seconds.
 
-        Aftermath and leftover findings do not count as detections.
+        Findings are ignored if they began after their cause had ended, or if they remain from a previous incident.
         """
         first: dict[str, float] = {}
         for f in self.findings:

@@ -65,7 +65,11 @@ def _find_client_wait(cluster: Cluster) -> LabWait | None:
 
 
 def _find_replica_wait(cluster: Cluster) -> LabWait | None:
-    """Count replicas directly, because PD notices a missing replica only at the region's next heartbeat."""
+    """Return the replication progress, or None once all regions are fully replicated.
+
+    Replicas are counted from the stores' region counts, because PD reports a missing replica only after the region's
+    next heartbeat.
+    """
     regions = cluster.regions
     stores = [s.pd for s in cluster.stores.values() if s.pd is not None and not s.pd.engine]
     if not regions.total:

@@ -66,7 +66,10 @@ def has_sustained_errors(application: ApplicationState, period: Period, baseline
 
 
 def discount_baseline_errors(application: ApplicationState, baseline: ProbeCounts) -> ApplicationState:
-    """Return the state without the failures that the baseline explains, so that they do not add up to outages."""
+    """Return the app state without the probe failures that are consistent with the app's normal error rate.
+
+    Only bursts that are clearly above that rate are kept, so that routine failures are not mistaken for outages.
+    """
     if not baseline.failed:
         return application
 

@@ -31,7 +31,7 @@ class ReadRound(Struct, frozen=True, omit_defaults=True):
 
     @property
     def is_stall(self) -> bool:
-        """Whether a retried read has been pending for more than a full round. A slow read alone is not a stall."""
+        """Whether a read has been retried for longer than this round lasted. A slow read alone is not a stall."""
         return self.waited_s > self.seconds
 
     @property

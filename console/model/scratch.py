@@ -170,7 +170,7 @@ class ScratchSpec(Struct, frozen=True):
         return chosen
 
     def list_defaults(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> dict[str, object]:
-        """Return the lab's values for the keys that the user has not set."""
+        """Return the console's default settings for one server, excluding the keys that the user has set."""
         chosen = self.list_chosen(server)
         kind = get_kind(server)
         if kind == "pd":

@@ -238,7 +238,10 @@ def _find_mode(name: str) -> AdviceMode:
 
 
 def _is_file_argument(word: str, mode: AdviceMode) -> bool:
-    """Return whether the question's first word is a file name. It always is in a mode that requires a file."""
+    """Return whether the first word of a question should be treated as a file name.
+
+    This is true if the advisor mode requires a file, or if a file with that name exists.
+    """
     if mode.takes == "file":
         return True
     return bool(word) and has_file(Path(word))

@@ -199,7 +199,7 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
 
 
 def _describe_spare_space(request: AdviceRequest, store_count: int) -> list[str]:
-    """Describe the room for re-replication after a store failure, in at most one line."""
+    """Describe whether the other stores have room for a failed store's replicas. Returns at most one line."""
     if store_count == DEFAULT_REPLICAS:
         return ["- three stores leave no spare for re-replication; a fourth would provide one"]
 

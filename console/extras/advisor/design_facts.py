@@ -105,7 +105,10 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_options(request: AdviceRequest) -> list[Fact]:
-    """Compare the options with and without code for a known type of change."""
+    """Describe how to make the requested change without writing code, and which packages a code change would touch.
+
+    The list is empty unless both options are known for this type of change.
+    """
     kind = find_change_kind(request.question.text)
     if not kind.without_code:
         return []

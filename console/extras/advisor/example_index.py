@@ -42,7 +42,7 @@ _TICKET_PATTERN = re.compile(r"\bt\d+\b")
 
 
 class Label(NamedTuple):
-    """A class that questions are sorted into.
+    """A category of questions, consisting of a topic and an optional subtopic (`detail`).
 
     Ranking has two stages: first by `Example.topic_label`, and then within a topic by `Example.detail_label`.
     """
@@ -112,7 +112,10 @@ class Example(Struct, frozen=True):
 
     @property
     def topic_label(self) -> Label:
-        """The label for ranking topics. It has no detail, except that each manual section competes as a topic."""
+        """The label for ranking topics.
+
+        The subtopic is omitted, except for the manual, whose sections are each ranked as a separate topic.
+        """
         return Label(self.topic, self.detail if self.topic == MANUAL_TOPIC else "")
 
     @property
@@ -185,7 +188,7 @@ class ExampleIndex:
     def _rank_details(
         self, neighbors: Sequence[_Neighbor], features: set[str], excluded_index: int | None
     ) -> tuple[str, ...]:
-        """Rank the subtopics of one topic's neighbors, best first."""
+        """Rank the subtopics of one topic, best first, using the topic's examples that are similar to the question."""
         neighbors_by_label = defaultdict[Label, list[_Neighbor]](list)
         for similarity, index in neighbors:
             neighbors_by_label[self._detail_labels[index]].append((similarity, index))
@@ -213,7 +216,8 @@ class ExampleIndex:
     def _list_features(self, text: str) -> set[str]:
         """Return a question's features: words, bigrams, synonym groups and pairs of groups.
 
-        Each group is also paired with the first word, which distinguishes a question from a request.
+        Each synonym group is also paired with the first word of the text, because that word often shows whether the
+        user is asking for information or requesting an action.
         """
         words = [self._correct_spelling(word) for word in split_words(text)]
         group_names = set[str]()

@@ -116,7 +116,7 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
 
 
 def describe_method(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - the same for every question
-    """Return a general method for finding a fault."""
+    """Return a general troubleshooting checklist, which is the same for every question."""
     return [
         Fact(
             "1. Client impact: check throughput, errors and latency. With no impact, it can wait.\n2. Outliers: "
@@ -200,7 +200,10 @@ async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
 
 
 def _is_current_lab(lab: KnownLab, view: View | None) -> bool:
-    """Return whether a lab is the current one or an earlier simulation of it. Without a view, all labs match."""
+    """Return whether a stored lab has the same project name as the view, and both are simulated or both are real.
+
+    If there is no view, every lab matches.
+    """
     if view is None:
         return True
     is_simulated = lab.id.startswith(EMBEDDED_PREFIX)

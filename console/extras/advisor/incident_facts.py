@@ -80,7 +80,10 @@ def _list_detection_times(incident: Incident) -> list[str]:
 
 
 async def _describe_past_detection(request: AdviceRequest) -> Fact:
-    """Describe the latest ticket's evidence, for a session that has not seen an incident."""
+    """Describe how the most recent stored incident was detected, using the evidence in its ticket.
+
+    This is the fallback when the current session has not seen an incident.
+    """
     try:
         tickets = await request.sources.tickets.list_tickets()
     except UnavailableError:

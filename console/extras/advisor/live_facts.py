@@ -134,7 +134,7 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
 
 
 def _describe_own_fault(view: View, components: tuple[str, ...]) -> str:
-    """Explain that this console injected the components' fault, and when it ends."""
+    """Return a message that says this console injected the fault, how to revert it, and when it ends."""
     injections = [i for i in view.active if not components or _targets_any(i, components)]
     return f"This console injected it: `ctrl+r` reverts it. It {_describe_end(injections[-1], view)}."
 

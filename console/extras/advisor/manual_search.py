@@ -219,10 +219,10 @@ class ManualIndex:
         return weights
 
     def _weigh_group(self, group: Iterable[str]) -> dict[str, float]:
-        """Return the weight of each synonym in a group that occurs in the manual.
+        """Return a search weight for each synonym in a group, omitting those that do not occur in the manual.
 
-        BM25 favors rare words, so a rare synonym gets a lower weight. It then scores no higher than the whole group
-        would as a single word.
+        BM25 favors rare words. Rare synonyms therefore get lower weights, so that no synonym scores higher than it
+        would if all words in the group were counted as the same word.
         """
         rows_by_synonym = {synonym: self._find_line_rows(synonym) for synonym in group}
         group_rows = set[int]().union(*rows_by_synonym.values())
@@ -357,7 +357,10 @@ def _build_term_column(section: ManualSection, line: str) -> str:
 
 
 def _measure_heading_overlap(heading: str, asked_words: set[str]) -> float:
-    """Return the fraction of a heading's words in the question. A one-word heading counts as half a match."""
+    """Return the fraction of a heading's words that also appear in the question.
+
+    A heading with only one word scores at most 0.5.
+    """
     words = {_normalize_phrase(w) for w in _WORD_PATTERN.findall(heading.lower()) if w not in _FILLER_WORDS}
     return len(words & asked_words) / max(2, len(words))
 

@@ -158,7 +158,7 @@ async def _format_available_fault_types(request: AdviceRequest) -> str:
 
 
 async def _format_exposed_directories(request: AdviceRequest) -> str:
-    """Format how many data directories other users can access. There is only one such directory."""
+    """Return `1 of 1` if other users have any access to the console's data directory, or else `0 of 1`."""
     del request
     folder = get_state_dir()
     is_open_to_others = folder.exists() and folder.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
@@ -189,7 +189,7 @@ async def _format_model_cost(request: AdviceRequest) -> str:
 
 
 async def _format_hosts(request: AdviceRequest) -> str:
-    """Format the number of hosts, with their names. A cluster that names none runs on a single host."""
+    """Format the number of hosts and their names. Returns `1` if no instance reports a host name."""
     view = request.cluster_view
     if view is None:
         return "1"

@@ -113,7 +113,10 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
 
 
 def _find_best_match(question: Question, view: View | None) -> tuple[Match | None, float]:
-    """Return the best topic other than the manual, or None if it scores too low, and the manual's score."""
+    """Return a pair: the best matching topic other than the manual, and the score of the best manual match.
+
+    The topic is None if it scores too low.
+    """
     unknown_share = load_index().find_unknown_words(question.text).share
     matches = _rank_matches(question.text, view)
     manual_matches = [match for match in matches if match.topic == MANUAL_TOPIC]
@@ -136,7 +139,7 @@ def _has_incident(view: View) -> bool:
 def _stays_with_ticket(match: Match | None) -> bool:
     """Return whether a follow-up question is still about the current ticket.
 
-    It is, unless it clearly matches a topic that is unrelated to incidents.
+    This is assumed unless the question clearly matches a topic that is unrelated to incidents.
     """
     return match is None or match.score < CERTAIN_SCORE or QUESTION_TOPICS[match.topic].of_incident
 

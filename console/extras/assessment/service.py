@@ -21,7 +21,7 @@ TRIAL_COMMAND = ("nice", sys.executable, "-P", "-m", "console", "catalogue", "ru
 
 
 def is_critical(scenario: Scenario) -> bool:
-    """Return whether the scenario's expected diagnosis is critical, or it is an attack on the console."""
+    """Return whether a scenario expects a diagnosis of critical severity, or is a security test of the console."""
     if scenario.family == ATTACK_FAMILY:
         return True
     named_signatures = (s for fault, s in load_signatures().items() if fault in scenario.answer.faults)

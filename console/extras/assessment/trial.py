@@ -62,7 +62,7 @@ class _Stage(Struct, frozen=True):
         return choose_targets(self.world, target, self.rng)[0]
 
     async def wait(self, seconds: float) -> None:
-        """Wait in virtual time, and advance the world."""
+        """Sleep in virtual time, and then bring the simulated cluster up to date."""
         await asyncio.sleep(seconds)
         self.lab.advance_world()
 

@@ -317,7 +317,10 @@ def convert_chaos_mesh(conversion: Conversion, objects: Sequence[ForeignFields])
 
 
 def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float | None = None) -> None:
-    """Convert a schedule. Its fault runs once, except for frequent kills, which are repeated."""
+    """Convert a Chaos Mesh `Schedule`.
+
+    The converted fault runs only once, unless it is a kill at an interval that the `crash-loop` fault supports.
+    """
     kind = spec.consume_text("type")
     text = spec.consume_text("schedule")
     every_s = _parse_interval_s(text)
@@ -410,7 +413,10 @@ class _Workflow:
         return self._add_timed_chaos(kind, spec, deadline_s)
 
     def _add_open_ended_chaos(self, kind: str, spec: ForeignFields, limit_s: float | None) -> float:
-        """Add a template that has no deadline of its own, and so ends with its fault. Return its duration."""
+        """Add the fault of a workflow template that has no deadline, and return the template's duration in seconds.
+
+        Such a template ends when its fault ends.
+        """
         is_kill = str(spec.data.get("action")).endswith("-kill")  # a kill ends immediately, whatever time remains
         return add_chaos(self._conversion, kind, spec, None if is_kill else limit_s) or 0.0
 

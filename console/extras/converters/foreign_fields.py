@@ -142,7 +142,10 @@ class FieldLedger:
         self._opened_fields: set[tuple[int, str]] = set()
 
     def mark_opened(self, place: FieldPlace) -> None:
-        """Mark a mapping or list as opened, so that its children are tracked individually."""
+        """Record that a converter has looked inside a mapping or list.
+
+        Its unhandled children are then reported one by one, instead of the whole value being reported once.
+        """
         self._opened_fields.add((id(place.document), place.path))
 
     def mark_handled(self, place: FieldPlace) -> None:
@@ -160,8 +163,9 @@ class FieldLedger:
         """Record a difference for each field in `value` that no converter has handled.
 
         Args:
-            name: The field's own name, which selects its neutral values and its reason.
-            label: What the message calls the field. Defaults to its path.
+            name: The last part of the field's path. It is used to look up the values that have no effect and need no
+                report (`NEUTRAL_VALUES`), and the explanation for the message (`REASON_BY_FIELD`).
+            label: The field name to show in the message. Defaults to its path.
         """
         key = (id(place.document), place.path)
         if key in self._handled_fields or value in _EMPTY_VALUES:

@@ -140,7 +140,10 @@ def _report_assumed(variables: ForeignFields, name: str, assumed_value: str) -> 
 
 
 def _consume_choice(variables: ForeignFields, engine: ForeignFields | None) -> TargetChoice:
-    """Return the pods selected by the variables and the engine. Litmus targets every pod that is named."""
+    """Return the pods that the environment variables and the ChaosEngine select.
+
+    If pods are listed by name, all of them are targets, as in Litmus. Otherwise `PODS_AFFECTED_PERC` sets the amount.
+    """
     conditions = _parse_name_conditions(variables, "TARGET_PODS")
     if engine is not None:
         selectors = engine.open_fields("selectors")

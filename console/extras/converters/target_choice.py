@@ -139,7 +139,8 @@ class _Selection:
     def can_apply(self, condition: PodCondition) -> bool:
         """Return whether a console selector can express the condition.
 
-        An exclusion, or a condition after the deciding one, can only narrow the choice by whole roles.
+        The first condition that selects targets may name pods or roles. Exclusions and later conditions are supported
+        only if they name whole roles, such as `tikv`.
         """
         if not condition.values:
             return False
@@ -155,7 +156,10 @@ class _Selection:
         condition.report("matches only stores and PD members, or else TiDB servers, but no other pods")
 
     def narrow(self, condition: PodCondition) -> None:
-        """Keep only the roles that the condition names, and its pods if it is the first to name any."""
+        """Restrict the selection to the roles that the condition names.
+
+        If no earlier condition named any pods, also restrict it to the pods that this one names.
+        """
         named_roles = _infer_roles(condition)
         is_deciding = self._deciding_condition is None
         if is_deciding and named_roles == {Role.LOAD}:  # the client is a target only on its own
@@ -169,7 +173,11 @@ class _Selection:
             self._pods = _list_pod_names(condition)
 
     def finish(self) -> TargetChoice:
-        """Return the choice. No selector combines TiDB with other roles, so TiDB is then dropped and reported."""
+        """Return the resulting target choice.
+
+        A console selector cannot combine TiDB with other roles. If several roles are selected and no pods are named,
+        TiDB is dropped and the difference is reported.
+        """
         pods = tuple(pod for pod in self._pods if infer_role(pod) in self._roles)
         roles = set(self._roles)
         if Role.TIDB in roles and len(roles) > 1 and not pods:
@@ -188,7 +196,11 @@ def _infer_roles(condition: PodCondition) -> set[Role]:
 
 
 def _report_unknown_pods(condition: PodCondition, conditions: Sequence[PodCondition]) -> None:
-    """Report a condition that names no role, and say so if no other condition does either."""
+    """Report a condition from which no role can be inferred.
+
+    If another condition identifies a role, the message says that this one is ignored. Otherwise it says that the
+    selected pods are not part of a TiKV cluster.
+    """
     if any(_infer_roles(other) for other in conditions if other.key not in _CLUSTER_KEYS):
         condition.report("is ignored")
     else:
@@ -208,7 +220,10 @@ def _has_indirect_role(condition: PodCondition) -> bool:
 
 
 def _names_valid_pods(condition: PodCondition) -> bool:
-    """Return whether the condition selects by pod name, and all of its values that have a role are valid names."""
+    """Return whether the condition selects pods by name, and those names are well formed.
+
+    Values from which no role can be inferred are not checked.
+    """
     return condition.key in _NAME_KEYS and all(map(_POD_NAME.fullmatch, _list_known_values(condition)))
 
 
@@ -234,7 +249,8 @@ def _report_inexact_values(condition: PodCondition) -> None:
 def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> str:
     """Return the console selector for a choice, and report any differences on `fields`.
 
-    Converted experiments start with one target, because a wider blast radius requires a confirmed smaller run.
+    A request for several targets is reduced to one, unless it is a percentage of the stores up to `MAX_SHARE`. The
+    console allows a wider blast radius only after a smaller run has confirmed the hypothesis.
     """
     supported_roles = FAULTS[kind].targets
     if choice.role is not None and choice.role not in supported_roles:

@@ -158,7 +158,7 @@ class DrillAttempt:
 
     @property
     def _is_timer_running(self) -> bool:
-        """Whether the event to diagnose has occurred, or the drill has none."""
+        """Whether the learner is being timed. Timing starts with the hidden fault, or immediately if there is none."""
         return self.began is not None or not self._has_events
 
     @property

@@ -99,7 +99,7 @@ class _Operator:
         self._lab = lab
 
     async def act(self, right: bool) -> None:
-        """Perform the task or post-mortem review. An incorrect attempt then abandons the drill."""
+        """Perform the drill's task or post-mortem review. If `right` is false, do it wrong and abandon the drill."""
         if self._drill.reads:
             wrong = build_post_mortem(self._events.seed).flawed_sections
             self._attempt.answer(" ".join(wrong if right else SECTION_TEXTS.keys() - wrong))

@@ -46,7 +46,10 @@ class _Evaluator(ABC):
 
 
 class _RepairEvaluator(_Evaluator):
-    """Succeeds once the cluster has stayed healthy. A restart costs most of the credit."""
+    """Passes the task once the cluster has been healthy for `MIN_HEALTHY_S`.
+
+    The learner gets only partial credit if any instance was restarted.
+    """
 
     _healthy_since: float | None = None
 
@@ -71,7 +74,10 @@ class _RepairEvaluator(_Evaluator):
 
 
 class _AbortEvaluator(_Evaluator):
-    """Succeeds once every fault is reverted. Reverting before there was a reason to costs most of the credit."""
+    """Passes the task once the learner has reverted every fault.
+
+    The learner gets only partial credit for reverting the faults before the task's timer started.
+    """
 
     def evaluate(self, view: View, elapsed_s: float) -> TaskResult | None:
         if not self._task_start.active:

@@ -204,7 +204,10 @@ def _find_main_clause(text: str) -> str:
 
 
 def _find_antonym_sides(terms: Sequence[str], *, is_cost: bool) -> dict[int, bool]:
-    """Return the side that the terms take in each antonym pair. For a cost, `higher` also means `worse`."""
+    """Map the index of each antonym pair that occurs in the terms to which of its two opposites is used.
+
+    If the statement is about a cost, `higher` also counts as `worse`, and `lower` as `better`.
+    """
     lexicon = load_lexicon()
     sides: dict[int, bool] = {}
     for term in terms:

@@ -242,7 +242,10 @@ def _find_reversed_comparison(a: Meaning, b: Meaning) -> Suspicion | None:
 
 
 def _find_different_choices(a: Meaning, b: Meaning) -> tuple[Words, Words] | None:
-    """Return each statement's words if they are mutually exclusive, such as different weekdays."""
+    """Return the words with which two statements name mutually exclusive options, such as Monday and Friday.
+
+    Returns None if there are no such words.
+    """
     for group in load_lexicon().choices:
         choice = a.content & group
         other_choice = b.content & group
@@ -319,7 +322,7 @@ def _is_enumeration(a: Meaning, b: Meaning) -> bool:
 
 
 def _is_denial(a: Meaning, b: Meaning, *, is_dialogue: bool) -> bool:
-    """Return whether the negated statement of a pair shares enough with the other one to deny it."""
+    """Return whether two statements, one of them negated, share enough words for one to be a denial of the other."""
     shared_count = len(a.subject & b.subject)
     if a.antonym_sides.keys() & b.antonym_sides.keys():
         shared_count += 1
@@ -335,7 +338,7 @@ def _is_denial(a: Meaning, b: Meaning, *, is_dialogue: bool) -> bool:
 
 
 def _is_opposed(sides: AntonymSides, other_sides: AntonymSides) -> bool:
-    """Return whether the two take opposite sides of any antonym pair."""
+    """Return whether two statements use opposite words from the same antonym pair, such as `fast` and `slow`."""
     return any(side != other_sides.get(pair_index, side) for pair_index, side in sides.items())
 
 

@@ -158,7 +158,7 @@ class Watch:
         return [*await asyncio.to_thread(collect_due), *problems, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:
-        """Refresh the journal when a new incident appears, in case another process just injected the fault.
+        """Reload the injection journal when a new incident appears, in case another process just injected the fault.
 
         Read errors are ignored so that they do not delay alerts. The session reports them separately.
         """

@@ -80,7 +80,7 @@ async def end_handover(lab: Lab, plan: HandoverPlan) -> None:
 
 
 async def check_handover_ended(lab: Lab, plan: HandoverPlan) -> list[Check]:
-    """Check that no eviction remains. Raises PlatformError."""
+    """Return a failed check if PD is still evicting leaders from the store, or else nothing. Raises PlatformError."""
     if "store" in plan and plan["store"] in await list_evicted_stores(lab):
         return [Check(ok=False, message=f"store {plan['store']} is still being evicted", final=False)]
     return []

@@ -46,10 +46,10 @@ class _SchedulerState(NamedTuple):
 
 
 async def plan_release(lab: Lab) -> SettingsUndo:
-    """Return the scheduler's settings for the revert plan.
+    """Return the settings of `evict-slow-store-scheduler`, so that a revert can recreate it.
 
-    Returns nothing if the scheduler is not running or is already evicting a store, since the fault did not cause that
-    eviction.
+    The result is empty if the scheduler is not running or cannot be read. It is also empty if the scheduler is already
+    evicting a store, because a revert must not end an eviction that the fault did not cause.
     """
     try:
         scheduler = await _read_scheduler(lab)
@@ -155,7 +155,10 @@ def _has_lost_settings(scheduler: _SchedulerState, original_settings: dict[str, 
 
 
 async def _find_evicted_store(lab: Lab, undo: Undo, scheduler: _SchedulerState) -> dict[str, Any] | None:
-    """Return the target's store row if it is being evicted. For a load fault, return any evicted store."""
+    """Return PD's entry for the fault's target if its leaders are being evicted, or else None.
+
+    If the fault targets the load generator instead of a store, any evicted store matches.
+    """
     evicted_ids = scheduler.evicted_store_ids
     if not evicted_ids and not scheduler.omits_evicted_stores:
         return None

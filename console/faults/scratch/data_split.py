@@ -21,7 +21,7 @@ _OWN_KEY_PREFIXES = (KEY_PREFIX.encode(), encode_key(KEY_PREFIX.encode())[:18])
 
 
 class KeySample(Struct, frozen=True):
-    """The app's keys, in the form that determines their region."""
+    """A sample of the app's keys as TiKV stores them, which is the form that region boundaries are compared with."""
 
     transactional: Sequence[bytes]  # encoded, and repeated for each MVCC version, so that hot keys weigh more
     raw: Sequence[bytes]
@@ -63,8 +63,8 @@ def _is_transactional_value(key: bytes) -> bool:
 def choose_split_keys(sample: KeySample) -> list[bytes]:
     """Return region boundaries at the quantiles of the sample. Every resulting region holds a sampled key.
 
-    Boundaries are always encoded, because a transactional client may connect at any time. They therefore cannot
-    separate raw keys that share their first eight bytes.
+    Boundaries always use the transactional key encoding, because a transactional client may connect at any time and
+    fails on an unencoded boundary. As a result, raw keys that share their first eight bytes cannot be separated.
     """
     keys = sample.keys
     if not keys:

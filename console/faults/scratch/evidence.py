@@ -24,7 +24,7 @@ LOG_LINES = 2000  # per server
 
 
 def get_evidence_folder(name: str, generation: int) -> Path:
-    """Return the evidence directory for one generation of a lab."""
+    """Return the directory for a lab's saved versions, settings and logs. `generation` increases with each rebuild."""
     return get_state_dir().absolute() / EVIDENCE_FOLDER / f"{name}-{generation}"
 
 

@@ -65,7 +65,7 @@ class DestructiveUndo(MarkedUndo):
 
 
 class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
-    """Base class for destructive faults. A revert is complete once a newer generation of the lab is ready."""
+    """Base class for faults that destroy data. A revert is complete once the lab has been rebuilt and is ready."""
 
     interruptible: ClassVar[bool] = True
     outlives_instance: ClassVar[bool] = True
@@ -120,9 +120,9 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
         lab.forget_answers()
 
     async def _renew_lab(self, record: ScratchRecord, undo: DestructiveUndo) -> None:
-        """Save the evidence and rebuild the lab, unless that is already done.
+        """Save the lab's logs and settings, and then rebuild the lab. Steps that are no longer needed are skipped.
 
-        Several faults may have damaged the same generation, and an earlier revert may have been interrupted.
+        The revert of another fault may already have rebuilt the lab, or an earlier revert may have been interrupted.
         """
         if record.generation == undo["generation"]:
             await save_evidence(record)

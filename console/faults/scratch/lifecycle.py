@@ -99,10 +99,11 @@ async def build_lab(
 
 
 async def _complete_start(record: ScratchRecord, pd: PdClient, emit: ProgressListener, timeout_s: float) -> None:
-    """Wait for PD and TiKV, and then start the SQL layers one at a time.
+    """Wait for PD and TiKV, then start TiDB and wait for it, and finally do the same for HAProxy.
 
-    TiDB splits off dozens of regions, which PD would replicate slowly if the first region still had one replica.
-    HAProxy would mark a server that is still starting as down, and take seconds to notice its return.
+    TiDB must wait because it splits off dozens of regions, which PD would replicate slowly if the first region still
+    had one replica. HAProxy must wait because it would mark a starting TiDB server as down, and then take seconds to
+    notice that it is up.
     """
     spec = record.spec
     started = [*MEMBER_NAMES, *spec.store_names]

@@ -46,7 +46,7 @@ async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
 
 
 async def find_missing_tidb(record: ScratchRecord) -> str | None:
-    """Return a progress line until every TiDB server accepts clients."""
+    """Return a progress message if any TiDB server does not accept connections yet, or else None."""
     names = record.spec.tidb_names
     addresses = [f"127.0.0.1:{record.ports[name].client}" for name in names]
     ready_count = sum(await asyncio.gather(*(_sends_greeting(address) for address in addresses)))
@@ -56,7 +56,7 @@ async def find_missing_tidb(record: ScratchRecord) -> str | None:
 
 
 async def find_missing_endpoint(record: ScratchRecord) -> str | None:
-    """Return a progress line until the SQL endpoint accepts clients."""
+    """Return a progress message if the SQL endpoint does not accept connections yet, or else None."""
     return None if await _sends_greeting(record.sql_endpoint) else "Waiting for HAProxy"
 
 

@@ -223,7 +223,8 @@ async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[Scrat
 async def use_lab(name: str, stop: Callable[[], None]) -> AsyncIterator[None]:
     """Hold a shared lock on a scratch lab, and call `stop` when another task is waiting to rebuild or remove it.
 
-    A consistency check that continued in a rebuilt lab would report all its writes as lost.
+    The caller must stop because a rebuild deletes all data. For example, a consistency check that kept running would
+    report all its writes as lost.
     """
 
     async def watch() -> None:

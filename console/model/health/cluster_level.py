@@ -208,7 +208,10 @@ def is_unobservable(cluster: Cluster) -> bool:
 
 
 def _is_majority_only_unheard(cluster: Cluster) -> bool:
-    """Return whether an apparent quorum loss is based only on timeouts that may be on the console's side."""
+    """Return whether quorum only appears lost because of timeouts that the console's own host or network may cause.
+
+    A timeout is doubtful if the console is short of CPU time, or if the store still sends heartbeats to PD.
+    """
     if find_lost_majority(cluster) is None:
         return False
     is_delayed = is_console_delayed(cluster)

@@ -247,8 +247,8 @@ def _evaluate_port(probe: Probe) -> _Assessment | None:
 def may_wait_for_scrape(name: str, cluster: Cluster) -> bool:
     """Return whether a store's slow response may be caused by a metrics scrape.
 
-    TiKV's status port is single-threaded, and a scrape takes seconds on a busy host. The kernel still accepts
-    connections during a scrape, so it does not explain a failed connection attempt.
+    TiKV's status port is single-threaded, and a scrape takes seconds on a busy host. A scrape cannot explain a failed
+    connection attempt, because the kernel still accepts connections in the meantime.
     """
     store = cluster.stores.get(name)
     if store is None or not cluster.observer.is_host_busy:
@@ -300,9 +300,9 @@ def list_silent(cluster: Cluster) -> list[str]:
 
 
 def responds_directly(published_probe: Probe, direct: Probe) -> bool:
-    """Return whether a process responds at its instance address although its published port is down.
+    """Return whether a process responds at its own address although its published port is down.
 
-    The container engine owns the published port, so the port closes when the engine stops.
+    This can happen when the container engine stops, because the engine forwards the published port.
     """
     if published_probe.down_since is None or direct.last_ok is None or not direct.reach.answered:
         return False

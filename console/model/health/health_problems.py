@@ -101,7 +101,10 @@ def has_no_store_up(cluster: Cluster) -> bool:
 
 
 def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[HealthProblem]:
-    """Find crash-looping stores that only PD can observe. Exits of known instances are reported as incidents."""
+    """Find the stores that keep restarting according to PD, among those that the platform does not list.
+
+    Stores that the platform lists are skipped, because their exits are already reported as incidents.
+    """
     problems = []
     for name, pd in stores.items():
         if pd.restarted_at and name not in cluster.instances:
@@ -134,7 +137,10 @@ def _has_died(instance: Instance) -> bool:
 
 
 def _name_server(instance: Instance) -> str:
-    """Return the role title of a server that an old recording lists without a role, or an empty string."""
+    """Infer a server's role from its image or service name, and return the role's title or an empty string.
+
+    This is needed for old recordings, which list some servers without a role.
+    """
     tagged_name = instance.image.rpartition("/")[2].partition("@")[0]  # without the registry and the digest
     program = tagged_name.partition(":")[0]
     names = (program, instance.service.rstrip("-_0123456789"))

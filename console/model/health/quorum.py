@@ -114,8 +114,9 @@ class _Group(Struct, frozen=True):
 class _Roster(Struct, frozen=True):
     """The voting servers of one role.
 
-    An instance whose address PD does not list is `unidentified`. It may be any of the `unmatched` servers, which PD
-    lists and the console cannot locate, so its loss counts as the loss of one of them.
+    `unidentified` holds the instances whose address PD does not list. `unmatched` holds the servers that PD lists but
+    the console cannot locate. An unidentified instance could be any unmatched server, so losing it counts as losing one
+    of them.
     """
 
     voters: frozenset[str]
@@ -247,7 +248,10 @@ def keeps_pd_quorum(cluster: Cluster, lost: Set[str]) -> bool:
 
 
 def _count_votes(group: _Group, roster: _Roster, servers: Set[str]) -> int:
-    """Return the group's votes on these servers. Each unidentified server counts as one of its unmatched voters."""
+    """Return how many of the group's votes these servers hold.
+
+    An unidentified server is assumed to be one of the group's unmatched voters (see `_Roster`).
+    """
     votes = group.count_votes_on(servers)
     if unidentified := roster.unidentified & servers:
         uncounted_voters = (group.servers & roster.unmatched) - servers

@@ -69,7 +69,10 @@ def _count_lost_anywhere(slots: Sequence[_Slot], voters: int) -> int:
 
 
 def _count_lost_when_spread(slots: Sequence[_Slot], voters: int) -> int:
-    """Return the most voters on lost slots if the voters are spread evenly at each level of the hierarchy."""
+    """Return the maximum number of voters that can be on the failed stores.
+
+    This assumes that PD spreads the voters evenly at each level of the location label hierarchy.
+    """
     if voters <= 1 or not slots[0][0]:
         return _count_lost_anywhere(slots, voters)
     domains: dict[str, list[_Slot]] = {}

@@ -187,7 +187,11 @@ def _check_top_level_fields(data: Mapping[str, Any]) -> Iterator[Weakness]:
 
 
 def _report_unreadable_fields(location: str, service: ComposeService) -> Iterator[Weakness]:
-    """Report the fields that the other checks cannot read: external, malformed, variable or unknown ones."""
+    """Report the fields of a service that cannot be checked.
+
+    These are fields that refer to something outside the file, have the wrong type, use a variable without a default, or
+    are unknown.
+    """
     for field, value in service.items():
         place = f"{location}.{field}"
         if value in (None, "", [], {}):

@@ -101,7 +101,11 @@ def _has_literal_url_password(word: str) -> bool:
 
 
 def _strip_harmless_credentials(word: str) -> str:
-    """Remove a URL's account, whose password has been checked, and etcd's cluster token, which is only an ID."""
+    """Remove the parts of a word that should not be reported as secrets.
+
+    These are the user name and password in a URL, which have already been checked, and etcd's `initial-cluster-token`,
+    which is only an ID.
+    """
     if _is_url_with_account(word):
         word = _URL_ACCOUNT.sub("", word)
     return "" if "initial-cluster-token" in word else word

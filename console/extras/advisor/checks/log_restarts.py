@@ -78,7 +78,7 @@ class RestartTracker:
                 counts.is_running = False
 
     def _admit_source(self, source: str) -> bool:
-        """Start tracking a source if it is new. Return False if there is no room for it."""
+        """Start tracking a container, pod or unit. Return False if it is new and `MAX_SOURCES` are already tracked."""
         if source not in self._programs_by_source and len(self._programs_by_source) >= MAX_SOURCES:
             self.has_skipped_sources = True
             return False
@@ -114,10 +114,10 @@ def _format_restarts(source: str, program: str, counts: _StartCounts) -> str:
 
 
 def _has_earlier_output(source: str, lines: list[str], index: int) -> bool:
-    """Return whether a process was already running before the start logged at `index`.
+    """Return whether a process was already running before the startup message in `lines[index]`.
 
-    It was if an earlier line from the same container, pod or unit is more than `START_UP_S` seconds away from that
-    start.
+    The evidence is an earlier line from the same container, pod or unit whose timestamp differs from that of the
+    startup message by more than `START_UP_S` seconds.
     """
     started_at = _read_day_seconds(lines[index])
     if started_at is None:

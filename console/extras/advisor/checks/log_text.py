@@ -167,13 +167,19 @@ def _spell_levels(block: bytes) -> bytes:
 
 
 def _spell_numbered_level(field: re.Match[bytes]) -> bytes:
-    """Rewrite `level":50` as `level":"error"`. The quotes are escaped if the original one is."""
+    """Replace a numeric log level with its name, so that `level":50` becomes `level":"error"`.
+
+    If the quote after `level` is escaped, the added quotes are escaped too.
+    """
     quote, digit = field.groups()
     return b"level%b:%b%b%b" % (quote, quote, _WORD_BY_NUMBER[digit[0]], quote)
 
 
 def _pad_priority(field: re.Match[bytes]) -> bytes:
-    """Append a different number of spaces for each priority, so that the lines differ in more than digits."""
+    """Pad a journald `PRIORITY` field with a number of spaces that depends on its value.
+
+    Lines that differ only in digits are grouped, so lines with different priorities would otherwise be merged.
+    """
     return field[0] + b" " * (1 + int(field[1]))
 
 

@@ -52,7 +52,7 @@ class Alert(Struct, frozen=True):
 
 
 class _ReportedIncident(Struct):
-    """An incident that has been alerted on. It is open, then ended, and open again if it recurs for long enough."""
+    """The state of an incident for which an alert was sent. An ended incident reopens if it recurs for long enough."""
 
     key: str  # the alert key
     has_ended: bool = False  # whether its end has been reported
@@ -169,7 +169,10 @@ class IncidentAlerts:
             self._register.end_incident(reported.key)  # report it as a new incident
 
     def _adopt_earlier_alert(self, incident: Incident) -> None:
-        """Continue a previous watch's alert for the same component, if the incident was present at startup."""
+        """Link an incident that was present at startup to the alert that a previous `watch` process sent for it.
+
+        The alert is matched by component. Reusing its key avoids a duplicate alert.
+        """
         since = self._observable_since
         began_later = since is not None and incident.began > since + PRESENT_AT_START_S
         if began_later or not incident.sure or incident.ended is not None:
@@ -181,7 +184,11 @@ class IncidentAlerts:
                 return
 
     def _end_earlier_alerts(self, now: float, wall: float, is_observable: bool) -> list[Alert]:
-        """Close the alerts of a previous watch once the cluster has been observed for a while without them."""
+        """Return closing alerts for the incidents that ended while `watch` was not running.
+
+        An alert from a previous `watch` process is closed if no incident has matched it after the cluster has been
+        observed for `HEALTHY_CONFIRMED_S`.
+        """
         if not is_observable:
             self._observable_since = None
             return []

@@ -85,7 +85,10 @@ class DeliveryTracker:
             self._unsent_alerts.pop(alert.key, None)
 
     def record_failure(self, route: str, error: str) -> None:
-        """Record a failed attempt for all alerts queued for the route, which are blocked behind the failed one."""
+        """Record a delivery error for every tracked alert that is queued for the route.
+
+        A route delivers its alerts in order, so one failure also blocks all later alerts.
+        """
         with self._lock:
             for key, delivery in self._deliveries.items():
                 if route in delivery.errors_by_route:

@@ -106,8 +106,8 @@ async def list_incidents(context: ChatContext, _: ChatRequest) -> str:
 async def diagnose_incident(context: ChatContext, request: ChatRequest) -> str:
     """Diagnose an incident.
 
-    Operators get a model diagnosis if a model is configured, as with the `d` key. Other users get the rule-based
-    diagnosis.
+    If a language model is configured, operators get its diagnosis, as with the `d` key in the UI. Other users get the
+    rule-based diagnosis.
     """
     view = context.session.view()
     chosen_incidents = [i for i in view.incidents if request.text in (i.id, i.component)]
