@@ -75,7 +75,7 @@ class Injected(Struct, frozen=True):
 
 
 class Refused(Struct, frozen=True):
-    """A request was refused by the guard or by an earlier check."""
+    """An injection request was refused by a safety check, or the injection failed and was rolled back."""
 
     t: float
     kind: str

@@ -14,7 +14,7 @@ MAX_PAUSED_SHARE = 0.5  # maximum fraction of a statement's rate that may remain
 
 
 class SqlDriver(StrEnum):
-    """The client libraries for which advice names exact settings."""
+    """The SQL client libraries for which the console can recommend specific settings."""
 
     UNKNOWN = "unknown"
     GO = "go-sql-driver/mysql"
@@ -81,11 +81,11 @@ class ProbeTables(Struct, frozen=True):
 
 
 def find_probe_tables(probing_periods: Sequence[SqlActivity], paused: SqlActivity, probes: int) -> ProbeTables:
-    """Find the tables that the probe uses, by comparing SQL activity with probes running and with probes paused.
+    """Find the tables that the app probe uses, by comparing SQL activity with probes running and with probes paused.
 
     Args:
-        probing_periods: Consecutive periods with probes running. A periodic job that misses the pause also misses one
-            of these, so it is not attributed to the probe.
+        probing_periods: Consecutive periods with probes running. A statement must occur in all of them. This keeps an
+            infrequent job, which may happen not to run during the pause, from being mistaken for the probe.
         probes: The number of probes that passed in those periods.
     """
     probing = combine_activity(probing_periods)

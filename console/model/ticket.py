@@ -158,8 +158,9 @@ def parse_lost_operations(entry: str) -> float | None:
 def identify_cause(incident: Incident) -> tuple[str, str]:
     """Return the (component, symptom) key of an incident's ticket.
 
-    Facts take precedence, followed by the most reliable symptom. `PD_LOST` cannot open an incident alone, but is
-    preferred here because it is more specific than a late heartbeat.
+    The symptom is taken from `incident.facts` if there are any, and otherwise from the other findings. Symptoms that
+    are strong enough to open an incident are preferred. `PD_LOST` is not that strong, but is also preferred because it
+    is more specific than a late heartbeat.
     """
     own_findings = incident.facts or [f for f in incident.findings if not (f.is_left_over or f.is_aftermath)]
     located_findings = [f for f in own_findings if f.component in incident.components] or own_findings

@@ -9,7 +9,7 @@ from .election_advice import ElectionSettings
 
 
 class PauseResult(Struct, frozen=True):
-    """The leaders that a server lost to unnecessary elections during a short pause."""
+    """How many leaders a server lost to unnecessary elections while it was briefly paused."""
 
     role: Role
     seconds: float

@@ -12,7 +12,10 @@ DENIED_STATUSES = (401, 403)
 
 
 class DeniedPaths:
-    """The denied paths of one member. They are reported as a separate source, starting with the first denial."""
+    """The API paths that a proxy denies for one PD member.
+
+    Denials are reported as the health of a separate observation source. Nothing is reported until the first denial.
+    """
 
     def __init__(self, health: HealthReporter) -> None:
         self._health = health

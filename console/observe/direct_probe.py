@@ -105,8 +105,8 @@ class DirectProbe:
     async def request_directly(self) -> None:
         """Send one request to the container address.
 
-        Results are emitted only after the first response, because the address is reachable only from the Linux host
-        that runs the engine.
+        Failures are not emitted until the address has responded at least once. It is reachable only from the Linux host
+        that runs the engine, so on any other host a failure says nothing about the process.
         """
         url = self._get_direct_url()
         if url is None:
@@ -163,7 +163,11 @@ class DirectProbe:
             await self._clock.sleep(REOPEN_DELAY_S)
 
     async def _report_if_recovered(self, url: str) -> bool:
-        """Report and return whether the process responds. The engine's proxy accepts connections even if it is dead."""
+        """Return whether the process responds to a request, and emit the response if it does.
+
+        A successful connection is not enough, because the engine's proxy accepts connections even if the process is
+        dead.
+        """
         response = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
         if probe.is_answered(response):
             self._emit(Observation(self._clock.now(), self._name, "tcp", response))

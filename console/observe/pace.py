@@ -111,11 +111,11 @@ class Pace:
     ) -> None:
         """Call `once` periodically, like `supervised_source.repeat_every`, but queued behind other callers.
 
-        Queueing keeps simultaneous responses from delaying each other. The first call is immediate, and each later one
-        holds a turn.
+        Queueing keeps simultaneous responses from delaying each other. The first call is immediate. Each later call
+        waits for its turn in the `RequestQueue`.
 
         Args:
-            offset_s: Shifts the calls within the period. It is doubled while idle, like the periods.
+            offset_s: Shifts the calls within the period. At the idle poll rate, it is doubled, like the periods.
         """
         turn_id = None
         while True:
@@ -201,8 +201,9 @@ class Pace:
         """Return the current interval for a poll, in seconds.
 
         Args:
-            share: The stretch factor from `get_share`. The result is at least the full-rate interval times it.
-            unit_s: The poll interval, for polls whose periods are multiples of it.
+            share: The stretch factor from `get_share`. The result is never shorter than the full-rate interval
+                multiplied by this factor.
+            unit_s: The base interval in seconds, for polls whose entries in `PERIODS` are multiples of a base interval.
         """
         periods = PERIODS[poll]
         full_s = periods.full * unit_s * share
@@ -210,10 +211,10 @@ class Pace:
         return max(full_s, unit_s * chosen_period.get(self.poll_rate, 0.0))
 
     def get_share(self, name: str = "") -> float:
-        """Return the stretch factor for a process's interval, which is 1 or more.
+        """Return the factor, at least 1, by which a process's polling interval is stretched.
 
-        The processes share one request rate, so each gets a smaller share of it in a large cluster. Unhealthy processes
-        share a separate one.
+        The total request rate is limited, so each process is polled less often in a large cluster. Unhealthy processes
+        have a separate limit, so their factor depends only on how many processes are unhealthy.
         """
         sharing_count = len(self._unhealthy) if name in self._unhealthy else self._count_processes()
         return max(1.0, sharing_count / FULL_PACE_PROCESSES)

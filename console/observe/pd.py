@@ -112,7 +112,10 @@ SQL_POLL = PdPoll(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=bui
 
 
 class StoreListTurn:
-    """Rate-limits full store lists in large clusters, because every member returns the same list from the leader."""
+    """Limits how often the PD members of a large cluster are asked for the full store list.
+
+    All members share one limit, because each of them returns the same list, which comes from the PD leader.
+    """
 
     def __init__(self, count_stores: Callable[[], int]) -> None:
         self._count_stores = count_stores

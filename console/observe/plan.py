@@ -156,7 +156,7 @@ class Sources:
     def follow_regions(self, cluster: Cluster, *, is_eventful: bool) -> None:
         """Poll regions during incidents, and in a small cluster whenever they move.
 
-        This gives the map and the recording region data around each incident without polling a quiet cluster.
+        The map and the recording then have region data for each incident, and a quiet cluster is not polled.
         """
         self._is_eventful = is_eventful
         is_small = 0 < (cluster.regions.total or 0) <= SHORT_LIST_REGIONS
@@ -269,7 +269,10 @@ class Sources:
             self._emit(obs)
 
     async def _list_sql_servers(self) -> None:
-        """Without a platform, list the TiDB servers from PD's etcd. Nothing is emitted if there are none."""
+        """Periodically list the TiDB servers that are registered in PD's etcd, for a session that has no platform.
+
+        Nothing is emitted until at least one server has been found.
+        """
         has_listed = False
         while True:
             response = await self.pd.request_any("POST", SQL_POLL.path, SQL_POLL.post, api="")
@@ -281,9 +284,10 @@ class Sources:
             await self._clock.sleep(SQL_LIST_PERIOD_S)
 
     async def _find_status_ports(self, role: Role) -> None:
-        """Without a platform, discover status ports at the addresses that PD lists.
+        """Discover status ports at the addresses that PD lists, for a session that has no platform.
 
-        A port is probed only after it has responded, because its network may be unreachable from the console.
+        A port is added to the regular probes only after it has responded once, because its network may be unreachable
+        from the console.
         """
         while True:
             for name, address in self._status_addresses(role).items():

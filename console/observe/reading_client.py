@@ -143,7 +143,11 @@ class ReadingClient:
                 self._take_sample(regions)
 
     async def _take_first_sample(self, stores: list[int]) -> None:
-        """Take the first sample. Raises SourceError if a store is unreachable, which would look like a stall."""
+        """Select the first sample of regions, and connect to their stores.
+
+        Raises SourceError if PD lists no regions, or if a store is unreachable from this host. Reads from such a store
+        would be mistaken for a stalled cluster.
+        """
         regions = await self._list_regions()
         if not regions:
             raise SourceError("PD lists no regions")

@@ -137,7 +137,7 @@ class FlightRecord:
 
     @property
     def has_ticks(self) -> bool:
-        """Whether the recording contains every console tick, so that a replay must not add any."""
+        """Whether the recording contains all of the console's periodic clock ticks. If not, a replay must add them."""
         return self.header.get("ticks") is True
 
     def iterate_source(self, src: str) -> Iterator[Observation]:

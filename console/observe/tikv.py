@@ -74,7 +74,10 @@ class ServerProbe:
                 group.create_task(supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run))
 
     async def follow_metrics(self) -> None:
-        """Scrape metrics until canceled, without reporting source health, which would later look stale."""
+        """Scrape metrics until canceled, without reporting source health.
+
+        Round-robin probing scrapes a store only temporarily, so its last health report would look stale afterward.
+        """
         self._metrics.health = HealthReporter(self.name, lambda _: None, self._clock, 0.0)
         await supervise(f"{self.name} metrics", self._metrics.health, self._metrics.run)
 

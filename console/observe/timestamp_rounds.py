@@ -48,7 +48,10 @@ class TimestampRounds:
         self._may_poll_all = False  # a failure triggers a broadcast at most once per round
 
     def begin_round(self) -> None:
-        """Query the member that issued the last timestamp. If not measuring, occasionally query all members."""
+        """Query the member that issued the last timestamp.
+
+        While the probes cannot detect a PD outage (see `_is_measuring`), query all members every few rounds instead.
+        """
         self._has_timestamp = False
         self._may_poll_all = self._is_measuring()
         if self._last_giver is not None and self._may_poll_all:

@@ -113,7 +113,7 @@ class YcsbSource:
         await self._clock.sleep(1.0)
 
     async def _wait_for_another(self, instance: str, reason: str) -> None:
-        """Report a failure until a container with an unreadable log is replaced."""
+        """Keep reporting that the container's log is unreadable, until another container replaces it."""
         while (facts := self._load()) is None or facts.id == instance:
             self._health.report_failure(reason)
             await self._clock.sleep(HEALTH_REPEAT_S)

@@ -168,7 +168,10 @@ class OwnLoadProcess:
         self._traffic.resume()
 
     async def _add_client(self, fault: LoadFault) -> None:
-        """Run a second client until the fault is reverted. It is killed on return, so it cannot outlive the records."""
+        """Run a second client until the fault is reverted or the workload stops.
+
+        The client is killed before this returns, so it is never running when the workload's records are deleted.
+        """
         records = 1 if fault.kind == FaultWord.HOT_KEYS else self._config.records
         config = replace(self._config, is_second=True, threads=fault.threads, rate=fault.rate, records=records)
         second = self._start_second(config)

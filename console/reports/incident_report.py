@@ -25,7 +25,7 @@ SAME_INCIDENT_S = 30.0  # maximum difference between the start times in a ticket
 
 
 def find_vantage(obs: Observation) -> Vantage | None:
-    """Return an observation's vantage point, or None if it comes from the injector or the console."""
+    """Return the type of source that an observation came from, or None for the fault injector or the console."""
     if obs.src == DOCKER:
         return Vantage.DOCKER
     if obs.src in (YCSB, OWN_LOAD, LOAD_TOOL, READER, APPLICATION):
@@ -49,8 +49,8 @@ def evaluate_record(
 ) -> DiagnosisPipeline:
     """Run detection and rule-based diagnosis on a recording, optionally only up to `until` seconds.
 
-    The injector's observations and the vantage points in `without` are excluded. `passed` is called with the time of
-    each processed observation.
+    Observations from the fault injector, and from the source types (`Vantage` values) in `without`, are excluded.
+    `passed` is called with the time of each processed observation.
     """
     hidden = set(without)
     pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)

@@ -204,7 +204,7 @@ class PeriodFigures(Struct, frozen=True):
         return [o for o in outages if o.began < until and o.ended > since]
 
     def list_trends(self, parts: int) -> list[Kpi]:
-        """Return the KPIs with a trend, which is their value in each of `parts` equal slices of the period."""
+        """Return the KPIs, each with its trend: its value in each of `parts` equal slices of the period."""
         step = (self.until - self.since) / parts
         slices = [self._calculate_values(self.since + n * step, self.since + (n + 1) * step) for n in range(parts)]
         kpis = []

@@ -35,7 +35,7 @@ _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 
 def build_page(results: Results) -> str:
-    """Return the HTML page. Anything other than a single run gets an overview before the run details."""
+    """Return the HTML page. An overview precedes the run details, unless the results are just one standalone run."""
     is_part_of_series = results.campaign is not None or results.tuning is not None
     is_single = len(results.runs) == 1 and not is_part_of_series and not results.problem
     heading = "h1" if is_single else "h2"
@@ -192,7 +192,7 @@ def _build_consistency(run: StoredRun) -> Element | None:
 
 
 def _build_lane(lane: str) -> Element:
-    """Return one client's lane, with a span for each run of cells that share a color."""
+    """Return one client's row of the text timeline, with one `<span>` for consecutive cells of the same color."""
     spans = []
     for tone, cells in groupby(lane, _TONE_BY_CELL.get):
         spans.append(tag("span", OwnText("".join(cells)), class_=tone or ""))

@@ -187,7 +187,7 @@ def _join_distinct(runs: Series, read_text: Callable[[StoredRun], str]) -> str:
 def _compare_outcomes(
     name: str, first: Series, second: Series, read_text: Callable[[StoredRun], str], good_outcome: str
 ) -> ComparisonRow:
-    """Compare categorical outcomes. A series is better if only that series has `good_outcome` in every run."""
+    """Compare categorical outcomes. A series is better if all its runs have `good_outcome` and the other's do not."""
     first_counts = Counter(map(read_text, first))
     second_counts = Counter(map(read_text, second))
     is_first_good = first_counts.keys() == {good_outcome}
@@ -255,7 +255,7 @@ def _compare_metric(metric: Metric, first: Series, second: Series) -> Comparison
 def compare_values(
     name: str, first: Sequence[float], second: Sequence[float], *, unit: str, more_is_better: bool | None
 ) -> ComparisonRow:
-    """Compare two sets of values. The row is marked as a detail unless the difference is significant."""
+    """Compare two sets of values. Unless the difference is significant, the row is hidden by default (`is_detail`)."""
     first_text = _format_values(first, unit)
     second_text = _format_values(second, unit)
     if not first or not second:

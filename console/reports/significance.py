@@ -29,8 +29,8 @@ def calculate_p_value(first: Sequence[float], second: Sequence[float], resolutio
     """Return the two-sided p-value for the hypothesis that the first values are `ratio` times the second.
 
     Args:
-        resolution: The measurement error, which must be positive. A value below twice the resolution cannot be
-            distinguished from zero, and counts as that limit.
+        resolution: The measurement error, which must be positive. Values below twice the resolution cannot be
+            distinguished from zero, so they are raised to twice the resolution.
     """
     floor = 2 * resolution
     first_logs = [math.log(max(value, floor)) for value in first]

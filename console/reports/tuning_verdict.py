@@ -141,8 +141,8 @@ def _find_missing_evidence(baseline: TuningSide, candidate: TuningSide) -> str:
 def _is_recovery_similar(baseline: TuningSide, candidate: TuningSide) -> bool:
     """Return whether the time to recover after the revert grew too little to count as a regression.
 
-    That time is mostly the server's startup, which clients do not wait for. It varies so little that a difference of a
-    second or two is significant.
+    That time is mostly the server's startup, which clients do not wait for. It varies so little that even a harmless
+    difference of a second or two is statistically significant, so this compares the ratio of the medians instead.
     """
     before = RECOVERY_METRIC.list_values(baseline.runs)
     after = RECOVERY_METRIC.list_values(candidate.runs)
@@ -152,7 +152,10 @@ def _is_recovery_similar(baseline: TuningSide, candidate: TuningSide) -> bool:
 
 
 def _may_differ(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> bool:
-    """Return whether a duration may have changed: the test is nearly significant, or cannot rule out a large gain."""
+    """Return whether a duration may have changed.
+
+    This is true if the difference is nearly significant, or if the t-test cannot rule out a large improvement.
+    """
     before = metric.list_values(baseline.runs)
     after = metric.list_values(candidate.runs)
     if min(len(before), len(after)) < MIN_RUNS:

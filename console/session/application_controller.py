@@ -168,7 +168,7 @@ class ApplicationController:
         return contextlib.nullcontext() if self.verifier is None else self.verifier.take_control()
 
     def pause_probes(self) -> contextlib.AbstractAsyncContextManager[None]:
-        """Return a context in which no probe is pending."""
+        """Return a context manager that pauses the app probes, so that none is in flight during the block."""
         return contextlib.nullcontext() if self._prober is None else self._prober.pause()
 
     def watch_hangs(self) -> contextlib.AbstractAsyncContextManager[None]:
@@ -208,7 +208,7 @@ class ApplicationController:
         await self._wait_for_first_pass(application, self.settings.startup_timeout, began)
 
     async def _wait_for_first_pass(self, application: Application, timeout_s: float, began: float) -> None:
-        """Wait until a probe passes in the app that started at `began`. Raises NotReadyError."""
+        """Wait for the first successful probe of the app process that started at `began`. Raises NotReadyError."""
 
         def find_phase() -> ApplicationPhase:
             state = self._state

@@ -95,7 +95,10 @@ class DataVerifier:
         return verification
 
     async def _run_with_retries(self) -> tuple[list[VerifyAttempt], float]:
-        """Run the command until it passes or the grace period ends. Return the attempts and when the last began."""
+        """Run the command until it passes, cannot be run, or the grace period ends.
+
+        Returns the attempts, and the start time of the last one.
+        """
         clock = self._resources.clock
         # Known damage gets no grace period, which would otherwise slow down every later fault.
         deadline = clock.now() + (0.0 if self._has_known_damage else GRACE_S)

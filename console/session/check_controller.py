@@ -156,7 +156,10 @@ class CheckController(ClientController[CheckState]):
 
 
 def _build_broken_state(state: CheckState) -> CheckState:
-    """Return the state after a recorder crash. Without the final reads, a valid verdict becomes NOT_TESTED."""
+    """Return the final state of a check whose recorder process crashed.
+
+    A VALID verdict becomes NOT_TESTED, because the final read of the keys did not run.
+    """
     analysis = state.analysis
     if analysis.verdict is Verdict.VALID:
         analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the final key read did not run")

@@ -143,11 +143,11 @@ class DecidingTestSchedule(Struct):
     ) -> tuple[str, Ambiguity] | None:
         """Update the timers, and return the next (incident ID, ambiguity) to test, or None.
 
-        An ambiguity is due once it has lasted `MIN_AMBIGUITY_S` in an open incident that has not been tested. It is
-        returned only once, because its incident then has the result `IN_PROGRESS_TEXT`.
+        An ambiguity is due once it has lasted `MIN_AMBIGUITY_S` in an open incident that has not been tested. Each
+        incident is returned only once, because this call stores `IN_PROGRESS_TEXT` as its result.
 
         Args:
-            blind: Data-plane mode, in which tests that query the engine are skipped.
+            blind: Whether the session runs with `--blind`, in which case tests that query the engine are skipped.
         """
         for each in diagnosed:
             incident_id = each.incident.id

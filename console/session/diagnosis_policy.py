@@ -74,9 +74,10 @@ class DiagnosisPolicy:
     def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
         """Diagnose the most severe incident, and keep its rule-based answer up to date. Return the new incidents.
 
-        The diagnosis moves to another incident when a more severe one appears or the current cause ends. Three tests
-        apply in turn: `can_displace` keeps a mere suspicion from replacing a confirmed incident, `rank_incident` picks
-        the most severe candidate, and that one is answered if it is new or `_should_replace_shown`.
+        The diagnosis moves to another incident when a more severe one appears or the current cause ends. First,
+        `can_displace` filters the candidates, so that an unconfirmed incident never replaces a confirmed one. Then
+        `rank_incident` picks the most severe candidate. It is diagnosed if it is new, or if `_should_replace_shown` is
+        true.
         """
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
         self._revise_answers(recent)
@@ -101,7 +102,7 @@ class DiagnosisPolicy:
                 self._diagnoser.revise_answer(diagnosed)
 
     def _list_candidates(self, recent: Sequence[DiagnosedIncident], now: float) -> list[DiagnosedIncident]:
-        """Return the incidents that have their initial evidence, and that may replace the displayed one."""
+        """Return the incidents that opened at least `SETTLE_S` ago and are allowed to replace the displayed one."""
         shown_incident = self._find_shown_incident()
         settled = [each for each in recent if now - each.incident.opened >= SETTLE_S]
         return [each for each in settled if can_displace(each, shown_incident)]
@@ -124,9 +125,10 @@ class DiagnosisPolicy:
         return None if run is None else self._find_incident(run.incident)
 
     def _should_replace_shown(self, candidate: DiagnosedIncident) -> bool:
-        """Return whether an incident should replace the displayed one, because only its cause is still active.
+        """Return whether the candidate's cause is still active, while that of the displayed incident, if any, has
+        ended.
 
-        An answer that the user requested stays on screen until this is true.
+        A diagnosis that the user requested stays on screen until this is true.
         """
         shown_incident = self._find_shown_incident()
         is_shown_over = shown_incident is None or shown_incident.incident.cause_ended is not None

@@ -113,7 +113,11 @@ async def open_on_lab(
 
 
 async def _claim_lease(supervisor: LabSupervisor, actor: Actor, *, is_guest: bool) -> None:
-    """Claim the lab. If another console holds it, a guest injects detached faults, and any other actor is read-only."""
+    """Acquire the lab lease, which only one console can hold at a time.
+
+    If another console holds it, this session becomes read-only. With `is_guest`, it can still inject faults, but they
+    are detached: they outlive this process, and the watchdog reverts them.
+    """
     try:
         await supervisor.claim_lease()
     except LeaseHeldError as error:
@@ -126,7 +130,8 @@ async def _claim_lease(supervisor: LabSupervisor, actor: Actor, *, is_guest: boo
 async def _should_keep_history(options: Options, actor: Actor, lab: Lab) -> bool:
     """Return whether the session writes tickets.
 
-    A brief command writes them only if no open console does. A session whose faults are detached does not.
+    A short-lived command (`options.brief`) writes them only if no running console holds the lab lease. Any other
+    session writes them if recording is enabled, unless its faults are detached, which means that they outlive it.
     """
     if options.brief:
         with contextlib.suppress(StorageError):  # the session reports an unreadable database later

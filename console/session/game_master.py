@@ -158,7 +158,7 @@ def _is_suitable(entry: FaultEntry) -> bool:
 
 
 def _choose_selector(fault: Fault) -> str:
-    """Return a selector for a target where the fault is visible. For example, a slow PD follower is not."""
+    """Return a target selector for which the fault has visible effects. For example, a slow PD follower has none."""
     if fault.removes_target:
         return RANDOM_SELECTOR
     if Role.STORE in fault.targets:

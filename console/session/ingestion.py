@@ -56,7 +56,7 @@ class Ingestion:
                 self._parts.tasks.start(f"start of {change.incident.id}", self._date_incident(change.incident))
 
     async def _date_incident(self, incident: Incident) -> None:
-        """Look up the start time of an incident that predates the session in data stored by earlier processes."""
+        """Set the start time of an incident that began before this session, if the journal or a ticket has it."""
         began_wall = await find_earlier_start(self._parts.resources, self._parts.lookups.tickets.lab, incident)
         if began_wall is not None:
             resources = self._parts.resources

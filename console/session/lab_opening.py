@@ -71,7 +71,7 @@ async def find_wanted_lab(options: Options) -> Lab:
 
 
 async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
-    """Open the database and create an actor for a lab. Raises OpenError."""
+    """Open the database and create the lab's `Actor`, which injects and reverts faults. Raises OpenError."""
     try:
         db = await Database.open_in(options.home, repair=not options.read_only)
     except StorageError as error:

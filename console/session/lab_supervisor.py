@@ -118,7 +118,7 @@ class LabSupervisor:
             self._warn_once(session, f"no watchdog for the remaining injections: {error}")
 
     async def sweep_leftovers(self, session: SupervisedSession) -> None:
-        """Remove leftovers that carry the console's labels but have no journal entry."""
+        """Remove fault resources, such as helper containers, that the console tagged but the journal does not list."""
         if not self._has_lease:
             return
         lab = self._actor.lab

@@ -189,7 +189,8 @@ class Session(SessionParts):
         """Wait for pending crash logs, then return the server crashes from `since` onward.
 
         Args:
-            ordered: Exits expected from the caller's faults. Those from other consoles are read from the journal.
+            ordered: The process exits that the caller's faults are expected to cause. The exits expected from the
+                faults of other consoles are read from the journal.
         """
         await self.sources.wait_for_crash_log()
         expected_exits = [*ordered]

@@ -70,8 +70,9 @@ async def revert_labs(
 ) -> RevertReport:
     """Revert one injection, or all injections if `injection` is None, optionally limited to one project.
 
-    Reverting all is the kill switch. It disarms the labs unless `disarm` is False, and removes labeled leftovers that
-    have no journal entry. A failing lab or an unwritable journal does not stop the other reverts.
+    Reverting all is the kill switch. It disarms the labs, which blocks new injections, unless `disarm` is False. It
+    also removes fault resources, such as helper containers, that the console tagged but the journal does not list. A
+    failing lab or an unwritable journal does not stop the other reverts.
 
     Args:
         reason: The revert reason for the journal and the audit log.
@@ -187,9 +188,10 @@ def _is_of(lab: str, project: str | None) -> bool:
 
 
 async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) -> None:
-    """Remove labeled leftovers that a crashed console and its watchdog left in any lab.
+    """Remove the tagged fault resources, such as helper containers, and the keys that crashed consoles left behind.
 
-    If the journal was corrupt, also report unlabeled drift. This runs after all reverts, so it cannot delay them.
+    If the journal was corrupt, also report untagged changes, such as a paused container, because they may be faults
+    whose entries were lost. This runs after all reverts, so it cannot delay them.
     """
     has_damages = bool(await list_unacknowledged_damages(db))
     for known in await list_labs(db):
@@ -218,7 +220,7 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
 
 
 async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]:
-    """Close the injections that ended when a lab's instances were removed.
+    """Close the journal entries of the injections that ended when a lab's instances were removed.
 
     Returns the injections that persist in PD's data. Raises StorageError or PlatformError.
     """
@@ -298,9 +300,9 @@ async def read_damage_warnings() -> list[str]:
 
 @correlate_call
 async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
-    """Arm all labs, or those of one project, and acknowledge any journal corruption.
+    """Allow injections again in all labs, or in those of one project, and acknowledge any journal corruption.
 
-    Returns one line per action taken. Raises StorageError.
+    Returns one line per action taken, or a refusal if `reason` is blank. Raises StorageError.
     """
     if not reason.strip():
         return Refusal(RefusalCode.NO_REASON, "arming requires a reason for the audit log")

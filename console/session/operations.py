@@ -461,7 +461,7 @@ class Operations:
         self._emit(Noted(self._now(), "operator", text, "act"))
 
     def _offer_load_faults(self, state: OwnLoadState) -> None:
-        """Enable the client faults while the built-in workload runs, on platforms that otherwise lack them."""
+        """Make the workload faults that the platform lacks available while the built-in workload is running."""
         if self.actor is None:
             return
         missing = get_platform(self.actor.lab).missing

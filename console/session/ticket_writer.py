@@ -170,7 +170,10 @@ class TicketWriter:
             LOG.warning("tickets: failed to write final updates: %s", error)
 
     async def write_tickets(self, *, include_unsettled: bool = False) -> None:
-        """Write all pending changes. An incident gets its ticket once its cause has settled, unless requested now."""
+        """Write all pending changes.
+
+        An incident is written only once its cause is stable (see `_has_settled`), unless `include_unsettled` is true.
+        """
         if self._resources.db is None:
             return
         try:
@@ -224,8 +227,8 @@ class TicketWriter:
     def _has_settled(self, diagnosed: DiagnosedIncident) -> bool:
         """Return whether an incident's cause is stable enough to record.
 
-        An incident whose only symptom is a lowered memory limit is not, because the process may still exit. Only a
-        ticket for the exit counts as downtime.
+        An open incident whose only strong symptom is a lowered memory limit is not stable, because the process may
+        still exit. The ticket must then name the exit as its cause, or it would not count as downtime.
         """
         incident = diagnosed.incident
         if incident.ended is not None:
@@ -306,7 +309,7 @@ class TicketWriter:
                 )
 
     async def _link_events(self) -> None:
-        """Add answers, revealed injections and ended runs to the tickets of their incidents."""
+        """Add diagnoses, revealed injections and finished experiment runs to the tickets of their incidents."""
         db = self._resources.database
         pending_ids = {each.incident.id for each in self._diagnosed() if self._needs_write(each)}
         # An event for one of these incidents stays queued until a later cycle has opened the ticket.

@@ -18,7 +18,8 @@ from .resources import SessionResources
 async def find_earlier_start(resources: SessionResources, lab: str, incident: Incident) -> float | None:
     """Return an incident's Unix start time from the journal or an open ticket, or None.
 
-    A ticket is trusted only while another console is open, because that console would have ended it on recovery.
+    An open ticket is trusted only while another console is running. That console would have ended the ticket if the
+    cluster had recovered, so the ticket cannot be left over from an earlier outage.
 
     Args:
         lab: The lab name under which tickets are stored.

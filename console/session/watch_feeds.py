@@ -20,11 +20,12 @@ RECENT_CHANGES_S = 6 * 3600.0
 
 
 class RepositoryFeed:
-    """Adds the repository events that `watch` has saved to the timeline.
+    """Adds the repository events that the `watch` command has saved to the timeline.
 
     Args:
         emit: Sends an event to every sink.
-        has_secret: Returns whether participants must find the fault without hints.
+        has_secret: Returns whether events must be withheld because they could reveal the fault, as in a `--blind`
+            session or while a secret fault is active.
     """
 
     def __init__(
@@ -61,9 +62,9 @@ class RepositoryFeed:
             self._emit(Noted(max(0.0, t), REPOSITORY_SOURCE, event.summary, "warn" if event.failed else "info"))
 
     async def list_changes_before(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
-        """Return the repository changes before an incident, as evidence.
+        """Return the repository changes before an incident, as evidence for its diagnosis.
 
-        The result is empty in a blind session or while a fault is secret, because a commit message could reveal the
+        The result is empty in a `--blind` session or while a fault is secret, because a commit message could reveal the
         fault.
         """
         if self._resources.db is None or self._resources.embedded or self._has_secret():
@@ -78,12 +79,13 @@ class RepositoryFeed:
 
 
 class UnsentAlertFeed:
-    """Reports the alerts that `watch` failed to deliver.
+    """Reports the alerts that the `watch` command failed to deliver.
 
     Args:
         lab: The lab name that `watch` uses.
         emit: Sends an event to every sink.
-        has_secret: Returns whether participants must find the fault without hints.
+        has_secret: Returns whether alerts must be withheld because they could reveal the fault, as in a `--blind`
+            session or while a secret fault is active.
     """
 
     def __init__(

@@ -102,7 +102,7 @@ def build_session(resources: SessionResources) -> Session:
 
     # Diagnosing
     def has_secret() -> bool:
-        """Return whether participants must find the fault without hints."""
+        """Return whether hints about the fault must be hidden: with `--blind`, or while a secret fault is active."""
         return pipeline.detection.blind or operations.game_master.keeps_secret
 
     repositories = RepositoryFeed(resources, sinks.emit, has_secret)

@@ -65,11 +65,11 @@ class DockerLab(Lab):
 
     @staticmethod
     async def create(engines: Engine | Iterable[Engine], project: str, settings: Settings | None = None) -> DockerLab:
-        """Create the lab for a project. Raises TlsError, or EngineError if a single engine does not respond.
+        """Create the lab for a project. Raises TlsError, or EngineError if the only engine does not respond.
 
         With one engine, the lab ID is based on the engine's identity. With several, some may be unreachable, so it is
-        based on their addresses. These are sorted so that the blast radius and the kill switch apply regardless of
-        engine order.
+        based on their addresses. The addresses are sorted, so that listing the engines in another order gives the same
+        ID. The blast radius limit and the kill switch both depend on that ID.
         """
         engine_list = [engines] if isinstance(engines, Engine) else list(engines)
         if len(engine_list) == 1:

@@ -102,7 +102,7 @@ class DockerPlatform(Platform[DockerLab]):
 
 
 async def _request_hosts(lab: DockerLab, send_request: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
-    """Run a sweep on every host and combine the results.
+    """Call `send_request` for every host to find or remove orphaned fault resources, and combine the results.
 
     Unreachable hosts are reported in the result. Raises EngineError if all hosts are unreachable.
     """

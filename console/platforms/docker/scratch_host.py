@@ -267,7 +267,10 @@ def _build_command(server: str, addresses: Mapping[str, str]) -> list[str]:
 
 
 def _count_open_files(chosen: Mapping[str, object]) -> int:
-    """Return the open file limit. TiKV exits unless it covers `max-open-files`, doubled with Titan."""
+    """Return an open file limit that is high enough for the given settings.
+
+    TiKV exits if the limit is below its `max-open-files` settings, or below twice that number when Titan is enabled.
+    """
     configured = sum(parse_int(chosen.get(key)) or 0 for key in OPEN_FILES_KEYS)
     return max(OPEN_FILES, 2 * configured + RESERVED_FILES)
 

@@ -167,7 +167,10 @@ def _describe_permissions(missing_permissions: Sequence[Permission]) -> list[Doc
 
 
 async def _explain_missing_pods(lab: KubeLab, pods_text: str) -> DoctorCheck:
-    """Explain why no cluster was found. A nonexistent namespace also returns an empty pod list."""
+    """Explain why no cluster was found.
+
+    This checks whether the namespace exists, because listing the pods of a nonexistent namespace is not an error.
+    """
     location = f"the namespace {lab.pods.namespace}"
     try:
         await lab.pods.api.request("GET", f"/api/v1/namespaces/{lab.pods.namespace}")

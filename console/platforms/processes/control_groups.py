@@ -73,7 +73,10 @@ def list_groups(pid: int) -> list[str]:
 
 
 def would_lose_limits(group: str) -> bool:
-    """Return whether a cgroup has memory or CPU limits that a restarted process could not rejoin."""
+    """Return whether a process would lose this cgroup's memory or CPU limits if the console restarted it.
+
+    That happens if the cgroup is removed when the process exits, or if the console may not add a process to it.
+    """
     if group in list_groups(os.getpid()) or not any(_has_limit(Path(group, name)) for name in _LIMIT_FILES):
         return False
     members = Path(group, "cgroup.procs")

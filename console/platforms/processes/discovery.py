@@ -183,7 +183,10 @@ def format_start(process: psutil.Process) -> str:
 
 
 def read_start_time_offset() -> float:
-    """Return how many seconds too early `format_start` is, because Linux reports its boot time in whole seconds."""
+    """Return the error of the times from `format_start`, in seconds.
+
+    Those times are slightly early, because Linux reports its boot time in whole seconds.
+    """
     if sys.platform != "linux":
         return 0.0
     return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) - psutil.boot_time()
@@ -240,7 +243,7 @@ def examine_server(server: LocalServer) -> LocalServer:
 
 
 def _merge_known_values(current: LocalServer, known: LocalServer) -> LocalServer:
-    """Return a freshly read server, with the values that must stay as they were when it was first seen."""
+    """Return `current`, with the values that must not change after discovery copied from `known`."""
     has_config_file = bool(_find_config(_read_flag_options(current.command)))
     if has_config_file or current.instance.id != known.instance.id:
         # Keep the original values, since the config file may have changed since it was first read.

@@ -184,7 +184,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     async def restart_exited_target(self, lab: ProcessLab, undo: HostUndoT) -> None:
         """Restart a target that exited during the fault, in the same way as the revert of a `kill`.
 
-        The revert plan must include the keys from `ProcessLab.plan_signal`, which `HostUndoT` cannot express.
+        The revert plan must include the keys from `ProcessLab.plan_signal`. The type `HostUndoT` does not enforce this.
         """
         restart_plan = cast("SignalUndo", {**undo, "ends_process": True})
         lab.keep_pre_fault_server(restart_plan)  # `start` uses this snapshot, and `end_signal` discards it

@@ -141,7 +141,10 @@ class ProcessLab(Lab, ProcessControl):
         """Restore a server's entry from its revert plan, so that another process can revert the fault."""
 
     def keep_pre_fault_server(self, undo: RestartPlan) -> None:
-        """Like `restore_server`, but also use the planned server to stop and start it until `end_signal`."""
+        """Restore a server's entry like `restore_server`, and remember how the server ran before the fault.
+
+        Until `end_signal` is called, that saved state is used to stop and start the server.
+        """
 
     def get_shell(self, host: str) -> Shell:
         """Return the shell of a host. Raises PlatformError."""
@@ -209,7 +212,7 @@ class ProcessLab(Lab, ProcessControl):
         write_atomically(self._consent_path, json.dumps(consent).encode())
 
     def build_labels(self) -> dict[str, str]:
-        """Return the allow label for the guard if consent has been given."""
+        """Return the label that tells the safety checks that faults are allowed, or no labels without consent."""
         return {ALLOW_LABEL: "true"} if self.is_allowed else {}
 
     def describe_start(self) -> str:
@@ -259,7 +262,7 @@ class ProcessLab(Lab, ProcessControl):
 
 
 def get_start_time(facts: InstanceFacts) -> float:
-    """Return when a process started. If that is unknown, return infinity, so that no log counts as written since."""
+    """Return when a process started, or infinity if that is unknown, so that no log output is attributed to it."""
     return facts.started_s or math.inf
 
 

@@ -86,7 +86,7 @@ echo '#'"""
 
 
 class _Cgroup(NamedTuple):
-    """The cgroup of the target process, with respect to the controller of one limit."""
+    """The target process's cgroup for the controller (CPU, memory or I/O) that enforces the limit."""
 
     directory: str
     process_count: int
@@ -142,7 +142,7 @@ class _Method(Enum):
 
 
 def _get_method(undo: LimitUndo) -> _Method:
-    """Return the method of a revert plan. The stored format has no key for it."""
+    """Return how the limit is applied. This is inferred from the revert plan's keys, because it is not stored."""
     if "unit" in undo:
         return _Method.SYSTEMD
     return _Method.IN_PLACE if undo["group"] == undo["home"] else _Method.NEW_CGROUP

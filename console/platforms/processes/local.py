@@ -322,9 +322,10 @@ class LocalLab(lab.ProcessLab):
         return plan
 
     def _check_playground(self, target: LocalServer, spec: InjectionSpec) -> None:
-        """Raise PlatformError if stopping these targets would make the playground exit.
+        """Raise PlatformError if stopping these targets would make `tiup playground` exit.
 
-        A playground only counts the processes that it started itself.
+        A playground exits with the last process that it started itself, or in some versions with the last one of a
+        role. Processes that the console restarted do not keep it running.
         """
         if target.playground is None or not target.is_child:
             return
@@ -457,7 +458,10 @@ class LocalLab(lab.ProcessLab):
 
 
 def _read_planned_server(undo: RestartPlan) -> LocalServer | None:
-    """Return the server as it was when the fault was planned, with its full command line if the plan still has it."""
+    """Return the server as it was when the fault was planned, or None if the revert plan does not include it.
+
+    The server has its unredacted command line if the plan still contains that.
+    """
     if "server" not in undo:  # a memory limit planned by an earlier version
         return None
     server = msgspec.convert(undo["server"], LocalServer)

@@ -94,7 +94,9 @@ class LocalInventory:
     async def _find_new_servers(
         self, known_servers: Mapping[str, LocalServer], running: Sequence[LocalServer], find_users: UserRule
     ) -> tuple[list[LocalServer], list[LocalServer]]:
-        """Return the new server processes of the users that the consent covers, and those of other users."""
+        """Return the new server processes in two lists: those whose user is covered by the consent record, and the
+        rest.
+        """
         known_processes = frozenset((*self._departed_servers, *(server.process for server in running)))
         new_servers = await asyncio.to_thread(discovery.find_servers, known_processes)
         users = find_users(known_servers.values())
@@ -179,7 +181,7 @@ class LocalInventory:
         await self._record_departures(departed, returned)
 
     async def _record_departures(self, departed: Mapping[ProcessId, ServerSpec], returned: Iterable[ProcessId]) -> None:
-        """Drop the departed servers, and let the next search find the returned ones again."""
+        """Drop the servers that left the cluster, and let the next search find those that PD lists as members again."""
         async with self.lock:
             for process in returned:
                 self._departed_servers.pop(process, None)

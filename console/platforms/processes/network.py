@@ -331,9 +331,10 @@ def _plan_internal_traffic(lab: ProcessLab, target: InstanceFacts, spec: Injecti
 
 
 async def _build_exemptions(shell: Shell, sockets: Sockets, internal: InternalTraffic) -> Exemptions:
-    """Mark the process's connections to the other targets, and accept every connection with that mark.
+    """Build the rules that keep the targets of a host or zone partition connected to each other.
 
-    The listening side cannot identify the process that connected, so it relies on the mark from the dialing side.
+    The rules mark the process's connections to the other targets, and accept every connection with that mark. The
+    listening side cannot identify the process that connected, so it relies on the mark from the connecting side.
     """
     mark = f"{internal['mark']:#x}"
     peers = await _resolve(shell, internal["dials"])

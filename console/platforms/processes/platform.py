@@ -213,7 +213,7 @@ def _describe_instance(facts: InstanceFacts) -> str:
 
 
 async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
-    """Check each host requirement. A missing one is only a note, unless all faults depend on it."""
+    """Check each host requirement. An unmet requirement fails `doctor` only if all faults depend on it."""
     checks = []
     try:
         await shell.run(":")  # a no-op, to test the connection

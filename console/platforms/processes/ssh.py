@@ -129,7 +129,8 @@ class SshShell(Shell):
     async def _attempt_login(self) -> tuple[int, str, str]:
         """Run an empty script, which opens the connection.
 
-        A login holds the connect lock, which reverts need too, so it does not wait for a `ScriptRunner` slot.
+        This does not wait for a `ScriptRunner` slot. A login holds the connect lock, so waiting would also block
+        reverts, which need that lock.
         """
         return await self._call_host("exec sh -s", "", communicate)
 

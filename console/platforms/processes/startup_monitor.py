@@ -52,7 +52,7 @@ def list_exits(record: ScratchRecord, owner: User) -> list[ServerExit]:
 
 
 def detach(servers: Iterable[psutil.Process]) -> None:
-    """Kill the monitors of running servers."""
+    """Kill the temporary parent shell of each server, leaving the servers running."""
     for server in servers:
         with contextlib.suppress(psutil.Error):
             parent = server.parent()

@@ -49,7 +49,10 @@ class SyncFault(HostFault[HostSyncUndo]):
 
     @abstractmethod
     async def plan_self_end(self, lab: ProcessLab, target: InstanceFacts) -> SelfEndPlan:
-        """Return when the target is expected to exit under this fault."""
+        """Return the part of the revert plan that describes the target's expected exit.
+
+        It is empty if none is expected.
+        """
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> HostSyncUndo:
         script = f"{_FIND_TRACER.format(pid=target.pid)}\necho $tracer"
@@ -64,7 +67,7 @@ class SyncFault(HostFault[HostSyncUndo]):
         return _CHANGE_SYNCS.format(mark=_build_mark(undo), pid=undo["pid"], change=self.build_change(undo))
 
     async def apply_on(self, shell: Shell, undo: HostSyncUndo) -> None:
-        """Do nothing, because the timer has already started strace."""
+        """Do nothing, because strace was already started together with the revert timer (see `Shell.arm_timer`)."""
 
     def build_revert_script(self, undo: HostSyncUndo) -> str:
         return _build_for_own_tracer(undo, 'kill -9 "$tracer" || :')
@@ -107,7 +110,10 @@ class DiskError(SyncFault):
         return plan_end_at_next_sync(lab)
 
     async def check_effect(self, lab: ProcessLab, undo: HostSyncUndo) -> str:
-        """Check for an exited target first, because it may crash immediately and strace exits with it."""
+        """Describe the fault's effect, checking first whether the target has exited.
+
+        The target may crash immediately, in which case strace has exited too.
+        """
         return await describe_ended(lab, undo) or await super().check_effect(lab, undo)
 
 

@@ -74,7 +74,10 @@ def read_cpu_seconds(properties: Mapping[str, str]) -> float:
 
 
 def read_memory_bytes(properties: Mapping[str, str]) -> int:
-    """Return the resident memory of the unit's main process. `properties` must include the host's block."""
+    """Return the resident memory of the unit's main process.
+
+    `properties` must include the host's page size (`page`), from the first block that `SHOW_UNITS` prints.
+    """
     pages = _read_stat_field(properties, _RESIDENT_PAGES_FIELD) or 0
     return pages * (parse_int(properties.get("page")) or 0)
 

@@ -26,7 +26,8 @@ def list_own_incidents(
     """Return the incidents caused by a fault, oldest first. An incident can belong to several faults.
 
     Args:
-        faults: All faults, including this one. An incident with no component belongs to the latest fault before it.
+        faults: All faults, including this one. They are needed because an incident that names no component is
+            attributed to the latest fault that began before it.
     """
     own = list[DiagnosedIncident]()
     for each in diagnosed:
@@ -46,10 +47,10 @@ def _has_later_fault(fault: InjectedFault, faults: Sequence[InjectedFault], inci
 
 
 def _is_caused_by(diagnosed: DiagnosedIncident, injection: Injection, fault: InjectedFault, *, is_first: bool) -> bool:
-    """Return whether an incident matches an injection in time and place.
+    """Return whether an incident's timing and components match an injection.
 
     Args:
-        is_first: The fault has no earlier incident.
+        is_first: Whether no incident has been attributed to the fault yet.
     """
     incident = diagnosed.incident
     if injection.called is None:
@@ -98,10 +99,11 @@ def is_response(incident: Incident) -> bool:
 
 
 def is_side_effect(diagnosed: DiagnosedIncident, fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> bool:
-    """Return whether an unattributed incident can be a side effect of a fault.
+    """Return whether an incident that belongs to no fault can be a side effect of this one.
 
-    Side effects are the cluster's response on a target, and inferred symptoms during the fault or its recovery. A
-    failure that the platform reported, or that is confidently diagnosed on another component, is unrelated.
+    There are two types of side effects: the cluster's reaction to the failure of a target (see `is_response`), and
+    incidents that were inferred from symptoms during the fault or its recovery. An incident is unrelated if the
+    platform reported it, or if it is diagnosed with high confidence on another component.
     """
     incident = diagnosed.incident
     if incident.began < fault.began - ONSET_TOLERANCE_S:

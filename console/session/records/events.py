@@ -80,7 +80,10 @@ def _describe_injection(injection: Injection, record: FaultRecord) -> str:
 
 
 def _list_detection_events(record: FaultRecord, platform_events: Sequence[TimelineEvent]) -> Iterator[TimelineEvent]:
-    """Yield the first symptom and the cluster's response. The timer shows each source's detection time."""
+    """Yield events for the first symptom, PD's first report of the fault, and leaders moving off a store.
+
+    The detection times of the other sources are left out, because the UI shows them separately.
+    """
     detected_at = record.detected
     if detected_at is None:
         return
@@ -142,7 +145,10 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
 
 
 def _turns_into_throughput_loss(period: ImpactPeriod, record: FaultRecord) -> bool:
-    """Return whether errors or high latency gave way to a stall or slowdown, which is not a recovery."""
+    """Return whether a period of errors or high latency was followed directly by a stall or slowdown.
+
+    The end of such a period must not be reported as a recovery.
+    """
     if period.type not in (ImpactType.FAILING, ImpactType.HIGH_LATENCY):
         return False
     for other in record.impact.periods:

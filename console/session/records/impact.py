@@ -29,7 +29,10 @@ _OPEN_END = math.inf  # the end of a `FaultSpan` that is still in progress
 
 
 def build_spans(records: Sequence[FaultRecord]) -> dict[str, FaultSpan]:
-    """Return the `FaultSpan` of each record, by key. Injected faults rank above those that were only observed."""
+    """Return the `FaultSpan` of each record, by key.
+
+    When client impact is attributed to spans, injected faults take precedence over those that were only observed.
+    """
     spans = dict[str, FaultSpan]()
     for record in records:
         is_injected = bool(record.injections)
@@ -92,7 +95,10 @@ def _find_recovery_end(record: FaultRecord) -> float:
 def _merge_client_lane(
     record: FaultRecord, previous: FaultRecord | None, impact_shown_at: float | None
 ) -> tuple[tuple[str, float | None], ...]:
-    """Return the detection lanes, with the workload lane set to when client impact was first displayed."""
+    """Return the detection time of each source.
+
+    The workload's time is moved back to when client impact was first displayed, if that was earlier.
+    """
     if record.detected is None:
         return record.lanes
     lanes = dict(record.lanes)

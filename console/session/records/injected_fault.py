@@ -31,12 +31,12 @@ class InjectedFault(Struct, frozen=True):
 
     @property
     def first(self) -> Injection:
-        """The injection that was called first."""
+        """The injection that started first."""
         return self.injections[0]
 
     @property
     def began(self) -> float:
-        """The time of the first call."""
+        """The session time at which the first injection started."""
         return self.first.called or 0.0
 
     @property
@@ -67,7 +67,7 @@ class InjectedFault(Struct, frozen=True):
 
     @property
     def removed(self) -> float | None:
-        """When the last revert returned."""
+        """When the fault was removed from its last target. Recovery is verified later."""
         return self._find_last([each.removed for each in self.times.values()])
 
     @property

@@ -53,7 +53,8 @@ def build_observed_record(diagnosed: DiagnosedIncident) -> FaultRecord:
 def _date_revert(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> float | None:
     """Return when the revert took effect.
 
-    If the cause was seen to end before a slow platform call returned, that earlier time is used.
+    This is normally when the platform call returned. If the call was slow and the incidents show that their cause ended
+    while it was still running, that earlier time is used.
     """
     removed = fault.removed
     cause_ends = [each.incident.cause_ended for each in own]
@@ -157,7 +158,7 @@ def add_diagnosis_time(
 
 
 def _add_model_answer(record: FaultRecord, run: DiagnosisRun) -> FaultRecord:
-    """Copy the model's result into the record, because the next diagnosis run replaces this one."""
+    """Copy the model's result into the record, so that it is kept when the next diagnosis run replaces this one."""
     if record.first_token is None:
         record = replace(record, first_token=run.first_text)
     if record.model_diagnosis is None and run.diagnosis is not None and is_named(run.diagnosis, record.kind):

@@ -34,7 +34,11 @@ def apply_records(view: View, records: tuple[FaultRecord, ...]) -> View:
 
 
 def _choose_incident(run: DiagnosisRun, view: View) -> str:
-    """Return the incident whose diagnosis to display, preferring a fault's best diagnosis to a vague one."""
+    """Return the ID of the incident whose diagnosis to display.
+
+    If the run is about a vaguely diagnosed incident or a side effect of a fault, this prefers the fault's
+    best-diagnosed incident. A diagnosis that the user requested is never replaced.
+    """
     if run.note:  # The user requested this diagnosis.
         return run.incident
     shown = view.verdicts[run.incident]

@@ -152,7 +152,10 @@ class FaultTracker:
         diagnosed: Sequence[DiagnosedIncident],
         cluster: Cluster,
     ) -> dict[str, ImpactSummary]:
-        """Return the client impact of each of `records`. Periods can still be assigned to closed records."""
+        """Return the client impact of each of `records`, by key.
+
+        The `closed` records get no result, but are still considered so that their impact is not attributed to others.
+        """
         all_records = [*closed, *records]
         fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(all_records))
         impact = measure_impact(cluster, fault_times)
@@ -181,12 +184,12 @@ class FaultTracker:
 
 
 def _get_call_time(injection: Injection) -> float:
-    """Return a sort key that puts injections that have not been called yet last."""
+    """Return an injection's start time as a sort key. Injections that have not started yet sort last."""
     return math.inf if injection.called is None else injection.called
 
 
 def _date_injection(injection: Injection, times: InjectionTimes) -> Injection:
-    """Fill in the call time of an injection made by another process."""
+    """Fill in the start time (`called`) of an injection made by another process."""
     return injection if times.external_began is None else replace(injection, called=times.external_began)
 
 
@@ -298,7 +301,7 @@ def _list_reassigned(fault: InjectedFault, later: Sequence[_Attribution]) -> set
 
 
 def _find_cause(diagnosed: DiagnosedIncident, drafts: Sequence[_Draft]) -> _Draft | None:
-    """Return the latest draft that has this incident as a side effect, preferring injected faults."""
+    """Return the latest draft record of which this incident can be a side effect, preferring injected faults."""
     for draft in reversed(drafts):
         attribution = draft.attribution
         if attribution is not None and is_side_effect(diagnosed, attribution.fault, attribution.incidents):

@@ -102,7 +102,10 @@ def read_histories(observations: Iterable[Observation], started_wall: float, *, 
 
 
 def _list_shown_injections(observations: Iterable[Observation], *, reveal: bool) -> list[RecordedInjection]:
-    """Return the recorded injections, including failed attempts. Other injectors' faults require `reveal`."""
+    """Return the recorded injections, including failed attempts.
+
+    Faults that were not injected by the console are included only if `reveal` is true.
+    """
     lines = []
     for obs in sorted(observations, key=lambda obs: obs.t):  # an injection is written only after it completes
         lines.append(Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs)

@@ -196,7 +196,10 @@ class ReplaySession(ShownSession):
             self._add_frame(max(t, self.ready))
 
     async def _advance_to(self, until: float) -> bool:
-        """Add the ticks that the recording lacks, and return whether an incident changed."""
+        """Advance the pipeline's clock to `until`, for a recording without clock ticks.
+
+        Return whether an incident changed.
+        """
         has_changed = False
         for t in _iterate_steps(self._pipeline.cluster.t, until):
             has_changed |= self._pipeline.advance(t)
@@ -376,7 +379,10 @@ class ReplaySession(ShownSession):
 
 
 def _iterate_steps(start: float, end: float) -> Iterator[float]:
-    """Yield intermediate times within a long gap, until detector timeouts can no longer fire."""
+    """Yield the times at which to run the detectors during a long gap between observations.
+
+    The steps end `MAX_DETECTOR_WAIT_S` after `start`, because all detector timeouts have expired by then.
+    """
     settled_at = start + MAX_DETECTOR_WAIT_S
     while end - start > MAX_STEP_S and start < settled_at:
         start += MAX_STEP_S

@@ -52,7 +52,7 @@ class EvalCase(Struct, frozen=True):
         return f"{self.name} {self.severity} {self.load}{host} seed {self.seed}"
 
     def build_spec(self) -> ClusterSpec:
-        """Build the cluster spec for this case. Busy cases get randomized parameters."""
+        """Build the cluster spec for this case. Cases that simulate a busy host get randomized parameters."""
         baseline = ClusterSpec(
             seed=self.seed, stores=self.stores, regions=4 * self.stores, target=TARGET_BY_LOAD[self.load]
         )
@@ -71,7 +71,7 @@ class EvalCase(Struct, frozen=True):
 
 
 def build_case(scenario: Scenario, severity: str, load: str, seed: int, style: Style = "session") -> EvalCase:
-    """Build a case from a scenario that can be checked automatically."""
+    """Build a case from a scenario. The scenario must be one that the simulator can inject and score."""
     stage = scenario.stage
     answer = scenario.answer
     faults = tuple(f for f in answer.faults if f != "none")

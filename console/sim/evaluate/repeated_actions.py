@@ -34,7 +34,7 @@ class RepeatedActions:
         self._plan_action(action_id)
 
     def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
-        """Pass a response to the adaptive poll rate (`Pace`), and reschedule pending polls if it rises to full."""
+        """Pass a response to `Pace`, and reschedule the pending polls if that restores the full poll rate."""
         before = self._pace.poll_rate
         self._pace.note_response(name, answer)
         if before is not PollRate.FULL and self._pace.poll_rate is PollRate.FULL:

@@ -125,7 +125,10 @@ def _list_accepted_faults(case: EvalCase, mode: str) -> tuple[str, ...]:
 
 
 def _list_accepted_components(flight: FlightResult, incidents: Sequence[FlightIncident]) -> tuple[str, ...]:
-    """Return the target, and the alternatives that the case allows because no source can identify the target."""
+    """Return the components that a correct diagnosis may name.
+
+    These are the target, and any alternatives that the case allows because no source can identify the target.
+    """
     accepted = (flight.target, *flight.case.elsewhere)
     is_rolling_restart = any(incident.restarted_components == flight.target for incident in incidents)
     if is_rolling_restart:  # each restarted component has its own incident
@@ -134,7 +137,10 @@ def _list_accepted_components(flight: FlightResult, incidents: Sequence[FlightIn
 
 
 def _select_detection_times(incident: FlightIncident, lasts_s: float) -> dict[str, float]:
-    """Return the time to detect by source. A source that reacted only after the revert saw the recovery instead."""
+    """Return the time to detect, by source.
+
+    Sources that reacted only after the revert are omitted, because they detected the recovery rather than the fault.
+    """
     return {source: t for source, t in incident.detected.items() if t <= lasts_s}
 
 

@@ -234,7 +234,10 @@ def _matches_component_and_onset(diagnosed: DiagnosedIncident, step: SequenceSte
 
 
 def _is_diagnosed_correctly(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
-    """Return whether the fault type is correct. An explicit fault also needs an accurate onset."""
+    """Return whether the diagnosis names the correct fault type.
+
+    For a fault that the platform or PD reports directly, the incident's start time must also be accurate.
+    """
     if not is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault):
         return False
     if step.act not in _EXPLICIT_ACTS:

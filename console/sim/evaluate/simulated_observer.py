@@ -140,7 +140,7 @@ class SimObserver:
             deliver()
 
     def _track_pd_leader(self, members_response: Any) -> None:
-        """Remember the last reported PD leader, which gets the leader-only rounds."""
+        """Remember the last reported PD leader, because some requests are sent only to the leader."""
         if isinstance(members_response, dict) and isinstance(members_response.get("body"), dict):
             self._pd_leader = members_response["body"].get("leader") or self._pd_leader
 

@@ -140,7 +140,10 @@ def _read_deadline() -> float:
 
 
 def _resolve_endpoint(url: str | None) -> EngineEndpoint:
-    """Return the first that is set of `url`, DOCKER_HOST, DOCKER_CONTEXT, the current context and the default."""
+    """Return the endpoint from the first source that specifies one.
+
+    The order is `url`, DOCKER_HOST, DOCKER_CONTEXT, the current context, and then the default.
+    """
     if url:
         register_credentials(url)
         return EngineEndpoint(url, "--docker-host", _is_remote(url), _find_tls(url))

@@ -138,7 +138,10 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         return f"detected by checksum: {message}"
 
     async def revert(self, lab: DockerLab, undo: MarkedUndo) -> None:
-        """Rewrite the records before removing them, so that the read-back verifies a write rather than a delete."""
+        """Rewrite the canary records with their correct values, and then remove them.
+
+        Rewriting them first verifies that the correct values can be read back, which a delete alone would not show.
+        """
         canary = Canary(undo["id"])
         access = LabCanaryAccess(lab)
         if await self._count_records(lab, undo) == 0:

@@ -154,7 +154,11 @@ def _may_be_in_use(row: Mapping[str, Any], clock_lead_s: float) -> bool:
 async def _read_exemptions(
     lab: DockerLab, live_ids: Collection[str], skipped_container_ids: Collection[str]
 ) -> _Exemptions:
-    """Return the given IDs, plus the injections of other data directories and the containers that those target."""
+    """Return the injections and containers that a scan must leave alone.
+
+    These are the given IDs, the injections of consoles that use another data directory, and the containers whose
+    network namespace the helpers of those injections have joined.
+    """
     injection_ids = set()
     container_ids = set()
     for row in await _list_helper_rows(lab):

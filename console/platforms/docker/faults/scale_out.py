@@ -128,9 +128,9 @@ async def _read_start(lab: DockerLab, container: str) -> float | None:
 
 
 async def _plan_published(lab: DockerLab, target: InstanceFacts) -> dict[str, str]:
-    """Return the port to publish and its host IP, matching the target. Empty if the target does not publish it.
+    """Map the new store's port to the host IP on which the target publishes its own, or return an empty mapping.
 
-    The console must be able to reach the new store, because it may become the leader of the console's keys.
+    The console must be able to reach the new store, because it may come to lead regions that hold the console's keys.
     """
     port = find_bound_port(target.command, "--addr") or STORE_PORT
     ports = read_mapping(read_mapping((await lab.engine.inspect(target.id)).get("NetworkSettings")).get("Ports"))

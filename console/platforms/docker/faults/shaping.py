@@ -199,7 +199,8 @@ class DomainPartition(NamespaceFault):
 def exclude_addresses(addresses: Iterable[str]) -> list[str]:
     """Return CIDR blocks that cover every IPv4 address except these, smallest block first.
 
-    The helper adds one rule at a time, and the smallest blocks contain the neighboring containers.
+    The helper adds one firewall rule at a time. The smallest blocks contain the addresses of the neighboring
+    containers, so this order cuts off those containers first.
     """
     blocks = [IPv4Network("0.0.0.0/0")]
     for address in addresses:
@@ -276,7 +277,7 @@ class Bandwidth(NamespaceFault):
         return ["rate", f"{int(spec.params['rate'])}"]
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
-        """Describe the expected symptoms, or report none if the current traffic is below the limit."""
+        """Describe the expected symptoms, or say that none are expected if the current traffic is below the limit."""
         byte_rates = []
         for target in targets:
             container = cluster.instances.get(target)

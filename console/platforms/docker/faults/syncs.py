@@ -41,7 +41,10 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
 
     @abstractmethod
     async def plan_self_end(self, lab: DockerLab, target: InstanceFacts) -> SelfEndPlan:
-        """Return when the target is expected to exit under this fault."""
+        """Return the part of the revert plan that describes the target's expected exit.
+
+        It is empty if none is expected.
+        """
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         features = await helper.read_kernel_features(lab)

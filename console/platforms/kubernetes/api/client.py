@@ -190,7 +190,8 @@ class KubeApi:
     async def _read_refusal(self, response: ApiResponse, credentials: Credentials, operation: str) -> PlatformError:
         """Build the error for a 401, a gateway response or a rejected WebSocket.
 
-        Other than a 401, a gateway's status code is omitted, so that callers do not mistake it for the API server's.
+        If a gateway responded with any status other than 401, the error has no status code, so that callers do not
+        mistake it for a response from the API server.
         """
         raw = await read_refusal_body(response)
         message = read_status_message(raw)

@@ -188,7 +188,10 @@ class _ProxyForwarder:
     async def _mimic_connection_failure(
         self, request: web.BaseRequest, status: int, message: str
     ) -> web.StreamResponse:
-        """Turn an API server error into what a direct client would see. Raises PlatformError if the pod is not why."""
+        """Turn an API server error into what a client would see on a direct connection to the pod.
+
+        Raises PlatformError if the error was not caused by the pod.
+        """
         from aiohttp import web
 
         if _NOT_REACHED not in message:

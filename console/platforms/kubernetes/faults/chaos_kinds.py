@@ -88,7 +88,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         return self.spec.default_duration_s
 
     def _has_duration_limit(self, target: InstanceFacts) -> bool:
-        """Return whether the operator would replace the target if the fault lasted too long."""
+        """Return whether TiDB Operator would replace the target if the fault lasted too long."""
         return target.role is Role.PD and self.spec.removes_target and not self.spec.momentary
 
     def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
@@ -212,7 +212,7 @@ class PodFailure(_PodFault):
             await self._kill_process(lab, undo)
 
     async def _kill_process(self, lab: KubeLab, undo: ChaosUndo) -> None:
-        """Send SIGKILL using a second object. It may fail harmlessly if the process has just exited."""
+        """Send SIGKILL using a second Chaos Mesh object. This may fail harmlessly if the process has just exited."""
         pod_failure = undo["object"]
         name = _get_kill_name(undo)
         kill_spec = {
@@ -250,7 +250,7 @@ class ContainerKill(_PodFault):
         return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_manifest(target.id))]}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
-        """Apply the fault and delete its object immediately, because momentary faults are not reverted."""
+        """Kill the process and delete the Chaos Mesh object immediately, since one-shot faults are not reverted."""
         await super().apply(lab, undo)
         await self.revert(lab, undo)
         await wait_until_ended(lab, undo)

@@ -80,7 +80,8 @@ _STANDARD_NORMAL = NormalDist()
 def _spread_over_bins(sigma_bins: int, fraction: int) -> tuple[tuple[int, float], ...]:
     """Return the (bin offset, probability) pairs of a log-normal distribution.
 
-    `fraction` is the position of the median within bin 0. Both arguments are in eighths of a bin.
+    `sigma_bins` is the standard deviation, and `fraction` is the position of the median within bin 0. Both are measured
+    in eighths of a bin.
     """
     sigma = sigma_bins / 8
     middle = fraction / 8
