@@ -69,26 +69,30 @@ def follow_demo(
     If `print_clock` is given, it updates the elapsed time in place. Otherwise the time is printed every 15 seconds.
     """
     path = home / NOTES_FILE_NAME
-    before = ""
-    at = 0.0
+    previous_text = ""
+    printed_at = 0.0
     print_text("waiting for a demo (`chaos-console demo` in another terminal)")
     while True:
         text, data = _read_file(path)
-        if text != before and text:
-            if "over" in data:
-                if before:
-                    print_text(f"{_format_elapsed(data)}  the demo has ended")
-                    return
-            else:
-                at = time.time()
-                for line in format_chapter(data):
-                    print_text(clean_line(line, 600))
-            before = text
-        elif data and "over" not in data and print_clock is not None:
+        has_changed = bool(text) and text != previous_text
+        has_ended = "over" in data
+        # An end marker that is already there at the first read belongs to an earlier demo.
+        if has_changed and has_ended and previous_text:
+            print_text(f"{_format_elapsed(data)}  the demo has ended")
+            return
+
+        is_running = bool(data) and not has_ended
+        if has_changed and not has_ended:
+            printed_at = time.time()
+            for line in format_chapter(data):
+                print_text(clean_line(line, 600))
+        elif is_running and print_clock is not None:
             print_clock(f"{_format_elapsed(data)}  {clean_line(data['title'], 60)}")
-        elif data and "over" not in data and time.time() - at >= TIME_PERIOD_S:
-            at = time.time()
+        elif is_running and time.time() - printed_at >= TIME_PERIOD_S:
+            printed_at = time.time()
             print_text(f"{_format_elapsed(data)}  {data['title']}")
+        if has_changed:
+            previous_text = text
         sleep(CHECK_PERIOD_S)
 
 

@@ -53,14 +53,21 @@ async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> li
         facts = await search_records(request)
     else:
         facts = await _gather_for_choice(choice, request, for_model=for_model)
-        is_unambiguous = not _is_reworded(choice, request) or bool(request.question.components)
-        if facts and choice.is_certain and is_unambiguous:
+        if facts and _is_conclusive(choice, request):
             return facts
 
     sections = await asyncio.to_thread(search_manual, request, for_model=for_model)
-    if choice is None or choice.is_likely:
-        return [*facts, *sections]
-    return [*sections, *facts]
+    is_topic_doubtful = choice is not None and not choice.is_likely
+    if is_topic_doubtful:
+        return [*sections, *facts]
+    return [*facts, *sections]
+
+
+def _is_conclusive(choice: Choice, request: AdviceRequest) -> bool:
+    """Return whether the topic is so clear that the manual need not be searched."""
+    if not choice.is_certain:
+        return False
+    return bool(request.question.components) or not _is_reworded(choice, request)
 
 
 def _is_reworded(choice: Choice, request: AdviceRequest) -> bool:

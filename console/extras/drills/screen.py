@@ -115,46 +115,46 @@ class DrillQuestion(Listing):
         self.rebuild()
 
     def build_heading(self) -> Line:
-        sheet = self.view.drill
-        return line(("Drill ", "title"), (sheet.title, "accent")) if sheet is not None else line(("Drill", "title"))
+        drill = self.view.drill
+        return line(("Drill ", "title"), (drill.title, "accent")) if drill is not None else line(("Drill", "title"))
 
     def build_status(self) -> Line:
-        sheet = self.view.drill
-        if sheet is None:
+        drill = self.view.drill
+        if drill is None:
             return EMPTY_LINE
-        if sheet.points is not None:
-            return line((f"{sheet.points} points", "strong"))
-        if sheet.ends is None:
-            return line((f"{sheet.level} · nothing has happened yet", "dim"))
-        remaining_s = max(0.0, sheet.ends - self.view.now)
+        if drill.points is not None:
+            return line((f"{drill.points} points", "strong"))
+        if drill.ends is None:
+            return line((f"{drill.level} · nothing has happened yet", "dim"))
+        remaining_s = max(0.0, drill.ends - self.view.now)
         return line(
-            (f"{sheet.level} · ", "dim"),
+            (f"{drill.level} · ", "dim"),
             (f"{format_clock(remaining_s)} left", "warn" if remaining_s < LITTLE_TIME_S else "strong"),
         )
 
     def build_rows(self, columns: int) -> list[Row]:
-        sheet = self.view.drill
-        if sheet is None:
+        drill = self.view.drill
+        if drill is None:
             return [Row(line((part, "dim"))) for part in wrap(NO_DRILL, columns)]
 
-        rows = [line((part, "strong")) for part in wrap(sheet.goal, columns)]
-        if sheet.reading:
-            rows += [EMPTY_LINE, *render_markdown(sheet.reading, columns)]
-        for number, hint in enumerate(sheet.hints, 1):
+        rows = [line((part, "strong")) for part in wrap(drill.goal, columns)]
+        if drill.reading:
+            rows += [EMPTY_LINE, *render_markdown(drill.reading, columns)]
+        for number, hint in enumerate(drill.hints, 1):
             rows += [line((part, "info")) for part in wrap(f"Hint {number}: {hint}", columns)]
-        if sheet.points is None and sheet.left:
-            hints_text = f"{pluralize(sheet.left, 'hint')} left, {sheet.price} points each"
+        if drill.points is None and drill.left:
+            hints_text = f"{pluralize(drill.left, 'hint')} left, {drill.price} points each"
             rows += [EMPTY_LINE, line(("space", "key"), (f" {hints_text}", "dim"))]
-        if sheet.said:
-            rows += [EMPTY_LINE, *(line((part, "accent")) for part in wrap(sheet.said, columns))]
-        if sheet.points is not None:
-            rows += [EMPTY_LINE, *(line((part, "t")) for part in sheet.parts)]
-            rows += [EMPTY_LINE, *(line((part, "ok")) for part in wrap(sheet.learned, columns))]
-            if sheet.mode:
-                reference = f"failure mode {sheet.mode}: M lists it, with symptoms and similar modes"
+        if drill.said:
+            rows += [EMPTY_LINE, *(line((part, "accent")) for part in wrap(drill.said, columns))]
+        if drill.points is not None:
+            rows += [EMPTY_LINE, *(line((part, "t")) for part in drill.parts)]
+            rows += [EMPTY_LINE, *(line((part, "ok")) for part in wrap(drill.learned, columns))]
+            if drill.mode:
+                reference = f"failure mode {drill.mode}: M lists it, with symptoms and similar modes"
                 rows += [line((part, "dim")) for part in wrap(reference, columns)]
-        if sheet.tools:
-            rows += [EMPTY_LINE, line(("for another terminal:", "dim")), *(line((t, "t")) for t in sheet.tools)]
+        if drill.tools:
+            rows += [EMPTY_LINE, line(("for another terminal:", "dim")), *(line((t, "t")) for t in drill.tools)]
         return [Row(r) for r in rows]
 
 
@@ -172,8 +172,8 @@ class DrillForm(Listing):
     @property
     def open_fields(self) -> tuple[str, ...]:
         """The fields that can currently be filled in."""
-        sheet = self.view.drill
-        return () if sheet is None or sheet.points is not None else sheet.asks
+        drill = self.view.drill
+        return () if drill is None or drill.points is not None else drill.asks
 
     def watch_view(self) -> None:
         self.styles.height = "3fr" if self.view.drill is None else len(self.open_fields) + 3
@@ -183,12 +183,12 @@ class DrillForm(Listing):
         return line(("Drills" if self.view.drill is None else "Your answer", "title"))
 
     def build_rows(self, columns: int) -> list[Row]:
-        sheet = self.view.drill
+        drill = self.view.drill
         fields = self.open_fields
-        if sheet is None:
+        if drill is None:
             return self._build_drill_rows(columns)
         if not fields:
-            has_ended = sheet.points is not None
+            has_ended = drill.points is not None
             message = "The drill has ended." if has_ended else "This drill requires an action, not an answer."
             return [Row(line((message, "dim")))]
 

@@ -1,4 +1,12 @@
-"""Chooses the diagnosis to display, and finds contradictions between the rules and a model."""
+"""Chooses the diagnosis to display, and finds contradictions between the rules and a model.
+
+A `DiagnosisRun` is one attempt to diagnose an incident, by the rules or by a model, and its result is a `Diagnosis`.
+`view.diagnosis` is the latest run, and `view.verdicts` holds the current rule-based diagnosis of every incident.
+
+The choice has two steps: `find_shown_run` decides whether the latest run is still relevant, and `find_open_diagnosis`
+picks the text to show for it. A diagnosis *is over* when its symptoms have ended, but its cause is still *in force* for
+as long as the injected fault has not been reverted.
+"""
 
 from __future__ import annotations
 
