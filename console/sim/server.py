@@ -313,7 +313,10 @@ class SimServer:
             self._folder = tempfile.mkdtemp(prefix="chaos-sim-", dir="/tmp")
 
     async def _serve_docker(self, api: DockerApi, host: str, servers: list[web.Server]) -> tuple[str, asyncio.Server]:
-        """Serve an engine on a Unix socket. Returns its address, prefixed by `host=` if set, and the server."""
+        """Serve a Docker engine on a Unix socket, and return its address and the server.
+
+        The address is `unix://PATH`, or `HOST=unix://PATH` if `host` is not empty.
+        """
         path = os.path.join(self._folder, f"{host or 'docker'}.sock")
         sock = socket.socket(socket.AF_UNIX)
         old_umask = os.umask(0o177)

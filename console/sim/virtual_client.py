@@ -255,7 +255,10 @@ class VirtualClient:
         return {"status": response.status, "body": response.body}
 
     async def _wait_until_open(self, container: SimContainer, port: int) -> bool:
-        """Wait until the process is reading, or return False if the connection closes first."""
+        """Wait until the process serves the port again.
+
+        Return False if the port refuses or resets connections first.
+        """
         while (state := self._get_port_state(container, port)) is not PortState.OPEN:
             if state in (PortState.REFUSED, PortState.RESET):
                 return False

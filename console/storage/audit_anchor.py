@@ -77,7 +77,8 @@ class Anchors:
         """Return the key, creating it if necessary. Raises AnchorError or OSError.
 
         Args:
-            before: The number of existing rows.
+            before: The number of rows already in the log, which a new key does not sign.
+            accepted: The user's reason for accepting a failed verification, if that is why a new key is needed.
         """
         stored_key = self.read_key()
         if stored_key is not None:
@@ -130,8 +131,8 @@ class Anchors:
     def advance_head(self, key: AuditKey, row: Anchor, previous_hash: str) -> None:
         """Update `audit.head` to point to a new row. Raises OSError or AnchorError.
 
-        The file is updated only if the row directly follows the current head, so that new rows cannot hide deleted
-        ones.
+        The file is updated only if the row directly follows the current head. Otherwise, appending a row after others
+        were deleted would overwrite the evidence of the deletion.
         """
         with self._lock_key():
             old = self.read_head(key)

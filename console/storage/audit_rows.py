@@ -31,7 +31,9 @@ class AuditCount(NamedTuple):
 async def list_counts(db: Database, since: float, until: float) -> list[AuditCount]:
     """Return per-minute action counts for a period. Raises StorageError.
 
-    A denied chat command counts as `refused`. Contradiction counts come from the latest `notarised` row for each file.
+    A denied chat command counts as `refused`. The result also includes how many contradictions the session synthesis
+    (`extras/synthesis`) found and settled. Those counts come from the `notarised` row that it writes for a checksum
+    file. Only the latest row for each file is used.
     """
     rows = await db.fetch_rows(
         "SELECT min(at_wall), CASE WHEN json_extract(data, '$.allowed') = 0 THEN 'refused' ELSE action END,"

@@ -1,4 +1,7 @@
-"""Stores campaigns and their run attempts. An attempt's row is updated both before and after it runs."""
+"""Stores campaigns and their run attempts. A campaign is a series of experiments that share one budget.
+
+An attempt's row is updated both before and after it runs.
+"""
 
 from __future__ import annotations
 
@@ -177,7 +180,10 @@ async def list_items(db: Database, campaign: str) -> list[StoredItem]:
 
 
 async def claim_campaign(db: Database, campaign: str, holder: str) -> str:
-    """Acquire or renew the campaign's lease. Returns an empty string on success, or else the holding process."""
+    """Acquire or renew the campaign's lease.
+
+    Returns an empty string on success, or `process PID` if another process holds the lease.
+    """
     other_holder = await acquire_lease(db, _build_lease_room(campaign), LEASE_NAME, holder, LEASE_S)
     return "" if other_holder is None else f"process {other_holder.pid}"
 

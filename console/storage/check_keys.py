@@ -7,10 +7,12 @@ from .leases import ProcessIdentity, identify_this_process
 
 
 async def add_keys(db: Database, lab: str, run_id: str, parts: int, cluster_id: str) -> None:
-    """Record that this process is about to write keys. Like the other functions here, this raises StorageError.
+    """Record that this process is about to write keys for a consistency check.
+
+    Like the other functions in this module, this raises StorageError if the database cannot be used.
 
     Args:
-        parts: The number of key ranges, or 0 for a TiDB database.
+        parts: The number of key ranges that the check writes to, or 0 if it writes to a TiDB database.
     """
     me = identify_this_process()
     row = (lab, run_id, parts, me.pid, me.start, me.boot, cluster_id)

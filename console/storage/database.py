@@ -4,8 +4,8 @@ If the file is not writable, it is read from an in-memory copy and `unwritable` 
 moved aside by the next process that needs to write, and its readable rows are copied to a new file. A full disk is
 never treated as corruption.
 
-The rebuild is crash-safe. The new file is completed and renamed with a marker before the old one is moved, so the next
-process to open the database can finish the job.
+The rebuild is crash-safe. Before the old file is moved, the new one is fully written and given a name that marks it as
+complete. After a crash, the next process to open the database can therefore finish the replacement.
 """
 
 from __future__ import annotations
@@ -169,9 +169,10 @@ class Database:
 
     @property
     def unwritable(self) -> str:
-        """The reason why no new work may start, or an empty string.
+        """The reason why the database cannot reliably be written to, or an empty string if it can.
 
-        This is set if the database is an in-memory copy, or if the disk is too full to record a revert.
+        This is set if the database is an in-memory copy, or if the disk is too full to record a revert. Callers must
+        not start new work while it is set.
         """
         return self._copy_reason or _describe_full_disk(self.path.parent)
 
@@ -227,9 +228,9 @@ class Database:
             raise StorageError(f"{self.path}: {error}") from error
 
     async def truncate_log(self) -> bool:
-        """Truncate the WAL, which retains deleted content. Returns False if another process is blocking that.
+        """Truncate the WAL, which would otherwise keep copies of deleted data. Raises StorageError.
 
-        Raises StorageError.
+        Returns False if another process is using the WAL, so that it could not be truncated.
         """
         is_busy, *_ = (await self.fetch_rows("PRAGMA wal_checkpoint(TRUNCATE)"))[0]
         return not is_busy

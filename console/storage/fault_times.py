@@ -58,9 +58,10 @@ def _subtract(end: float | None, begin: float | None) -> float | None:
 
 
 class FaultTime(Struct, frozen=True):
-    """The period during which an injection was live.
+    """The period during which an injection may have affected the cluster.
 
-    Times are Unix seconds. `ended_wall` is the time of its last step if it has ended, and otherwise its expiry.
+    Times are Unix seconds. If the injection has ended, `ended_wall` is the time of its last journaled state change.
+    Otherwise, it is the time at which the injection expires.
     """
 
     id: str
@@ -72,7 +73,10 @@ class FaultTime(Struct, frozen=True):
     is_over: bool = False  # fully reverted, or ended by the removal of its instance
 
     def explains(self, lab: str, component: str, began_wall: float) -> bool:
-        """Return whether this injection explains an incident with the given lab, components and start time."""
+        """Return whether this injection may have caused an incident, judging by its lab, components and start time.
+
+        `component` is a comma-separated list of names.
+        """
         named_components = set(component.split(","))
         is_within = self.began_wall - MAX_CLOCK_ERROR_S <= began_wall <= self.ended_wall + MAX_AFTERMATH_S
         is_cluster_wide = WHOLE_CLUSTER in named_components or self.kind in LOAD_FAULTS

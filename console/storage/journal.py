@@ -187,9 +187,10 @@ class Journal:
         return new_injection
 
     async def _erase_secrets_from_wal(self, ended_injection: Injection) -> None:
-        """Truncate the WAL, whose old row versions still hold the command line that `_remove_secrets` dropped.
+        """Truncate the WAL to erase old versions of the row, which hold a command line that may contain secrets.
 
-        Failures are only logged, since the change is committed.
+        `_remove_secrets` removes it only from the current version. Failures are logged rather than raised, because the
+        state change is already committed.
         """
         try:
             if not await self._db.truncate_log():

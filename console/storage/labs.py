@@ -1,4 +1,4 @@
-"""Stores the known labs with their addresses and arming state."""
+"""Stores the known labs (test clusters) with their addresses and arming state. A disarmed lab blocks injections."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ EMBEDDED_PREFIX = "embedded "  # ID prefix of simulated labs that run inside a c
 
 
 class Arming(Struct, frozen=True):
-    """The arming state of a lab."""
+    """Whether fault injection is blocked in a lab (disarmed), and who last changed that, when and why."""
 
     disarmed: bool  # whether injection is blocked
     reason: str
@@ -66,7 +66,7 @@ async def list_labs(db: Database) -> list[KnownLab]:
 
 
 async def list_labs_with_live(db: Database) -> list[KnownLab]:
-    """Return the labs that have live injections from any owner. Raises StorageError."""
+    """Return the labs in which an injection from any process may still be active. Raises StorageError."""
     return _parse_labs(
         await db.fetch_rows(
             "SELECT lab, engine_url, project FROM labs WHERE lab IN "  # noqa: S608 - the condition is a constant
@@ -93,7 +93,10 @@ async def find_engine_url(db: Database, lab: str, project: str) -> str | None:
 
 
 async def is_ended_simulation(db: Database, lab: KnownLab) -> bool:
-    """Return whether the lab was an embedded simulation whose console has exited, which ended all its faults."""
+    """Return whether the lab was simulated inside a console process that has since exited.
+
+    The simulated cluster ended with that process, so none of its faults can still be active.
+    """
     console = await find_holder(db, lab.id, CONSOLE_LEASE)
     return lab.id.startswith(EMBEDDED_PREFIX) and not (console is not None and console.alive)
 

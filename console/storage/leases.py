@@ -1,4 +1,4 @@
-"""Leases that allow only one injecting console and one watchdog per lab.
+"""Leases that ensure that each lab has at most one console that injects faults, and at most one watchdog.
 
 This module also identifies processes by PID, start time and boot ID, so that a reused PID is not mistaken for the
 original process.

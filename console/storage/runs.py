@@ -47,7 +47,7 @@ class StoredRun(Struct, frozen=True):
 
     @property
     def facts(self) -> RunFacts:
-        """The `chaos-console` section of the journal. It is empty if another tool wrote the journal."""
+        """The `chaos-console` section of the run's result document (`journal`). Empty if another tool wrote it."""
         block = self.journal.get("chaos-console")
         return cast("RunFacts", block) if isinstance(block, Mapping) else {}
 

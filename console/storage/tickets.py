@@ -68,7 +68,7 @@ class IncidentSnapshot(Struct, frozen=True):
 
 
 class _TicketDetails(NamedTuple):
-    """The columns of a ticket that always come from the same console."""
+    """The ticket columns that are replaced together, so that they never mix data from different consoles."""
 
     evidence: str  # JSON
     diagnosis: str  # JSON
@@ -138,7 +138,10 @@ def _add_occurrence(connection: Connection, actor: str, old: Row, snapshot: Inci
 
 
 def _supersedes_details(snapshot: IncidentSnapshot, ticket: Row) -> bool:
-    """Return whether a snapshot is from the same recording as the ticket, or has at least as much evidence."""
+    """Return whether a snapshot should replace the ticket's evidence, diagnosis and recording path.
+
+    It should if it is from the same recording as the ticket, or has at least as much evidence.
+    """
     is_same_recording = snapshot.record != "" and snapshot.record == ticket["record"]
     return is_same_recording or len(snapshot.evidence) >= len(json.loads(ticket["evidence"]))
 
@@ -146,7 +149,8 @@ def _supersedes_details(snapshot: IncidentSnapshot, ticket: Row) -> bool:
 def _is_next_occurrence(ticket: Row, began_wall: float) -> bool:
     """Return whether an incident that began at `began_wall` is a new occurrence of a ticket.
 
-    Otherwise, it is the ticket's latest occurrence, possibly reported by another console.
+    False means that the incident is the occurrence that the ticket already records, which another console may have
+    reported.
     """
     if ticket["over_wall"] is None:
         return False

@@ -75,7 +75,7 @@ class Canary:
             raise CanaryError(f"{NOT_WRITTEN}: {why}")
 
     async def read(self, access: ClientAccess) -> tuple[bool | None, str]:
-        """Return whether all records are intact, and a message. The result is None if they could not be read."""
+        """Read the records back, and return (intact, message). `intact` is None if they could not be read."""
         try:
             output = await self._run_shell(access, [f"read {k} field0" for k in self.build_records()])
         except CanaryError as error:

@@ -1,6 +1,7 @@
-"""Verifies that writes go to the cluster for which they were allowed.
+"""Verifies that a write goes to the intended cluster, and not to a new one that has replaced it.
 
-A new cluster may reuse the same names, ports and store IDs, but PD generates a random cluster ID on its first start.
+A new cluster may reuse the same names, ports and store IDs. Its cluster ID is different, because PD generates a random
+one on its first start.
 """
 
 from __future__ import annotations
@@ -92,7 +93,10 @@ class ClusterIdentity:
 
     @contextlib.asynccontextmanager
     async def cancel_on_replacement(self) -> AsyncIterator[None]:
-        """Cancel the block as soon as any user of this object detects a replacement. Raises ClusterReplacedError."""
+        """Cancel the `async with` block and raise ClusterReplacedError as soon as the cluster is found to be replaced.
+
+        This does not poll PD. It reacts when another call on this object detects the replacement.
+        """
         try:
             async with asyncio.timeout(None) as scope:
                 watching_task = asyncio.create_task(self._expire_on_replacement(scope))

@@ -111,7 +111,7 @@ def find_final_crash(lines: Sequence[str]) -> CrashLog | None:
 
 
 def _find_final_runtime_crash(lines: Sequence[str], message_indexes: Sequence[int]) -> CrashLog | None:
-    """Return the crash of the last runtime message, or None if anything but its trace follows it.
+    """Return the crash that the last runtime message reports, or None if more than a stack trace follows it.
 
     Runtime messages have no timestamp, so one in the middle of the log may be from an earlier process.
     """
@@ -148,7 +148,8 @@ async def read_logged_end(
 ) -> LoggedEnd | None:
     """Apply `find` to the tail of a process's output. Raises PlatformError.
 
-    Go prints the cause before the goroutine dump, so larger tails are read while the output starts inside that dump.
+    Go prints the cause of a crash before the goroutine dump, which can be long. If the tail starts inside that dump,
+    progressively larger tails are read to find the cause.
     """
     logged_end = await asyncio.to_thread(find, await read_lines(caps.LAST_OUTPUT))
     for cap in caps.LONG_DUMPS:
@@ -189,7 +190,7 @@ def _is_fatal(line: str) -> bool:
 
 
 def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
-    """Detect a crash if the output is only the middle of a goroutine dump, without the panic message.
+    """Return a crash if the lines contain only part of a goroutine dump, without the panic message before it.
 
     The first and last lines may be truncated. A dump of only the running goroutine is ignored, because a recovered
     panic prints that too.

@@ -42,7 +42,7 @@ LABEL_PATTERN = re.compile(r"(?P<key>[^=\s]+)\s*=\s*(?P<value>.*)")
 
 
 def is_open_selector(text: str) -> bool:
-    """Return whether a selector can apply to any role.
+    """Return whether a target selector is one whose syntax does not imply a role, such as PD member or store.
 
     This covers random, percentage, label, region, host, zone, name pattern and two-sided selectors.
     """
@@ -95,7 +95,11 @@ def guess_role(service: str) -> Role:
 
 
 def find_role(cluster: Cluster, component: str) -> Role:
-    """Return a component's role, based on its instance, then PD's lists, then its name."""
+    """Return a component's role.
+
+    The role reported by the platform takes precedence, followed by PD's lists of members, TiDB servers and stores. As a
+    last resort, the role is guessed from the name.
+    """
     instance = cluster.instances.get(component)
     if instance is not None and instance.role is not Role.OTHER:
         return instance.role

@@ -349,7 +349,8 @@ async def _select_reachable(client: PdClient, url_by_name: Mapping[str, str]) ->
 async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
     """Fetch the member list from each URL.
 
-    If no request succeeds, those that timed out are retried once, because component names come from this list.
+    If no request succeeds, those that timed out are retried once. The list is worth the wait, because the console takes
+    the names of the PD members from it.
     """
     responses = {url: await client.request_member(url, url, "GET", f"{PD_API}/members") for url in urls}
     if not any(response.ok for response in responses.values()):

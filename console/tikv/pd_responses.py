@@ -167,7 +167,7 @@ def reduce_health(body: Any) -> dict[str, bool]:
 
 
 def reduce_leader(body: Any) -> dict[str, Any] | None:
-    """Reduce an unforwarded `/leader` response to `{name}`, or None if it is empty."""
+    """Reduce a member's own `/leader` response to `{name}`, or to None if the member knows no leader."""
     return None if body is None else {"name": _require_mapping(body).get("name")}
 
 

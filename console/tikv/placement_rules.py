@@ -120,7 +120,10 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
 
 
 def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
-    """Split the key space at rule boundaries, and return the rules that cover each range. Hex keys sort correctly."""
+    """Split the key space at rule boundaries, and return the rules that cover each range.
+
+    The keys are not decoded, because hexadecimal strings sort in the same order as the bytes that they encode.
+    """
     rules_by_start: dict[str, list[_Rule]] = {}
     rules_by_end: dict[str, list[_Rule]] = {}
     for rule in rules:

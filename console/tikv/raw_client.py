@@ -1,8 +1,9 @@
 """A RawKV client that never retries, and reports whether each request succeeded, failed, or has an unknown outcome.
 
-Message fields follow pingcap/kvproto (`kvrpcpb`, `errorpb`, `metapb`), and routes come from PD's HTTP API. UNKNOWN is
-always a safe outcome for a write, so NOT_DONE is reported only for errors that a store returns before proposing the
-write.
+Message fields follow pingcap/kvproto (`kvrpcpb`, `errorpb`, `metapb`), and routes come from PD's HTTP API.
+
+A failed write may still have been applied. It is therefore reported as UNKNOWN unless it certainly had no effect, as
+when a store rejects it before proposing it to Raft. Only then is the outcome NOT_DONE.
 """
 
 from __future__ import annotations
@@ -142,7 +143,11 @@ class RawClient:
         self._regions = regions
 
     def find_former_leader(self, key: bytes) -> int | None:
-        """Return the previous leader of a key's region, if it has not yet confirmed that it lost leadership."""
+        """Return the store that previously led a key's region, or None.
+
+        The store is forgotten once it rejects a request sent specifically to it with a region error. Until then, it may
+        still believe that it is the leader.
+        """
         region = self._get_cached_region(key)
         return None if region is None else region.former_leader
 
@@ -190,7 +195,11 @@ class RawClient:
         return result
 
     async def put(self, key: bytes, value: bytes) -> RawResult:
-        """Write a key. `for_cas` is set because a swap is atomic only if every write to the key sets it."""
+        """Write a key.
+
+        The request sets `for_cas`, because TiKV's compare-and-swap is atomic only if every write to the key sets that
+        flag.
+        """
         result, _ = await self._call("RawPut", key, {"key": key, "value": value, "for_cas": True})
         return result
 

@@ -15,7 +15,7 @@ from .names import find_role
 
 
 def is_silent_end(finding: Finding) -> bool:
-    """Return whether a process exited without an exit code or log message, so it may have been killed or crashed."""
+    """Return whether a finding reports an exit with no exit code or log message, which could be a kill or a crash."""
     return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == EndReason.SILENT
 
 

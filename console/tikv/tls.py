@@ -87,8 +87,8 @@ class TlsAccess:
 def build_client_context(*, cafile: str | None = None, cadata: str | None = None) -> ssl.SSLContext:
     """Return a context that trusts the given CAs, or the system's, with the same verification rules as Go.
 
-    Since 3.13, Python rejects a CA without a key usage extension, which pd-ctl, docker and kubectl accept. They also
-    accept an intermediate CA without its root. Raises OSError.
+    Go clients such as pd-ctl, docker and kubectl accept a CA without a key usage extension, which Python 3.13 and later
+    reject by default. They also trust an intermediate CA without its root. This context accepts both. Raises OSError.
     """
     context = ssl.create_default_context(cafile=cafile, cadata=cadata)
     context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN

@@ -71,7 +71,10 @@ def parse_interval(line: str) -> IntervalRow | None:
 
 
 def _build_sysbench_row(line: str, report: re.Match[str]) -> IntervalRow:
-    """Build a row from a sysbench report. Reconnects count as errors, because sysbench omits the errors behind them."""
+    """Build a row from a sysbench report.
+
+    Reconnects are added to the errors, because sysbench does not count the errors that caused them.
+    """
     tps = _read_figure(report["tps"])
     if not tps and (queries := _OLD_SYSBENCH_QUERIES.search(line)):
         tps = sum(map(_read_figure, queries.groups()))  # sysbench 0.5 counts only explicit transactions

@@ -212,7 +212,10 @@ class ClosingCard:
         return facts
 
     def _list_verify_facts(self) -> list[tuple[str, str]]:
-        """Return the result of the app's verify command. Its output is omitted because it may be private."""
+        """Return the result of the user's verify command, which checks their application's data.
+
+        The command's output is omitted because it may be private.
+        """
         application = self._view.cluster.application
         if application is None or not application.verifications:
             return []

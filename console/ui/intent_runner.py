@@ -125,9 +125,9 @@ class IntentRunner:
         self._app.show_notice(*_describe_reverts(results))
 
     async def _wait_until_painted(self) -> None:
-        """Wait until the latest notice is painted.
+        """Wait until the latest notice has been drawn, for at most `PAINT_DEADLINE_S`.
 
-        The timeout is needed because a closing screen never reports a paint.
+        The timeout is needed because a screen that is closing never reports that it has been redrawn.
         """
         painted_event = asyncio.Event()
         self._app.call_after_refresh(painted_event.set)

@@ -56,7 +56,8 @@ class LastKnownState:
 def _is_continuous(previous: View, view: View) -> bool:
     """Return whether the state remembered from `previous` may be shown with `view`.
 
-    It may not after a seek in a replay, or once diagnoses become hidden.
+    Returns False if a replay has jumped to a different time, or if diagnoses were visible in `previous` and are now
+    hidden.
     """
     if view.is_opinion_hidden and not previous.is_opinion_hidden:
         return False

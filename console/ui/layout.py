@@ -65,7 +65,10 @@ def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
 
 
 def arrange_compact(columns: int, rows: int) -> Places:
-    """Place the map beside the diagnosis, the chart below, then one line each for faults, timer and timeline."""
+    """Place the map beside the diagnosis, with the chart below them.
+
+    The Faults pane, the Detection and impact pane and, if there is space, the timeline get one line each.
+    """
     timeline_rows = 1 if rows >= MIN_TIMELINE_ROWS else 0  # A demo caption takes this row.
     framed_rows = rows - 2 - timeline_rows
     chart_rows = max(MIN_OPEN_ROWS, round(framed_rows * 0.37))
@@ -100,7 +103,7 @@ def arrange_wide(columns: int, rows: int) -> Places:
 
 
 def _choose_timer_rows(shared_rows: int) -> int:
-    """Return the timer's share of the rows that it shares with the diagnosis."""
+    """Return the height of the Detection and impact pane, given the total rows for it and the Diagnosis pane."""
     for timer_rows, min_shared_rows in TIMER_ROWS:
         if shared_rows >= min_shared_rows:
             return timer_rows

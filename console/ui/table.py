@@ -83,7 +83,11 @@ def fit_grid(columns: Sequence[Column], room: int, max_gap: int = 3, *, grows: s
 
 
 def _measure_min_width(columns: Sequence[Column]) -> int:
-    """Return the width of a row with the smallest gaps. Minor columns are kept only if two-cell gaps still fit."""
+    """Return the minimum width of a row with these columns.
+
+    The gap is one cell, or two if any column's `keep` is below `MINOR_COLUMN`. As a result, such minor columns are
+    dropped before the gaps are narrowed.
+    """
     has_minor_column = any(column.keep < MINOR_COLUMN for column in columns)
     min_gap = 2 if has_minor_column else 1
     return sum(column.width for column in columns) + min_gap * (len(columns) - 1)

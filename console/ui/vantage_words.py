@@ -58,7 +58,7 @@ def describe_probe(probe: Probe | None, now: float) -> Span:
 
 
 def find_member_probe(cluster: Cluster, member: str) -> Probe | None:
-    """Return the probe that represents a PD member, preferring the simplest endpoint."""
+    """Return the probe result to show for a PD member, preferring endpoints in the order of `_MEMBER_PROBES`."""
     probes = cluster.get_probes(member)
     for name in _MEMBER_PROBES:
         if name in probes:
@@ -101,7 +101,10 @@ def describe_heartbeat(pd: PdStore | None, now: float) -> Span:
 
 
 def count_healthy_votes(name: str, cluster: Cluster) -> Span:
-    """Return how many other PD members report this one as healthy, such as `2 of 2`. Lost members are excluded."""
+    """Return how many other PD members report this one as healthy, such as `2 of 2`.
+
+    Reports from members that are themselves considered lost are not counted.
+    """
     lost_members = {
         health.name for health in evaluate_components(cluster, Role.PD) if health.condition is Condition.LOST
     }

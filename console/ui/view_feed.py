@@ -76,9 +76,9 @@ class ViewFeed:
         self._last_input_at = self._session.now()
 
     async def wait_for_turn(self, period_s: float) -> None:
-        """Sleep until the next frame is due.
+        """Sleep until the next frame is due, which is normally about `period_s` from now.
 
-        This takes one period. When idle, it lasts until the clock's next second or the next event.
+        When the console is idle, sleep until the displayed clock has to advance or the session reports an event.
         """
         if self._is_idle and period_s < REST_BEAT_S:
             await self._session.wait_for_news(calculate_beat_delay(REST_BEAT_S))
@@ -127,7 +127,7 @@ class ViewFeed:
         return Frame(self._view, quiet=0)
 
     def _build_aged_frame(self, view: View, now: float) -> Frame | None:
-        """Return the unchanged view with its time advanced, once a second."""
+        """Return a frame that repeats `view` at the current time. Returns None until the displayed second changes."""
         if not self._is_new_second(now) or not _is_time_running(view):
             return None
         silence_s = now - self._last_view_at
@@ -163,7 +163,7 @@ class ViewFeed:
 
 
 def _get_clock_second(now: float) -> int:
-    """Return the second to display, offset so that it changes between source polls."""
+    """Return the whole second for the displayed clock, offset so that redraws do not coincide with cluster polls."""
     return int(now - BEAT_S / 2)
 
 

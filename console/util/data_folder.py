@@ -40,9 +40,9 @@ def make_private_folder(path: Path) -> Path:
 
 @contextlib.contextmanager
 def keep_owner(folder: Path) -> Iterator[None]:
-    """Change the owner of files that root writes during the block to the owner of the directory.
+    """When running as root, transfer the files written during the block to the user who owns the directory.
 
-    Otherwise that user could not access the files. Raises OSError.
+    That user could otherwise not access them. Raises OSError.
     """
     began = time.time() - TIME_ROUNDING_S
     try:
@@ -55,7 +55,10 @@ def keep_owner(folder: Path) -> Iterator[None]:
 
 
 def _change_owner(name: str, parent: int, owner: os.stat_result, since: float) -> None:
-    """Change the owner of one entry. Links are skipped, because they could expose another of root's files."""
+    """Change the owner of one directory entry, if it belongs to root and was modified at or after `since`.
+
+    Symbolic and hard links are skipped, because they could give the user one of root's files outside the directory.
+    """
     try:
         entry = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
     except OSError:

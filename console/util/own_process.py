@@ -69,7 +69,8 @@ def pause_garbage_collection() -> Iterator[None]:
 def list_termination_signals() -> list[signal.Signals]:
     """Return the signals besides SIGINT on which a command should clean up and exit.
 
-    SIGHUP is omitted if it is ignored, as under `nohup`. A handler would undo that, for child processes too.
+    SIGHUP is omitted if it is currently ignored, as under `nohup`. If a handler were installed, this process and its
+    children would no longer ignore it.
     """
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
         return [signal.SIGTERM]

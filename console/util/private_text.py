@@ -1,4 +1,4 @@
-"""Removal of user names, hosts, PIDs and paths from text that is published, such as on a card or in a demo."""
+"""Removal of user names, hosts, PIDs and paths from published text, such as a session summary or a demo."""
 
 from __future__ import annotations
 

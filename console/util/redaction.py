@@ -232,7 +232,10 @@ def _find_value(text: str, position: int, *, whole_line: bool) -> tuple[int, int
 
 
 def _find_closing_quote(text: str, start: int, opener: str) -> int:
-    """Return the offset of the closing quote, escaped to the same depth as `opener`, or of the end of the line."""
+    """Return the offset of the quote that closes `opener`, or of the end of the line if there is none.
+
+    If `opener` is escaped, as in JSON nested in a string, the closing quote must have the same number of backslashes.
+    """
     line_end = text.find("\n", start)
     if line_end < 0:
         line_end = len(text)
@@ -280,9 +283,9 @@ def _starts_with_credentials(address: str) -> bool:
 
 
 def _redact_account(match: re.Match[str]) -> str:
-    """Redact `user:password@host` without a scheme, as used by database drivers.
+    """Redact the credentials in `user:password@host` without a scheme, as used by database drivers.
 
-    `random:2@7` is a target with a seed and is left unchanged.
+    A target selector with a seed, such as `random:2@7`, has the same form but is left unchanged.
     """
     _, at_sign, host = match["rest"].rpartition("@")
     if not at_sign or not _HOST_START.match(host) or match["user"] in ("mailto", "random"):

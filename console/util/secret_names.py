@@ -26,7 +26,10 @@ _MIN_LENGTH_BY_PREFIX = {
 
 
 def _build_branch(prefix: str, min_length: int) -> str:
-    """Return the pattern for tokens with this prefix. Prefixes that are common in text need a hexadecimal body."""
+    """Return the regular expression for tokens with this prefix.
+
+    Prefixes that also occur in ordinary text match only if hexadecimal digits follow, to avoid false positives.
+    """
     body = "[0-9a-f]" if prefix in ("AC", "SK", "key-") else r"[\w.=~+/-]"
     return f"{re.escape(prefix)}{body}{{{min_length},}}+"
 

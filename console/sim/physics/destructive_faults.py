@@ -32,7 +32,11 @@ def lose_synced_writes(world: World, stores: Sequence[StoreNode], seconds: float
 
 
 def fill_snapshot_folder(world: World, store: StoreNode) -> Callable[[], None]:
-    """Make the store fail to create snapshots, so that it panics if it leads a region when another store rejoins."""
+    """Simulate a store that cannot create Raft snapshots.
+
+    A store that rejoins the cluster requests a snapshot. If this store leads any region, it then fails to create the
+    snapshot and panics.
+    """
 
     def fail_snapshot() -> None:
         if world.raft.leaders[store.id] > 0:

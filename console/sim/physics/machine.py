@@ -143,7 +143,10 @@ class Machine:
         return stop_burning
 
     def _find_cgroup_owner(self, container: SimContainer) -> SimContainer:
-        """Return the container whose cgroup this one runs in, which by default is its own."""
+        """Return the container whose cgroup `container` runs in.
+
+        This is `container` itself unless it joined another's.
+        """
         for candidate in self.engine.containers.values():
             if candidate.id in container.cgroup_parent:
                 return candidate

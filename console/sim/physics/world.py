@@ -154,7 +154,7 @@ class World(Machine):
     # -- updates -----------------------------------------------------------------------------------------------------
 
     def _update_containers(self) -> None:
-        """Drop the state of removed containers and exited cgroups, and refresh the usage of the rest."""
+        """Discard the state of removed containers and the cgroup settings of exited ones, then refresh usage."""
         removed_ids = [id_ for id_ in self.usages if id_ not in self.engine.containers]
         for id_ in removed_ids:
             del self.usages[id_]

@@ -90,7 +90,7 @@ class BoxPlan(Struct, frozen=True):
 
     @property
     def second_tier_offset(self) -> int:
-        """The distance from any row of the first tier to the same row of the second, which starts below the clients."""
+        """The number of rows by which the second tier of boxes is shifted down from the first, to below the clients."""
         return self.clients_row + 1 - self.pd_bus_row
 
 

@@ -110,7 +110,7 @@ def _drop_sql_server_labels(content: MapContent) -> MapContent:
 
 
 def _draw_clients(canvas: Canvas, content: MapContent, middle: int, y: int, room: int) -> None:
-    """Draw the client status on one line, after the unboxed servers that fit."""
+    """Draw the client status on one line, preceded by as many labels as fit for servers that have no box."""
     link = " ─ "
     clients = content.fit_clients(room)
     servers = join_labels(content.servers, room - measure_width(clients) - len(link), (" ", "t"))
@@ -158,7 +158,10 @@ def _draw_junction(canvas: Canvas, y: int, above: Sequence[int], below: Sequence
 
 
 def _draw_application(canvas: Canvas, content: MapContent, plan: BoxPlan, middle: int, top: int) -> None:
-    """Draw the application box, with unboxed servers on its left and the transaction state on its right."""
+    """Draw the application box, with labels for servers that have no box on its left.
+
+    The transaction state is drawn on its right.
+    """
     assert content.application is not None
     text, tone = content.application
     is_healthy = tone == "ok"
@@ -264,7 +267,10 @@ def _draw_bus(canvas: Canvas, y: int, centres: Sequence[int], middle: int, *, is
 
 
 def _draw_stem(canvas: Canvas, x: int, bus_row: int, length: int, direction: int, state: LinkState) -> None:
-    """Draw the link from a bus line to a box, with its marker halfway. With no length, the marker is on the bus."""
+    """Draw the vertical link from a bus line to a box, with its state marker halfway along.
+
+    If `length` is 0, the marker is drawn on the bus line.
+    """
     for distance in range(1, length + 1):
         canvas.draw_line(x, bus_row + direction * distance, "│")
     halfway = (length + 1) // 2

@@ -165,7 +165,11 @@ class MapReader:
         return nodes
 
     def _merge_excess_groups(self, groups: Mapping[str, list[str]], max_groups: int) -> dict[str, list[str]]:
-        """Merge excess groups into `others`. Groups with unhealthy, injected or selected stores are merged last."""
+        """Merge groups into one named `others`, so that `max_groups` remain.
+
+        Groups are more likely to be kept if they contain a store that is unhealthy, has an injected fault or is
+        selected.
+        """
         unhealthy = self._status.unhealthy_components.keys()
         notable = {*unhealthy, *self._injected, self._selected}
         ranked_titles = sorted(
@@ -339,7 +343,10 @@ class MapReader:
         return ("available", "ok") if application.phase is ApplicationPhase.RUNNING else ("not ready", "warn")
 
     def _draw_application(self, status: Span) -> tuple[Line, ...]:
-        """Return the one-line application box, with and without the transaction state."""
+        """Return the variants of the one-line application box, longest first.
+
+        If there is a transaction state to show, the first variant includes it.
+        """
         _, tone = status
         box = line(("[", tone), (APPLICATION_TITLE, "strong"), status, (" ]", tone))
         transactions = self._describe_transactions()
@@ -382,7 +389,7 @@ def _rank_status(component_status: ComponentStatus) -> tuple[bool, bool, int]:
 
 
 def _map_zones(cluster: Cluster) -> dict[str, str]:
-    """Map store names to zones. Without a platform, PD labels are the only source."""
+    """Map store names to zones, using PD's store labels and any locations that the platform reports."""
     zones = {
         name: normalize_domain_name(DomainType.ZONE, store.pd.zone)
         for name, store in cluster.stores.items()

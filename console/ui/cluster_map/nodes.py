@@ -79,10 +79,10 @@ class Node(Struct, frozen=True):
         )
 
     def fit_cells(self, room: int) -> list[Span]:
-        """Return at most `room` cells.
+        """Return at most `room` of the cells that represent this node's regions.
 
-        If a balanced store's leaders would fit, only followers are dropped. Otherwise the cells are sampled evenly, so
-        that stores can still be compared by their share of leaders.
+        If all leader cells fit, and would also fit on a store that leads a third of its regions, only followers are
+        dropped. Otherwise the cells are sampled evenly, so that stores can still be compared by their share of leaders.
         """
         if len(self.cells) <= room:
             return list(self.cells)
@@ -152,7 +152,10 @@ def find_worse_link(left: Node, right: Node) -> LinkState:
 
 
 def join_labels(labels: Sequence[Label], room: int, gap: Span) -> list[tuple[str, Line]]:
-    """Return (name, text) pairs for the labels that fit, separated by `gap`. Notable labels are dropped last."""
+    """Return (name, text) pairs for the labels that fit, separated by `gap`.
+
+    Labels are dropped last if their server is unhealthy, is the leader, is selected or has an injected fault.
+    """
     kept_labels = list(labels)
     while True:
         pieces: list[tuple[str, Line]] = []

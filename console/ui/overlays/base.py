@@ -104,7 +104,7 @@ class Overlay(ErrorBoundary):
 
     @property
     def can_arm(self) -> bool:
-        """Whether the arm key works in this dialog."""
+        """Whether the key that re-enables fault injection after the kill switch works while this dialog is open."""
         return False
 
     def get_title(self) -> str:

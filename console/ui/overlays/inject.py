@@ -46,7 +46,7 @@ def can_inject(view: View, fault: Fault, target: str) -> bool:
 
 
 def list_targets(view: View, fault: Fault | None = None) -> list[str]:
-    """Return the components, selectors and domains that `fault` can target, or all of them if `fault` is None."""
+    """Return the components, selectors, hosts and zones that `fault` can target, or all of them if `fault` is None."""
     instances = view.cluster.instances
     services = {*view.cluster.stores, *view.cluster.members}
     services |= {name for name, instance in instances.items() if instance.role is not Role.OTHER}

@@ -57,7 +57,11 @@ class Pane(Listing):
         return line((self.title, "title-focus" if self.has_focus else "title"), mark)
 
     def validate_view(self, view: View) -> View:
-        """Substitute the last known state for a stale view if this pane shows cluster state."""
+        """Return the view to display. Textual calls this whenever `view` is assigned.
+
+        While the console cannot observe the cluster, a pane that shows cluster state gets the last known state instead,
+        with a note that it is stale.
+        """
         if not isinstance(view, StaleView) or self.id not in _CLUSTER_STATE_PANES:
             self._stale_note = EMPTY_LINE
             return view

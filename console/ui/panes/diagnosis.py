@@ -108,14 +108,19 @@ class DiagnosisView(Pane):
         self.rebuild()
 
     def _has_operator_scrolled(self, previous: _RunState | None, current: _RunState) -> bool:
-        """Return whether the operator has chosen a position in the current run, which must then be left alone."""
+        """Return whether the operator has scrolled during the current diagnosis, so that the pane must not scroll
+        itself.
+        """
         if previous is None or (previous.author, previous.started) != (current.author, current.started):
             return False  # The run is new.
         is_waiting_at_top = not previous.has_text and not self.first_row
         return not self.follow and not is_waiting_at_top
 
     def action_decide(self) -> None:
-        """Run the deciding test. The result also appears on the timeline."""
+        """Run the read-only test that distinguishes two competing hypotheses.
+
+        The result also appears on the timeline.
+        """
         self.post_message(DecidingTestRequested())
 
     def action_copy(self) -> None:
@@ -170,7 +175,10 @@ class DiagnosisView(Pane):
     def _build_run(
         self, run: DiagnosisRun, diagnosis: Diagnosis | None, undetected_faults: list[Line], columns: int
     ) -> list[Line]:
-        """Return all lines for a run. The diagnosis gets the height that the other parts leave."""
+        """Return all lines for a diagnosis run.
+
+        The diagnosis text is fitted into the rows that the other parts leave free, unless the evidence is shown.
+        """
         above = [*self._build_notes(run, diagnosis, columns), *undetected_faults]
         other_incidents = build_other_incidents(self.view, run, columns)
         follow_up = self._build_follow_up(run, diagnosis, columns)

@@ -91,7 +91,10 @@ def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
 
 
 def _collapse_domain(active: list[Injection]) -> list[Injection]:
-    """Collapse a host or zone fault to one injection, unless any of its injections is stuck or already undone."""
+    """Return a single injection to represent a fault that targets a whole host or zone.
+
+    All injections are returned if any of them needs manual intervention or has already been reverted.
+    """
     if not active or not active[0].domain:
         return active
     if any(injection.state.stuck or injection.state.undone for injection in active):
@@ -110,7 +113,7 @@ def _describe_progress(injection: Injection, view: View) -> str:
 
 
 def _count_exits(injection: Injection, view: View) -> int:
-    """Return the highest exit count among the incidents that the injection caused."""
+    """Return how many times a process has exited, taking the highest count in the incidents caused by the injection."""
     counts: list[int] = []
     for record in view.fault_records:
         if injection not in record.injections:
@@ -146,7 +149,10 @@ class Faults(Pane):
         return rows + self._build_earlier_rows(columns)
 
     def _build_disarmed_rows(self, columns: int) -> list[Row]:
-        """Return the disarmed bar. A reason that does not fit in the bar is wrapped below it."""
+        """Return the bar that shows that injection is blocked.
+
+        If the reason does not fit, it is wrapped below the bar.
+        """
         reason = self.view.disarmed
         if count_cells(reason) <= columns - DISARMED_BAR_WIDTH:
             return [Row(each) for each in build_disarmed_bar(reason, columns)]

@@ -123,7 +123,10 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
 
 
 def _build_analyses(run: ExperimentRun, evaluated: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
-    """Return the lines for criteria or gates. While the run is in progress, their verdicts are provisional."""
+    """Return the lines for an experiment's criteria, or for its gates, which are the conditions for a valid run.
+
+    While the run is in progress, their verdicts are provisional.
+    """
     marks = _FINAL_MARKS if run.status else _INTERIM_MARKS
     lines: list[Line] = []
     for name, measured, passed in evaluated:

@@ -88,8 +88,9 @@ class StoreLatencies:
 class Throughput(Pane):
     """Shows client throughput, latency and errors.
 
-    `ClientImpact` has up to two measurements: `traffic` from the workload or the servers, and `probes` from the read
-    probes. Its `shown` is one of these two objects, and decides what the chart and the metrics in the border describe.
+    The data comes from `ClientImpact`, which has up to two measurements: `traffic` from the workload or the servers,
+    and `probes` from the read probes. The chart and the metrics in the border use whichever one `ClientImpact.shown`
+    refers to.
     """
 
     number = 2
@@ -232,8 +233,8 @@ class Throughput(Pane):
     def _sample_displayed_interval(self) -> Interval | None:
         """Return the last workload interval, with its rate rounded and its latency smoothed for display.
 
-        This feeds the smoother, which counts each interval once, so repeated calls are harmless. An empty interval and
-        a load tool's own numbers are returned unchanged.
+        This adds the latency to the smoothing history. Repeated calls are harmless, because each interval is added only
+        once. The interval is returned unchanged if it has no operations or comes from the user's own load tool.
         """
         interval = find_last_interval(self.view)
         if interval is None or not interval.count or find_tool_name(self.view):

@@ -84,7 +84,8 @@ def list_shown_records(view: View) -> list[FaultRecord]:
 def format_detection_time(record: FaultRecord, now: float) -> str:
     """Format the time to detect.
 
-    Until detection, show the elapsed time in whole seconds, so that it never decreases.
+    Until the fault is detected, this is the elapsed time. It is rounded down to whole seconds, so that the number does
+    not decrease when the exact detection time replaces it.
 
     Returns `--` if the fault ended undetected, began before this session, or was not injected. In the last two cases
     its true start time is unknown.
@@ -159,7 +160,7 @@ def _sort_timings(timings: Sequence[Timing]) -> list[Timing]:
 
 
 def _join_timings(timings: Sequence[Timing], columns: int) -> Line:
-    """Join the first timings that fit on one line, sorted by time."""
+    """Take as many timings from the start of the list as fit on one line, and join them in chronological order."""
     for count in range(len(timings), 0, -1):
         joined = join_parts(map(_format_timing, _sort_timings(timings[:count])), sys.maxsize)
         if measure_width(joined) <= columns:

@@ -186,7 +186,10 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self.run_worker(work, name=name, group=name, exclusive=True)  # type: ignore[arg-type]
 
     async def load_unless_closed(self, load: Callable[[], Awaitable[None]]) -> None:
-        """Run `load`, which may find its widgets gone: Textual removes them before it cancels a screen's workers."""
+        """Run `load`, and ignore a missing widget if the screen has been closed.
+
+        Textual removes a screen's widgets before it cancels the screen's workers, so `load` may still be running.
+        """
         try:
             await load()
         except NoMatches:

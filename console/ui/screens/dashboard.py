@@ -128,7 +128,10 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
                 return
 
     def action_next(self) -> None:
-        """Advance the demo. Always end on the summary, even if the key arrives before the summary has opened."""
+        """Advance the demo. If the current chapter is the session summary, also open the summary screen.
+
+        Otherwise, a key pressed before that screen has opened would skip the summary.
+        """
         session = self.console.session
         is_ending = session is not None and session.view().focus is ChapterFocus.CARD
         super().action_next()

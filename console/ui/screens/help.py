@@ -156,7 +156,10 @@ def _find_task(key: Key) -> str:
 
 
 def _rank_entry(entry: _CommonEntry) -> tuple[int, str]:
-    """Sort the keys of a single screen first, then the listed actions in order, then any other key."""
+    """Return the sort key for an entry.
+
+    Keys that are specific to one screen come first, then the actions in `_ACTION_ORDER`, then all other keys.
+    """
     if entry.task not in _ACTIONS_BY_TASK:
         return -1, entry.task
     if entry.key.id in _ACTION_ORDER:

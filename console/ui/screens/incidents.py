@@ -124,7 +124,11 @@ class Findings(Listing):
         self._record: FaultRecord | None = None
 
     def show_incidents(self, incidents: tuple[Incident, ...], ticket: Ticket | None, view: View) -> None:
-        """Show the findings of one incident or of all withdrawn ones, and the ticket with its cached history."""
+        """Show the findings of the given incidents, and the ticket.
+
+        The caller passes either one incident or all withdrawn ones, which ended without being confirmed. The loaded
+        ticket history is kept if it is still the same ticket.
+        """
         if ticket is None or self.ticket is None or ticket.id != self.ticket.id:
             self.entries = ()
         self.incidents = incidents
@@ -186,7 +190,7 @@ def _describe_finding(finding: Finding) -> _FindingRow:
 
 
 def _describe_first_impact(record: FaultRecord, findings: Sequence[Finding]) -> list[_FindingRow]:
-    """Return a row for the workload's detection time, if measured client impact came before any of its findings."""
+    """Return a row for when client impact was first measured, unless a workload finding was reported by then."""
     detected = dict(record.lanes).get(Vantage.WORKLOAD)
     if detected is None or not record.impact.periods:
         return []
@@ -284,7 +288,7 @@ def build_incident_cells(
 
 
 def build_flicker_cells(flickers: Sequence[Incident]) -> dict[str, Cell]:
-    """Return the cells of a single row that summarizes all withdrawn incidents."""
+    """Return the cells of one row that summarizes all withdrawn incidents, which ended without being confirmed."""
     components = ", ".join(sorted({i.component for i in flickers}))
     return {
         "state": ("· ended", "faint"),

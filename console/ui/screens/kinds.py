@@ -72,9 +72,10 @@ class PlayableScreen(ConsoleScreen):
 
     @property
     def _is_guided_demo(self) -> bool:
-        """Whether a guided demo chapter is shown, which the keys of a presentation clicker may advance.
+        """Whether a chapter of a guided demo is shown. Only then may a presentation clicker's keys advance the demo.
 
-        False in a drill or a tutorial task, where advancing costs points or skips work and the arrow keys navigate.
+        This is False in a drill or a tutorial task, because advancing there costs points or skips the task, and the
+        arrow keys are needed for navigation.
         """
         chapter = self.view.chapter
         return chapter is not None and not chapter.passes and self.view.drill is None

@@ -113,7 +113,10 @@ class Keystrokes:
         return "".join(parts)
 
     def note_idle_poll(self) -> str:
-        """Handle an input timeout. Return the incomplete sequence, or the paste if its terminator is overdue."""
+        """Handle a wait for input that timed out, and return any buffered text that should now be parsed.
+
+        This is an incomplete escape sequence, or a paste that has not ended after `MAX_PASTE_IDLE_POLLS` timeouts.
+        """
         self._idle_polls += 1
         if self._paste is None:
             partial_escape = self._partial_escape

@@ -53,8 +53,9 @@ def make_plain(text: str) -> str:
 def needs_ascii(environ: Mapping[str, str], encoding: str | None) -> bool:
     """Return whether the terminal is known to be unable to display the UI's characters.
 
-    tmux and GNU screen rely on the locale. The encoding alone is not enough, because in the C locale Python enables
-    UTF-8 mode and sets LC_CTYPE unless LC_ALL is set.
+    Under tmux and GNU screen, the locale must be UTF-8 as well, because they use it to interpret output. Python's
+    output encoding does not reveal this: in the C locale, Python enables UTF-8 mode anyway, and sets LC_CTYPE unless
+    LC_ALL is set.
     """
     if not can_draw(encoding):
         return True

@@ -248,7 +248,11 @@ def _build_playback_status(playback: Playback) -> Line:
 
 
 def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Line]:
-    """Return all bars for a view, top first. `has_status` omits the consistency check and disarmed bars."""
+    """Return all bars for a view, top first.
+
+    Args:
+        has_status: The screen already shows the consistency check and the disarmed state, so omit their bars.
+    """
     lines: list[Line] = []
     if view.disarmed and not has_status:
         lines += build_disarmed_bar(view.disarmed, columns)

@@ -73,7 +73,10 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
 
 
 def draw_throughput_line(measurement: Measurement, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
-    """Draw recent throughput as a sparkline from zero to the baseline. Drops use the shading of their impact period."""
+    """Draw recent throughput as a sparkline, scaled from zero to the baseline.
+
+    A throughput drop is drawn with the fill for its type of client impact instead of a bar.
+    """
     axis = scroll_time_axis(measurement.samples, (), now, columns, columns * SPARKLINE_STEP_S)
     values = average_by_column(measurement.samples, axis)
     scale_max = _choose_reference(measurement, values)
@@ -133,7 +136,10 @@ def average_by_column(
 
 
 def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
-    """Return whether a rate is well above the baseline, by the same ratio that makes a lower rate count as degraded."""
+    """Return whether a rate is well above the baseline.
+
+    This mirrors the test for degraded throughput: the baseline must be below `DEGRADED_SHARE` of the rate.
+    """
     return baseline_ops is not None and 0 < baseline_ops < DEGRADED_SHARE * ops
 
 
@@ -198,7 +204,7 @@ def _round_up_scale(value: float) -> float:
 
 
 def _hold_points(points: Points, axis: TimeAxis, until: float) -> list[float | None]:
-    """Return each column's most recent point value, or None if that point has expired."""
+    """Return the most recent value for each column, or None if that value is older than `POINT_LIFETIME_S`."""
     values: list[float | None] = [None] * axis.columns
     for t, value in points:
         for column in range(max(0, axis.find_column(t)), axis.find_column(min(until, t + POINT_LIFETIME_S)) + 1):
@@ -207,14 +213,15 @@ def _hold_points(points: Points, axis: TimeAxis, until: float) -> list[float | N
 
 
 def _find_levels(values: Sequence[float | None], value_per_level: float, top_level: int) -> list[int | None]:
-    """Round values to levels, so that a steady rate is a flat line that needs no repaint."""
+    """Round each value to a chart row (level). A nearly steady rate then becomes a flat line that needs no redraw."""
     return [None if value is None else min(top_level, round(value / value_per_level)) for value in values]
 
 
 def _draw_curve(levels: Levels, top_level: int) -> _Plot:
     """Draw a curve through the levels.
 
-    A step is drawn in the higher of its two columns, which leaves the full width of a dip for shading.
+    Where two adjacent columns differ, the vertical line is drawn in the column with the higher value. This leaves the
+    full width of a dip free for shading.
     """
     plot = _Plot(len(levels), top_level)
     for column, level in enumerate(levels):

@@ -1,6 +1,6 @@
 """Draws event markers on a chart. Each marker is a glyph at the event's time, with a label next to it.
 
-A marker is a `ChartMark` value or, on a summary of several faults, a fault's number. That is drawn as `◆2`.
+A marker is usually a `ChartMark` value. In a summary of several faults, it can be a fault number, such as `◆2`.
 """
 
 from __future__ import annotations
@@ -99,7 +99,10 @@ def _shift_right_on_collision(marks: Marks, axis: TimeAxis) -> list[_PlacedMark]
 
 
 def _shift_left_of_edge(placed_marks: list[_PlacedMark], axis: TimeAxis) -> list[_PlacedMark]:
-    """Move markers that were shifted past the right edge back, along with the predecessors that they then hit."""
+    """Move markers that are beyond the right edge back into the chart, pushing earlier markers left to make room.
+
+    A marker is omitted if it would end up more than `MAX_SHIFT_COLUMNS` to the left of its actual time.
+    """
     fitted_marks = []
     last_free_column = axis.columns - 1
     for placed in reversed(placed_marks):

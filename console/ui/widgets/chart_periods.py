@@ -80,9 +80,10 @@ def draw_band(axis_row: Sequence[Span], periods: Sequence[ImpactPeriod], axis: T
 
 
 def _label_band(row: list[Span], period: ImpactPeriod, columns: range) -> None:
-    """Write a label on its band, or else after it, because a label before the band would suggest an earlier start.
+    """Write a period's label on its band on the time axis, or after the band if it does not fit.
 
-    If another label is in the way, this one follows it directly, or is omitted.
+    A label before the band would suggest an earlier start. If another label is in the way, this one is moved past it,
+    or omitted if that is too far from the band.
     """
     if not columns:
         return

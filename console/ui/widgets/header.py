@@ -181,7 +181,8 @@ def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
 def _build_load(view: View) -> Line:
     """Return the workload's rate or a status label.
 
-    Server-side counters lag behind a stall, so their rate is hidden during client impact.
+    A rate from server counters is hidden while clients are affected, because those counters are slow to reflect a
+    stall.
     """
     status = build_cluster_status(view)
     last = find_last_interval(view)
@@ -242,7 +243,10 @@ def _lay_out_left(variants: list[Variant], gap: int) -> Line:
 
 
 def _lay_out_right(variants: list[Variant], gap: int, is_steady: bool) -> Line:
-    """Return the right fields without leading spaces, so that the cluster state can extend into an empty field."""
+    """Return the fields on the right side of the header.
+
+    Leading spaces are removed, so that the cluster state on their left can use the space reserved for an empty field.
+    """
     spans: list[Span] = []
     for variant in variants:
         if variant.slot is not Slot.RIGHT:
@@ -284,7 +288,10 @@ def _measure_reserved_room(variant: Variant, gap: int) -> int:
 
 
 def _drop_until_fit(fields: list[Field], room: int, measure: Callable[[Variant], int]) -> list[Field]:
-    """Drop the lowest-priority variants until the fields fit. Each returned field starts with the variant to show."""
+    """Shorten or remove fields, lowest priority first, until they fit in `room` cells.
+
+    A field is shortened by dropping its first variant. The first variant of each returned field is the one to show.
+    """
     kept_fields = list(fields)
     while len(kept_fields) > 1 and sum(measure(variants[0]) for variants in kept_fields) > room:
         priority_by_index = {
@@ -324,7 +331,11 @@ class Header(Board):
         self.rebuild()
 
     def show_clock(self, now: float) -> None:
-        """Advance only the clock. Advancing the view's time would make its sources appear silent."""
+        """Update the displayed clock without changing the view.
+
+        Advancing the view's time instead would make its observations look older, as if the sources had stopped
+        responding.
+        """
         old_clock = self._clock or format_clock(self.view.now)
         self._clock = format_clock(now)
         # If the clock is on screen and keeps its width, replace its span instead of laying out the header again.

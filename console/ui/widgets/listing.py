@@ -336,7 +336,8 @@ class Listing(Board, can_focus=True):
     def _scroll_to_row(self, index: int, selectable: list[int]) -> None:
         """Scroll to the selected row.
 
-        For the first or last selectable row, also reveal the rows beyond it if they fit.
+        If it is the first or last selectable row, also show the non-selectable rows before or after it, as far as they
+        fit.
         """
         if index == selectable[0]:
             edge = 0
@@ -359,7 +360,7 @@ class Listing(Board, can_focus=True):
         self.redraw()
 
     def scroll_rows(self, rows: int) -> None:
-        """Scroll by `rows`. Scrolling up pauses following, and reaching the end resumes it."""
+        """Scroll by `rows`. In an auto-scrolling list, scrolling up pauses that, and reaching the end resumes it."""
         last = max(0, len(self._all_rows) - self.body_height)
         self.first_row = max(0, min(last, self.first_row + rows))
         if self.follows_end:
@@ -401,7 +402,7 @@ class Listing(Board, can_focus=True):
         self.action_bottom()
 
     def action_hold(self) -> None:
-        """Pause or resume following."""
+        """Pause or resume auto-scrolling to the end of the list."""
         self.set_follow(not self.follow)
         self.redraw()
 

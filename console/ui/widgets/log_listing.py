@@ -58,7 +58,7 @@ class _RowOrigin(NamedTuple):
 
 
 def _build_first_line(entry: LogEntry, text: str) -> Line:
-    """Style an entry's first row. The lead keeps its own styles only if it fits on this row."""
+    """Style an entry's first row. The prefix `entry.lead` keeps its own styles only if all of it fits on this row."""
     lead_text = get_plain_text(entry.lead)
     if text.startswith(lead_text):
         return line(*entry.head, *entry.lead, (text.removeprefix(lead_text), entry.style))
@@ -121,7 +121,7 @@ class LogListing(Listing):
             self._mark_entries()
 
     def _mark_entries(self) -> None:
-        """Select all entries between the anchor and the movable end."""
+        """Select all entries from the one where the keyboard selection started to the one where it currently ends."""
         if self._anchor is None:
             return
         first, last = sorted((self._anchor, self._moving_end))
@@ -172,7 +172,7 @@ class LogListing(Listing):
         return origin.entry, origin.begin + max(0, min(length, offset.x - origin.indent))
 
     def selection_updated(self, selection: Selection | None) -> None:
-        """Pause following while text is selected."""
+        """Pause auto-scrolling while text is selected."""
         if selection is None:
             self._anchor = None
             if self._should_resume:

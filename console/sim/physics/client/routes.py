@@ -34,7 +34,11 @@ class LostRegion(Struct):
 
 
 class Routes:
-    """The client's region routing table. `shares` and `unusable_share` are fractions of all operations."""
+    """The client's region routing table.
+
+    `shares` gives the fraction of all operations that each store serves. `unusable_share` is the fraction that targets
+    regions that the client cannot use.
+    """
 
     def __init__(
         self,

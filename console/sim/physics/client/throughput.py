@@ -16,7 +16,7 @@ MIN_LATENCY_SPEED_FACTOR = 0.3  # a slower cluster loses throughput, but its lat
 
 
 class StoreLoad(NamedTuple):
-    """A usable store's part of the workload."""
+    """The fraction of the workload that a usable store receives, and the store's latency and capacity."""
 
     share: float  # fraction of all operations
     service: StoreService

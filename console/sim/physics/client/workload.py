@@ -138,7 +138,7 @@ class SimWorkload:
             self._plan_blocks()
 
     def _serve_foreign_loads(self) -> None:
-        """Calculate the external load served in the last second, and add it to the store counters."""
+        """Calculate the load from other clients that was served in the last second, and add it to the counters."""
         spare_ops = max(0.0, MACHINE_OPS * self.speed_factor - sum(self.served_ops.values()))
         self.foreign_ops = min(self.foreign_loads.demand, spare_ops)
         for store, ops in self.foreign_loads.distribute_to_stores(self.foreign_ops).items():
@@ -209,7 +209,7 @@ class SimWorkload:
         self._resource_usage.add_to_store(store, ops, ops - reads)
 
     def _get_latency(self, op: str, service: StoreService) -> tuple[float, float, float]:
-        """Return the median latency in microseconds, its sigma, and the added delay in seconds."""
+        """Return the median latency in microseconds, its log-normal sigma, and the added delay in seconds."""
         if op == "READ":
             return READ_US * self._latency_scale, READ_SIGMA, service.read_extra
         return UPDATE_US * self._latency_scale, UPDATE_SIGMA, service.update_extra
@@ -298,7 +298,10 @@ class SimWorkload:
         self._thread_rate = self.ops_rate / active
 
     def _refresh_service(self, store: int) -> StoreService:
-        """Return the store's service. If the cached one is outdated, this also updates the store's CPU throttling."""
+        """Return the store's current latency and capacity.
+
+        The result is cached until the world changes. Recalculating it also updates the store's CPU throttling.
+        """
         if self._service_cache_version != self.kernel.version:
             self._service_cache_version = self.kernel.version
             self._service_cache.clear()

@@ -120,7 +120,10 @@ class NetworkCalls:
 
 
 def list_addresses(subnet: str) -> list[str]:
-    """List the container addresses in `a.b.c` and the following /24 blocks, starting at .2 (.1 is the gateway)."""
+    """List the addresses that containers can use in the subnet's /24 block and the blocks that follow it.
+
+    Addresses in each block start at .2, because .1 is the gateway.
+    """
     a, b, c = (int(octet) for octet in subnet.split(".")[:3])
     block_count = max(1, min(MAX_BLOCKS, 255 - c))
     addresses = []

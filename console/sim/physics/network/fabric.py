@@ -121,7 +121,7 @@ class Fabric:
         self._dns_lost_at: dict[str, float] = {}
 
     def refresh(self) -> None:
-        """Track when each container lost DNS. The kernel calls this after every change."""
+        """Record when each container's DNS queries became blocked. The kernel calls this after every change."""
         for container in self.engine.containers.values():
             if self._is_dns_blocked(container):
                 self._dns_lost_at.setdefault(container.id, self.engine.kernel.now)
@@ -243,7 +243,11 @@ class Fabric:
         return ConnectionState.OK if server.running else ConnectionState.SILENT
 
     def _must_reconnect(self, client: SimContainer, server: SimContainer) -> bool:
-        """Return whether either side restarted or reattached after the server's name stopped resolving."""
+        """Return whether the client has to open a new connection while it cannot resolve the server's name.
+
+        An existing connection survives a DNS failure, unless either container has since restarted or rejoined the
+        network.
+        """
         name_lost_at = self._find_name_lost_at(client, server)
         if name_lost_at is None:
             return False

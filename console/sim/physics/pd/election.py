@@ -133,7 +133,11 @@ class Elections:
         self._etcd_generation = member.generation
 
     def _watch_pd_leader(self) -> None:
-        """Schedule a PD leader election: soon if nobody holds the lease, or on lease expiry if its holder is lost."""
+        """Schedule a PD leader election if one is needed.
+
+        If no member holds the leader lease, the election follows shortly. If the holder has stopped serving or lost
+        quorum, the election waits for its lease to expire.
+        """
         if self.leader is None:
             if self._lease_timer is None and self._find_etcd_leader() is not None:
                 self._lease_timer = self.kernel.call_later(self._draw_delay(ORDERLY_CHANGE_S), self._elect_pd_leader)
@@ -150,7 +154,10 @@ class Elections:
                 self.kernel.call_later(self._step_down_s, lambda: self._step_down(holder))
 
     def _keep_or_resign(self, holder: PdMember) -> None:
-        """Handle a lease holder that has recovered before its lease expired."""
+        """Cancel the failover if the PD leader has recovered before its lease expired.
+
+        The leader still resigns if another member has become the etcd leader in the meantime.
+        """
         if self.lost_at is None:
             return
         self.lost_at = None
@@ -233,7 +240,10 @@ class Elections:
         return has_pd_leader and member.leader != self.leader
 
     def _watch_member_view(self, member: PdMember) -> None:
-        """Schedule an update of the member's view. Noticing an unreachable etcd leader takes several seconds."""
+        """Schedule an update of which leaders this member believes to be current.
+
+        A member takes several seconds to notice that the etcd leader is unreachable.
+        """
         if not member.serving:
             return
         etcd_leader = self._find_etcd_leader()

@@ -84,7 +84,10 @@ def _run_hold(machine: Machine, container: SimContainer, words: Sequence[str]) -
 def _apply_fault(
     machine: Machine, container: SimContainer, netns: Netns, fault_id: str, fault: str, args: list[str]
 ) -> Callable[[], None]:
-    """Apply the fault, and return a function that ends the effects tied to the helper process."""
+    """Apply the fault, and return a function that stops the effects that need a running helper, such as CPU stress.
+
+    That function does not remove packet rules or files, because those outlive the helper process.
+    """
     if fault in RULE_BUILDERS:
         min_args, build = RULE_BUILDERS[fault]
         if len(args) < min_args:
@@ -167,7 +170,10 @@ def _remove_rules(netns: Netns, fault_id: str, keep_chains: bool = False) -> Non
 
 
 def _remove_fault(machine: Machine, container: SimContainer, netns: Netns, fault_id: str) -> None:
-    """Remove a fault's rules and fill file. A qdisc has no fault ID, so it is removed whichever fault added it."""
+    """Remove a fault's packet rules and the file with which it filled the disk.
+
+    A tc qdisc carries no fault ID, so it is removed even if a different fault added it.
+    """
     with machine.kernel.change():
         _remove_rules(netns, fault_id)
         if netns.qdisc:

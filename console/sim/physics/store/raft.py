@@ -130,7 +130,7 @@ class Raft:
             region.election = None
 
     def _catch_up_peers(self, region: Region) -> None:
-        """Remove reachable peers from the pending set, and report the region when they have caught up."""
+        """Remove reachable peers from the pending set, and report the region to PD after a catch-up delay."""
         reachable_stores = [store for store in region.pending if self._can_copy(region.leader, store)]
         for store in reachable_stores:
             region.pending.discard(store)

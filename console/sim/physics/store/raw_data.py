@@ -248,7 +248,10 @@ class RawData:
         return bool(region.leader) and self.raft.is_linked(region.leader, store)
 
     def _catch_up(self, region: Region, store: int) -> None:
-        """Bring the replica of a store that can reach the leader up to date. The store also learns who leads."""
+        """Bring a store's replica of the region up to date. The store must be able to reach the leader.
+
+        If the store is a former leader that missed the election, it also stops acting as the leader.
+        """
         missed_keys = [key for key in self._outdated_values[store] if region.holds(key)]
         for key in missed_keys:
             del self._outdated_values[store][key]
@@ -289,14 +292,22 @@ class RawData:
             self._lost_keys[store].add(region_keys[0])
 
     def _replicate_late(self, region: Region, write: _Write) -> None:
-        """Remember a write that only the leader has, and forget those that have reached the followers by now."""
+        """Simulate late replication for the planted `LOST_WRITE` bug.
+
+        The write is tracked as existing only on the leader. While the region is healthy, writes older than
+        `LATE_COPY_S` count as replicated and are no longer tracked.
+        """
         unreplicated = self._unreplicated_writes[region.id]
         unreplicated.append(write)
         while region.healthy and unreplicated[0].at < self.kernel.now - LATE_COPY_S:
             unreplicated.popleft()
 
     def _handle_new_leader(self, region: Region, old_leader: int) -> None:
-        """With a planted bug, remember an unreachable old leader and roll back the writes that only it had."""
+        """Apply the effects of a planted bug when a region elects a leader that the old leader cannot reach.
+
+        The old leader is recorded as unaware of the election, and the writes that it had not replicated are rolled
+        back.
+        """
         unreplicated = self._unreplicated_writes.pop(region.id, ())
         if self.bug is None or not old_leader or self.raft.is_linked(old_leader, region.leader):
             return

@@ -12,7 +12,7 @@ WRITE_DEADLINE_S = 20.0  # a client that reads nothing for this long (real time)
 
 
 class Pipe:
-    """A bounded queue from simulation callbacks to one client. Adding to it never blocks."""
+    """A bounded queue that carries output from simulation callbacks to one client. Adding an item never blocks."""
 
     def __init__(self) -> None:
         self._queue: asyncio.Queue[bytes | None] = asyncio.Queue()

@@ -145,7 +145,7 @@ class ChaosController:
         self._set_status(resource, name, desired_phase="Run", pod_phase=pod_phase, operation="Apply")
 
     def _add_desired_state(self, resource: str, name: str, pod: str) -> None:
-        """Record in the pod's own Chaos Mesh object that the fault should be active."""
+        """Record that the fault should be active, in the additional object that Chaos Mesh keeps for each pod."""
         pod_resource, list_name = POD_STATE_RESOURCES[resource]
         pod_object = self._state.objects.get(pod_resource, {}).get(pod)
         if not pod_object:
@@ -269,12 +269,18 @@ class ChaosController:
         return result.on_finish
 
     def _fail_writes(self, target: SimContainer) -> Recover:
-        """Crash the process on its next write. The restarted container has a working disk."""
+        """Simulate failing disk writes by crashing the process after `FIRST_WRITE_S`.
+
+        The fault does not affect the restarted container. Returns a function that cancels the crash.
+        """
         crash = self._world.kernel.call_later(FIRST_WRITE_S, lambda: self._world.crash(target, 1))
         return crash.cancel
 
     def _apply_pod_action(self, spec: dict[str, Any], target: SimContainer) -> Recover:
-        """Kill a container or pod, which needs no recovery, or keep a pod down until it is recovered."""
+        """Apply a container kill, pod kill or pod failure, and return the function that reverts it.
+
+        A kill leaves nothing to revert. A pod failure keeps the pod down until the function is called.
+        """
         if spec["action"] == "container-kill":
             if not target.alive:
                 raise ChaosRefusalError("no running task found")

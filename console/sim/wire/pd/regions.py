@@ -182,7 +182,7 @@ def _round_rates(ops_by_store: dict[str, float], units_per_op: float = 1) -> dic
 
 
 def build_hot_regions(world: World, kind: str) -> dict[str, Any]:
-    """Build the `/hotspot/regions/{read,write}` response. A region is hot above twice the average load."""
+    """Build the `/hotspot/regions/{read,write}` response. A region is hot if its load exceeds twice the average."""
     rates = build_hot_stores(world)
     hot_regions = _list_hot_regions(world)
     view: dict[str, Any] = {}
