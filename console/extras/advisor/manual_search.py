@@ -62,6 +62,11 @@ _FILLER_WORDS = STOP_WORDS | {"between", "difference", "meaning", "define", "let
 _PLAIN_WORDS = frozenset((
     "make", "run", "put", "find", "see", "use", "give", "take", "work", "look", "know", "keep", "come", "try", "call",
     "say", "ask", "new", "old", "own", "next", "good", "bad", "same", "other", "all", "each", "people", "someone",
+    "right", "done", "day", "today", "team", "says", "said", "gives", "given", "looking", "looks", "getting", "keeps",
+    "worried", "worry", "sure", "chance", "middle", "whole", "far", "able", "help", "thanks", "trying", "using",
+    "already", "again", "ever", "even", "every", "few", "lot", "bit", "quite", "rather", "else", "both", "such", "too",
+    "over", "around", "through", "behind", "next", "last", "first", "time", "real", "best", "better", "easy", "hard",
+    "someone", "anyone", "everything", "nothing", "doesn", "isn", "don", "didn", "won", "aren", "console", "chaos",
     "program", "system", "whether", "while", "after", "before", "without", "instead", "might", "must", "only", "two",
 ))  # fmt: skip
 
