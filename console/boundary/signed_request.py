@@ -22,11 +22,12 @@ from msgspec import Struct
 _SOCK_DIAG = 4
 _SOCK_DIAG_BY_FAMILY = 20
 _REQUEST_FLAG = 1
-_MESSAGE_HEADER = struct.Struct("=IHHII")
+_MESSAGE_HEADER = struct.Struct("=IHHII")  # nlmsghdr: length, type, flags, sequence number, port ID
 _SOCKET_ID = struct.Struct("!HH4s12x4s12x")  # ports and addresses, from the peer's point of view
 _ANY_SOCKET = struct.pack("=III", 0, 0xFFFFFFFF, 0xFFFFFFFF)  # interface, cookie
 # UID and inode. An inode of 0 means that the socket no longer has an owner, so the UID is meaningless.
 _OWNER_FIELDS = struct.Struct("=II")
+# In inet_diag_msg, they follow four one-byte fields, the 48-byte socket ID, and three 32-bit fields.
 _OWNER_OFFSET = _MESSAGE_HEADER.size + 4 + 48 + 12
 ANSWER_TIMEOUT_S = 0.2
 
@@ -43,17 +44,19 @@ def is_foreign_user(connection: socket.socket) -> bool:
 def _find_owner(connection: socket.socket) -> int | None:
     """Return the UID that owns the peer socket, or None if it has no owner or the owner is unknown."""
     try:
-        (theirs, their_port) = connection.getpeername()
-        (ours, our_port) = connection.getsockname()
+        (peer_host, peer_port) = connection.getpeername()
+        (local_host, local_port) = connection.getsockname()
         socket_id = (
-            _SOCKET_ID.pack(their_port, our_port, socket.inet_aton(theirs), socket.inet_aton(ours)) + _ANY_SOCKET
+            _SOCKET_ID.pack(peer_port, local_port, socket.inet_aton(peer_host), socket.inet_aton(local_host))
+            + _ANY_SOCKET
         )
-        question = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, 0xFFFFFFFF) + socket_id
+        # inet_diag_req_v2: family, protocol, no extensions, padding, any TCP state, then the socket to look up.
+        request = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, 0xFFFFFFFF) + socket_id
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel:
             kernel.settimeout(ANSWER_TIMEOUT_S)
             kernel.send(
-                _MESSAGE_HEADER.pack(_MESSAGE_HEADER.size + len(question), _SOCK_DIAG_BY_FAMILY, _REQUEST_FLAG, 0, 0)
-                + question
+                _MESSAGE_HEADER.pack(_MESSAGE_HEADER.size + len(request), _SOCK_DIAG_BY_FAMILY, _REQUEST_FLAG, 0, 0)
+                + request
             )
             response = kernel.recv(4096)
     except OSError:
@@ -112,8 +115,8 @@ def check_hmac(secret: str, message: bytes, given: str) -> None:
     Args:
         given: The HMAC-SHA256 digest in hexadecimal.
     """
-    right = hmac.new(secret.encode(), message, "sha256").hexdigest()
-    if not secret or not hmac.compare_digest(right.encode(), given.encode()):
+    expected = hmac.new(secret.encode(), message, "sha256").hexdigest()
+    if not secret or not hmac.compare_digest(expected.encode(), given.encode()):
         raise ForbiddenError("invalid signature")
 
 
@@ -139,6 +142,7 @@ def check_time(stamp: str, now: float | None = None) -> None:
     Args:
         stamp: The signed timestamp in Unix seconds.
     """
+    # A malformed timestamp becomes 0, so it is rejected as expired.
     sent_at = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
     if abs((time.time() if now is None else now) - sent_at) > MAX_REQUEST_AGE_S:
         raise ForbiddenError("expired request or clock skew")

@@ -259,6 +259,8 @@ async def _incident_to_data(session: Session, diagnosed: DiagnosedIncident) -> d
         "fault": diagnosis.fault,
         "component": diagnosis.component,
         "host": _find_host(session, diagnosis.component),
+        # `found`: the incident predates this command. `dated`: its start time is known. For a found incident, that
+        # requires a diagnosis whose onset came from the journal or a ticket instead of from `began`.
         "found": incident.began_before_session,
         "began_s": round(incident.began, 1),
         "ago_s": round(session.now() - (diagnosis.onset or incident.began), 1),

@@ -115,6 +115,10 @@ def _is_valid_report(report: ApplicationReport) -> bool:
 
 
 def _add_report(before: ApplicationState | None, report: ApplicationReport, t: float) -> ApplicationState:
+    """Return the app's state after a report made at session time `t`.
+
+    The report gives ages, in seconds before `t`, which are converted to session times here.
+    """
     before = before or ApplicationState(report.phase, report.within_s, t=t, decided_until=t)
 
     # A stall is a long gap between two consecutive passes.

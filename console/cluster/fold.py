@@ -64,6 +64,7 @@ def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     if is_port_unconfirmed and response.reach is not Reach.OK:
         return cluster  # the guessed port may be wrong, so its failure says nothing about the server
 
+    # Unless the source is known to be only a store, its role decides whether to track it as a member or a store.
     if obs.src not in cluster.stores or obs.src in cluster.members:
         role = find_role(cluster, obs.src)
         if role is Role.PD and obs.kind != "status":
@@ -232,6 +233,7 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
     prefix, slash, _ = obs.kind.partition("/")
     handlers = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS)
     handler = handlers.get(prefix + slash)
+    # While the user's load tool is configured, output from the other load generators is ignored.
     is_replaced_by_tool = obs.src in (YCSB, OWN_LOAD) and cluster.load_tool is not None
     if handler is not None and not is_replaced_by_tool and not _is_from_non_member(cluster, obs):
         folded = handler(cluster, obs)

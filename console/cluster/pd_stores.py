@@ -32,6 +32,7 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, response = fold_response(cluster, obs, "stores")
     if response.reach is not Reach.OK or not isinstance(response.body, list):
         return cluster
+    # An empty list carries no store data. It matters only after an outage, where it shows that PD has resumed.
     if not response.body and not follows_outage:
         return cluster
 

@@ -183,19 +183,26 @@ def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Wor
 
 
 def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
-    """Add an interval reported by the client, or merge another operation type into the latest interval."""
+    """Add an interval reported by the client, or merge another operation type into the latest interval.
+
+    The row's fields identify the tool: go-tpc sets only `active_s`, while sysbench and Java YCSB set only `elapsed_s`.
+    """
     if load.counted_by != "client":
         load = switch_source(load, ThroughputSource.CLIENT)
     is_same_report = load.last_summary is not None and t - load.last_summary < _SAME_INTERVAL_S
     if load.intervals and row.elapsed_s is None and is_same_report:
+        # Another row of the go-tpc report that is already the latest interval.
         earlier_intervals = load.intervals[:-1]
         interval = load.intervals[-1]
     elif row.active_s is not None:
+        # The first row of a go-tpc report. It covers the last `active_s` seconds, so it replaces the empty reports that
+        # end in that time, allowing `_SAME_INTERVAL_S` of tolerance.
         earlier_intervals, dropped_codes = _drop_empty_reports(load.intervals, t - row.active_s + _SAME_INTERVAL_S)
         load = _add_error_codes(load, dropped_codes)
         previous = _find_previous_interval(load, earlier_intervals)
         interval = _start_go_tpc_interval(load, previous, t, row.active_s)
     else:
+        # A sysbench or Java YCSB report, which is a single row.
         earlier_intervals = load.intervals
         previous = _find_previous_interval(load, earlier_intervals)
         interval = _start_elapsed_interval(previous, t, row.elapsed_s or 0.0)
@@ -262,12 +269,14 @@ def _estimate_report_period(load: Workload) -> float:
 
 
 def _add_row(interval: Interval, row: IntervalRow) -> Interval:
+    """Add a row's operations to an interval. A row without `active_s` covers the whole interval."""
     active_s = interval.seconds if row.active_s is None else row.active_s
     count = round(row.ops * active_s)
     total = interval.count + count
     spent_us = interval.spent_us + round(count * 1000 * (row.mean_ms or 0.0))
     # The length of go-tpc's first interval is unknown, so use that of its longest row.
     seconds = min(_MAX_INTERVAL_S, max(interval.seconds, active_s))
+    # `idle_s` is the time before the interval's first completion, so the longest row with completions determines it.
     idle_s = interval.idle_s
     if count:
         idle_s = min(idle_s, seconds - active_s)
@@ -304,6 +313,8 @@ def add_empty_report(cluster: Cluster, now: float) -> Cluster:
         return cluster
     period_s = _estimate_report_period(load)
     due = load.intervals[-1].t + period_s
+    # A report may arrive `MAX_REPORT_DELAY_S` late. After that, there is one period in which to fill it in. An older
+    # gap stays unfilled, which `_start_go_tpc_interval` takes to mean that the tool was stopped.
     is_overdue = due + MAX_REPORT_DELAY_S < now <= due + period_s + MAX_REPORT_DELAY_S
     if not is_overdue or not _can_report(cluster):
         return cluster

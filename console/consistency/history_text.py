@@ -101,6 +101,8 @@ class _ValueReader:
         if not self._peek():
             self._line = 1
             raise ValueError("the file is empty")
+        # Without an enclosing list, `closing_bracket` is empty. No bracket is skipped then, and the loop ends when
+        # `_peek` returns an empty string at the end of the file.
         closing_bracket = _CLOSING_BY_OPENING.get(self._peek(), "")
         self._advance(self._start + len(closing_bracket))
         while (first := self._peek()) != closing_bracket:
@@ -140,6 +142,7 @@ class _ValueReader:
             self._read_block(BLOCK_LENGTH)
 
     def _decode_next(self) -> tuple[Any, int]:
+        """Return the next value and its end offset, reading more text while the value may be merely incomplete."""
         while True:
             try:
                 return self._decode(self._text, self._start)

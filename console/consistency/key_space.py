@@ -85,6 +85,7 @@ class KeySpace:
             await self.sql.check_reach()
         else:
             await self._check_reach()
+        # Zero ranges is how the journal marks a run that uses a SQL database.
         raw_parts = 0 if self.sql else config.parts
         await add_keys(self._db, config.lab, config.run, raw_parts, config.cluster_id)
 
@@ -189,6 +190,7 @@ class KeySpace:
         instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         running = {instance.service for instance in instances if instance.running and not instance.paused}
         all_rows = await self._lab.pd_queries.list_stores()
+        # `engine` is empty for a plain TiKV store.
         rows = [row for row in all_rows if row["state"] != "Tombstone" and not row["engine"]]
         self._rows |= {row["id"]: row for row in rows}
         return sorted(row["id"] for row in rows if row["state"] == "Up" and row["component"] in running)

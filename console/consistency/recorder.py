@@ -194,6 +194,7 @@ class Recorder:
         finished = self._tick_operations
         self._tick_operations = []
         pending = [operation for _, operation in self._pending_by_client.values()]
+        # A rejected CAS has `found` set. It got a valid response, so it counts as served.
         latencies = [op.ended - op.began for op in finished if op.outcome is OperationOutcome.DONE or op.found]
         tick = CheckTick(
             began=round(began, 3),

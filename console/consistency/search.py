@@ -254,6 +254,7 @@ class _Search:
     def _extend_in_flight(self) -> None:
         """Record which operations are in flight when the next operation ends. Only those can be ordered before it."""
         ending_index = len(self._in_flight)
+        # Each entry is sorted, so its first index is the operation that ended there. The rest are still in flight.
         indexes = self._in_flight[-1][1:] if ending_index else []
         while self._not_started and self._certain[self._not_started[-1]].began <= self._certain[ending_index].ended:
             indexes.append(self._not_started.pop())

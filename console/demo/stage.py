@@ -52,6 +52,7 @@ class DemoStage:
         self.fault_labels: dict[str, str] = {}  # Keyed by injection ID.
         self._next_step = ""  # What `space` does, if it does not open the next chapter.
         self._caption = ""
+        # `_is_waiting` is set while waiting for the presenter, and `_skip` asks to end a wait for the cluster.
         self._is_aborted = self._going_back = self._skip = self._is_waiting = False
         self._continue = asyncio.Event()
         self._wait_deadline: float | None = None  # When the current wait for the cluster times out.

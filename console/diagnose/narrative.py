@@ -103,38 +103,39 @@ def diagnose(
         known_start: The start time of an incident that predates the session.
         impact: The client impact. By default, it is measured as if there were no other incidents.
     """
-    best, *rivals = hypotheses
-    names = sorted(incident.components, key=natural_sort_key) or [best.component]
-    explained_names = _choose_explained(best, names, incident, cluster)
-    clues = read_findings(incident, cluster, explained_names[0]).clues
+    best, *lower_ranked = hypotheses
+    affected_names = sorted(incident.components, key=natural_sort_key) or [best.component]
+    # The text covers every affected component, but may quote the evidence of only one.
+    quoted_names = _choose_explained(best, affected_names, incident, cluster)
+    clues = read_findings(incident, cluster, quoted_names[0]).clues
     # A fault on an unknown component is shown as unknown, and the best hypothesis becomes one of the alternatives.
     shown_fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
-    alternatives = rivals if shown_fault == best.fault else hypotheses
+    shown_alternatives = lower_ranked if shown_fault == best.fault else hypotheses
     signature = load_signatures()[shown_fault].adapt_to(clues, cluster.traits)
     if impact is None:
         measured = measure_impact(cluster, list_fault_times([incident]))
         impact = summarize_span(measured, incident.began, incident.ended)
 
-    placeholders = _build_placeholders(names, incident, cluster, known_start)
+    placeholders = _build_placeholders(affected_names, incident, cluster, known_start)
     is_violation = shown_fault == FaultWord.INCONSISTENCY  # client performance is irrelevant to it
     sentences = _Sentences(
         headline=_write_headline(signature, shown_fault, best.confidence, incident, placeholders),
         cause=_name_cause(signature, best.confidence),
-        domain_servers=_describe_domain(names, incident, cluster),
-        reasons=list(_describe_reasons(best, explained_names, incident, cluster.traits.noun, signature)),
+        domain_servers=_describe_domain(affected_names, incident, cluster),
+        reasons=list(_describe_reasons(best, quoted_names, incident, cluster.traits.noun, signature)),
         clients=[] if is_violation else _describe_clients(incident, impact, cluster.t),
-        election=explain_outage(shown_fault, names, incident, cluster, impact),
-        response=list(describe_response(best, names, incident, cluster)),
-        alternatives=_describe_rivals(best, alternatives),
+        election=explain_outage(shown_fault, affected_names, incident, cluster, impact),
+        response=list(describe_response(best, affected_names, incident, cluster)),
+        alternatives=_describe_rivals(best, shown_alternatives),
     )
-    is_pd_member = len(names) == 1 and names[0] in cluster.members
+    is_pd_member = len(affected_names) == 1 and affected_names[0] in cluster.members
 
     if shown_fault == FaultWord.QUORUM_LOSS:  # repair the underlying fault, which is ranked next
-        underlying_signature = load_signatures()[rivals[0].fault].adapt_to((), cluster.traits)
-        commands = _list_commands(underlying_signature, names, cluster)
+        underlying_signature = load_signatures()[lower_ranked[0].fault].adapt_to((), cluster.traits)
+        commands = _list_commands(underlying_signature, affected_names, cluster)
         domain = ""
     else:
-        commands = _list_commands(signature, names, cluster)
+        commands = _list_commands(signature, affected_names, cluster)
         domain = "" if incident.domain is None else incident.domain.selector
 
     onset = incident.began if known_start is None else known_start
@@ -270,6 +271,7 @@ def _name_subject(names: list[str], incident: Incident, cluster: Cluster) -> str
 def _quote_crash_log(name: str, incident: Incident) -> str:
     for finding in incident.findings:
         if finding.symptom is Symptom.CRASHED and finding.component == name:
+            # For a crash, `other` holds the summary of the crash log.
             return finding.other.rstrip(".")
     return ""
 
@@ -317,7 +319,12 @@ def _is_described_elsewhere(finding: Finding, headline_signature: Signature, *, 
 
 
 def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> bool:
-    """Return whether a finding supports the diagnosis. An event reported directly by the platform or PD always does."""
+    """Return whether a finding supports the diagnosis.
+
+    A fact, which the platform or PD reported directly, always does. So does a strong finding (`Finding.alone`: it could
+    open an incident without other evidence) in an incident that has facts. Otherwise, the signature's weight for the
+    symptom decides. If it has none, only a strong finding counts.
+    """
     if finding.is_fact:
         return True
     if finding.alone and incident.facts:
@@ -387,6 +394,8 @@ def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> 
 
 def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
     """Describe the plausible alternative faults, or return an empty string."""
+    # For components that failed together, `rules.py` reports a quorum loss or joins their names with commas. The other
+    # hypotheses then explain the individual components, so they are not alternatives.
     if best_hypothesis.fault == FaultWord.QUORUM_LOSS or "," in best_hypothesis.component:
         return ""
     fault_names = []

@@ -230,6 +230,10 @@ def affects_clients(incident: Incident) -> bool:
 
 
 def _build_span(incident: Incident) -> FaultSpan:
+    """Return an incident's span for attributing client impact.
+
+    Its rank prefers incidents that are open or confirmed (not a `flicker`), and then those with a client symptom.
+    """
     ended = math.inf if incident.ended is None else incident.ended
     return FaultSpan(incident.id, incident.began, ended, rank=(not incident.flicker, affects_clients(incident)))
 

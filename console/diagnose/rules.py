@@ -188,6 +188,8 @@ def _explain_components(
     else:
         ranked = rank_signatures([gather_evidence(incident, cluster, name, blind=blind) for name in names])
         is_open_to_change = cluster.t - incident.began < ranked[0].signature.settle_s
+
+    # A softmax turns the scores into probabilities. Subtracting the best score keeps `exp` from overflowing.
     weights = [math.exp(scored_signature.score - ranked[0].score) for scored_signature in ranked]
     total_weight = sum(weights)
     hypotheses = []

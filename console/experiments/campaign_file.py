@@ -311,6 +311,8 @@ class _Validator:
         slo_fields = self._check_fields("budget/slo", table, SLO_FIELDS)
         defaults = SteadyStateLimits()
 
+        # A default of None marks a required field. If it is missing or invalid, the problem is reported and the minimum
+        # stands in, so that validation can continue.
         def read_number(name: str, minimum: float, maximum: float, unit: str, default: float | None) -> float:
             if default is None and name not in slo_fields:
                 self.add_problem("budget/slo", f"{name} is missing: {unit}")

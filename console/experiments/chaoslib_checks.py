@@ -106,6 +106,7 @@ def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]
         if isinstance(value, dict) and value.get("type") == "probe":
             yield from _check_activity(path, value)
     for key, value in read_mapping(experiment.get("secrets")).items():
+        # An entry is either one secret, or a named group of secrets, which are checked individually.
         if not isinstance(value, dict) or "type" in value:
             yield from _run_check(f"secrets/{key}", partial(load_secrets, {key: value}, {}, secrets))
             continue

@@ -124,7 +124,11 @@ def _find_status(run: Run) -> str:
 
 
 def _is_hypothesis_met(run: Run) -> bool | None:
-    """Return whether the hypothesis held after the method, or None if it could not be tested."""
+    """Return whether the hypothesis held after the method, or None if it could not be tested.
+
+    If the method injects no built-in fault, the file's own probes decide, provided that they ran. Otherwise, it held
+    unless the run was rejected or the steady state did not return.
+    """
     if run.steady_before is not True or run.toolkit_status == "interrupted":
         return None
     state_after = run.hypothesis[1]

@@ -157,6 +157,7 @@ def _build_last_reader(field: str) -> Callable[[RunMeasures], float | None]:
 def _find_longest_move(run: RunMeasures) -> float | None:
     """Return the longest rebalancing period since the fault began, including any that continues after the revert."""
     later_samples = [s for s in run.samples if s.phase != "baseline" and s.moving_s is not None]
+    # `moving_s` may include movement from before the fault, so cap it at the time since the first of these samples.
     by_operators = [min(s.moving_s or 0.0, s.t - later_samples[0].t) for s in later_samples]
     return max([*by_operators, *_list_placement_changes(run.samples)], default=None)
 

@@ -83,6 +83,7 @@ class _Validator:
         self._append_problem(path, f"missing: {expected}", ExitCode.USAGE, "INVALID")
 
     def _append_problem(self, path: str, message: str, exit_code: ExitCode, code: str) -> None:
+        # Paths of fields in the console's extension block are relative to that block, and all others to the file.
         is_in_own_block = self.own_path and path.partition("/")[0] in self.own_block
         if is_in_own_block:
             location = self.document.locate_field(f"{self.own_path}/{path}")

@@ -36,7 +36,7 @@ class FrameSession(ShownSession):
 
     @property
     def news(self) -> int:
-        """The view's sequence number, so that every view is drawn immediately."""
+        """The event counter of `SessionApi`. The UI redraws immediately when it changes, so every view changes it."""
         return self.frame.seq
 
     def view(self) -> View:

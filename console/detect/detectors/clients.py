@@ -195,6 +195,7 @@ class ClientLogDetector(Detector):
         for (name, kind), burst in recent.items():
             if find_role(cluster, name) not in SERVER_ROLES:
                 continue
+            # Errors from the log tail that was read at startup may be old, so they cannot open an incident.
             is_new = burst.at > (self._first_line or 0.0) + OLD_LINES_S
             is_strong = is_new and burst.count >= _MIN_COUNT_BY_ERROR.get(kind, 1)
             onset = burst.first

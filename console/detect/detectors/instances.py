@@ -105,6 +105,7 @@ class InstanceDetector(Detector):
         """
         name = instance.service
         exit_count = instance.died
+        # An instance seen for the first time is compared with its own count, so its past exits are not new.
         has_exited_again = exit_count > self._exit_counts.get(name, exit_count)
         self._exit_counts[name] = exit_count
         if has_exited_again:
@@ -369,6 +370,7 @@ class LimitDetector(Detector):
         ):
             key = (instance.service, instance.id, symptom)
             known_finding = ledger.find(symptom, instance.service)
+            # The first limit seen is compared with itself, so it is never lowered and becomes the baseline below.
             is_lowered = limit < self._baseline.get(key, limit)
             is_old = known_finding is not None and cluster.t - known_finding.onset > NEW_NORMAL_S
             is_new_normal = is_old and not ledger.find(Symptom.THROTTLED, instance.service)

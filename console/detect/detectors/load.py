@@ -118,6 +118,7 @@ class _Meter:
             ledger.report(Symptom.ALL_BUSY, None, excess.onset)
 
     def _find_shares(self) -> dict[str, float]:
+        """Return each store's median fraction of the total load in the recent normal rounds."""
         if not self._normal_rounds:
             return {}
         shares = {}
@@ -128,6 +129,8 @@ class _Meter:
     def _find_hot_store(self, latest: _Round) -> str:
         """Return the store that receives a disproportionate share of the extra load, or `_NO_HOT_STORE`."""
         shares = self._find_shares()
+        # Estimate the total store load that the monitored client alone would cause. Whatever a store serves beyond its
+        # normal share of that total is extra load.
         expected_total = 0.0
         if shares:
             expected_total = latest.client * median(
@@ -136,6 +139,8 @@ class _Meter:
         added_ops = {
             name: max(0.0, rate - shares.get(name, 0.0) * expected_total) for name, rate in latest.served.items()
         }
+
+        # The busiest store is hot if the others get far less of the extra load than their normal share.
         busiest = max(added_ops, key=added_ops.__getitem__)
         total = sum(added_ops.values())
         added_to_others = total - added_ops[busiest]

@@ -102,6 +102,7 @@ class PdConfigDetector(Detector):
             if pd.leaders is None:
                 self._fewest_leaders.pop(pd.id, None)
                 continue
+            # Only stores already being evicted have an entry. For the others, the default of -1 makes this False.
             is_still_evicted = pd.leaders <= self._fewest_leaders.get(pd.id, -1)
             if pd.id in named_ids or is_still_evicted:
                 self._fewest_leaders[pd.id] = pd.leaders
@@ -155,6 +156,7 @@ class SlowHoldDetector(Detector):
             names = {name for name, s in cluster.stores.items() if s.pd is not None and s.pd.id in held_ids}
         ledger.clear_all(self.raises, but=names)
         for name in names:
+            # The default lets a store that never had another symptom qualify from the start of the session.
             if cluster.t - self._other_symptom_at.get(name, -SETTLED_S) >= SETTLED_S:
                 detail = "evicted" if is_named else "has probably evicted"
                 ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, detail=detail, fault=FaultWord.EVICTION)

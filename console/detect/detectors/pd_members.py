@@ -74,6 +74,7 @@ def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
             others_ok_since.append(other.since)
     if not others_ok_since:
         return
+    # Count only the time in which this member was silent while another one was responding.
     silent_until = cluster.t if cluster.sparse else probe.at
     is_long = silent_until - max(since, min(others_ok_since)) >= MOMENT_S
     if is_long and not ledger.noise.is_unusable(Signal.TIMEOUT):
@@ -112,7 +113,7 @@ class PdLeaderDetector(Detector):
         self._leader: str | None = None  # the last stable leader
         self._failed_at: dict[str | None, float] = {}  # by member: when it last had a strong finding
         self._transfers: deque[tuple[float, str, str]] = deque(maxlen=3 * MIN_CHANGES)  # (time, from, to)
-        self._way_back: tuple[str, str] | None = None
+        self._way_back: tuple[str, str] | None = None  # the (from, to) change that would undo the last transfer
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Check for leader loss and leader changes."""
@@ -130,6 +131,11 @@ class PdLeaderDetector(Detector):
             self._transfers.clear()
 
     def _evaluate_change(self, old_leader: str, new_leader: str, t: float, ledger: Ledger) -> None:
+        """Report a leader change at `t` as a single move or, if changes are frequent, as an unstable leader.
+
+        A change counts as a transfer only if the old leader had not failed. A change that undoes a recent transfer is
+        ignored, unless the leader is already unstable.
+        """
         self._leader = new_leader
         way_back = self._way_back
         self._way_back = None
@@ -149,10 +155,12 @@ class PdLeaderDetector(Detector):
         else:
             is_election = old_leader in failed and len(failed) > 1  # after quorum loss, any member may win
             ledger.report(Symptom.LEADER_MOVED, old_leader, t, detail=new_leader, is_strong=not is_election)
+            # A move has no duration, so its finding ends immediately.
             ledger.clear(Symptom.LEADER_MOVED, old_leader, t)
 
 
 def _evaluate_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
+    """Report a lost leader while no member gets a response from it, and clear the finding once any member does."""
     member_probes = []
     for member in cluster.members:
         probes = cluster.get_probes(member)
@@ -165,6 +173,7 @@ def _evaluate_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
             for symptom in symptoms:
                 ledger.clear(symptom, name, max(ok_since_times))
     elif member_probes and not ledger.noise.is_unusable(Signal.TIMEOUT):
+        # Keep an active finding on the member that it was first reported for.
         leader = lost_components[0] if lost_components else cluster.leader
         first_failure = min(_find_down_since(p) for p in member_probes)
         last_successes = [p.last_ok for p in member_probes if p.last_ok is not None]

@@ -47,6 +47,8 @@ def measure_fault(
     final_samples = [sample for sample in fault_samples if sample.t > fault.ended - FINAL_WINDOW_S]
 
     baseline_samples = [sample for sample in samples if fault.began - BASELINE_S < sample.t <= fault.began]
+
+    # Service has recovered when the last stall, throughput shortfall or series of errors has ended.
     expected_share = _find_expected_share(capacity, baseline_samples, final_samples)
     required_ops = RECOVERED_SHARE * expected_share * (baseline_ops or 0.0)
     error_spans = _list_error_spans(during.periods)

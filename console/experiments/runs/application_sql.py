@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
 PROBING_PERIODS = 3
 PROBING_PERIOD_S = 3.3
-PAUSED_S = 5.0
-AIMING_S = 3.0
+PAUSED_S = 5.0  # how long statements are counted with the probes paused, for comparison
+AIMING_S = 3.0  # how long traffic is measured to choose a fault's target
 MAX_AIMING_ATTEMPTS = 10  # locks of a server that an earlier fault killed can block the app for 20s
 METRICS_DEADLINE_S = 5.0
 MAX_NAMED_TABLES = 5

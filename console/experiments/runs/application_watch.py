@@ -177,6 +177,10 @@ class ApplicationWatch:
         return self._can_evaluate(since)
 
     def _can_evaluate(self, since: float) -> bool:
+        """Return whether the app has been watched for long enough, with an available cluster, to be judged.
+
+        Only the cluster's current period of availability counts, and no time before `since`.
+        """
         application = self.application
         served_s = self.measure_service(since)
         if application.end:

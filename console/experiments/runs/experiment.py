@@ -155,6 +155,11 @@ class SessionContext:
             await self._toolkit.apply_controls(level, scope, step.path if step is not None else "", state)
 
     async def write_canary(self) -> tuple[bool | None, str]:
+        """Write the canary records, and return `(written, reason)`.
+
+        `written` is True on success and False if the write failed. It is None if the records were skipped, because no
+        client can write them or writing is not allowed. `reason` is empty on success.
+        """
         lab = self._actor.lab
         access = LabCanaryAccess(lab)
         failure = ""
@@ -176,6 +181,7 @@ class SessionContext:
         return not failure, failure
 
     async def read_canary(self) -> tuple[bool | None, str]:
+        """Verify and remove the canary records. Return `(intact, message)`, with None if they cannot be checked."""
         with expect_cluster(self._canary_cluster):
             answer = await self._canary.read(LabCanaryAccess(self._actor.lab))
             await self._canary.remove(LabCanaryAccess(self._actor.lab))
@@ -304,6 +310,10 @@ async def _run_and_store(
     on_sample: SampleListener,
     first_run_id: str,
 ) -> Run:
+    """Run the experiment unless it is refused, then evaluate and save the result.
+
+    `began` is a Unix time. The name of `folder` is the run ID.
+    """
     session = harness.session
     versions = await read_versions(context.lab)
     file_error, missing_keys = await context.prepare_toolkit()
@@ -322,6 +332,8 @@ async def _run_and_store(
     ]
     state = execution.state
     on_sample(state)
+
+    # Run the phases, unless a precondition fails. An "own lab" is a temporary scratch lab, which has no other users.
     scratch = await harness.find_scratch()
     has_own_lab = scratch is not None and scratch.is_temporary
     refusal = await _find_refusal(harness, experiment, file_error, has_own_lab=has_own_lab)
@@ -331,6 +343,7 @@ async def _run_and_store(
         state.refusal = refusal  # Still store a run, which a campaign needs to stop and resume.
     await verify_application(session, state, report_step)
 
+    # Evaluate the final state.
     setting = RunSetting(
         id=folder.name,
         project=harness.project,
@@ -345,6 +358,8 @@ async def _run_and_store(
         tso_stall_s=_read_tso_stall(session.cluster, state.impact),
     )
     run = replace(evaluate_run(state, setting), versions=versions, repeats=first_run_id)
+
+    # Save the files and the database row, then announce the result.
     journal = build_journal(run)
 
     span = (session_began, context.now())
@@ -355,6 +370,7 @@ async def _run_and_store(
     await store_run(harness.db, run, folder, journal)
     session.emit(RunEnded(session.now(), run))
     if run.rollback is not Outcome.COMPLETE or run.status is Status.REJECTED:
+        # `tickets.lab` is not a `Lab`, but the name under which this lab's tickets are stored.
         await escalate_run(harness.db, session.lookups.tickets.lab, folder, run)
     return run
 
@@ -365,6 +381,7 @@ async def _find_refusal(
     """Return why the experiment must not start, or None if it may. Also waits for the session's app, if any."""
     if file_error:
         return Refusal(RefusalCode.INVALID, file_error)
+    # `experiment.lab` is the spec of the scratch lab that the file asks for.
     if experiment.lab is not None and not has_own_lab:
         return Refusal(
             RefusalCode.OWN_LAB, "the experiment requires a scratch lab, which only `experiment run` can start"
@@ -401,6 +418,7 @@ async def _run_under_load(harness: RunHarness, execution: Execution, report: Ste
 
 
 def _read_tso_stall(cluster: Cluster, impact: ImpactSummary | None) -> float | None:
+    """Return how long transactions were blocked, in seconds, or None if PD timestamps were not probed."""
     is_measured = any(read_round.timestamp_waited_s is not None for read_round in cluster.reads.rounds)
     return round(impact.blocked_s, 1) if impact is not None and is_measured else None
 
@@ -413,6 +431,7 @@ async def store_run(db: Database, run: Run, folder: Path, journal: dict[str, Any
 
 
 async def _archive_finding(harness: RunHarness, lab: Lab, run: Run, folder: Path) -> None:
+    """Write the archive for TiKV maintainers: a rejected run's evidence, and a file and command to reproduce it."""
     evidence = await collect_evidence(lab, {*run.intended, *run.deviated})
     scratch = await harness.find_scratch()
     if scratch is not None and any(FAULTS[step.kind].destroys_data for step in run.experiment.method if step.injects):

@@ -264,6 +264,7 @@ class Exploration:
         if run.marks:
             self._watched_since = run.marks[-1].t
         await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
+        # Charge all time not yet accounted for, so that the wait before this run also counts against the budget.
         since = self._began + result.spent.time_s
         result.spent += calculate_spending(run_state, since, session.now(), budget.slo, self._harness.clock.speed)
         self._emit_run(run)
