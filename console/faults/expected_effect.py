@@ -106,15 +106,20 @@ def needs_rates(kind: str) -> bool:
 
 
 def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, usage: float | None) -> Effect:
-    """Compare the fault's only parameter, a limit, with the current usage."""
+    """Compare the fault's only parameter, a limit, with the current usage. Suggest a lower limit if it has no effect.
+
+    Args:
+        component: The start of the message, with its verb, such as `tikv1 uses`.
+        usage: The current usage in the parameter's unit, or None if it is unknown.
+    """
     if usage is None:
         return Effect()
     param = fault.params[0]
     present = f"{component} {format_quantity(usage, param.unit, ',.0f')} now"
     if params[param.name] <= usage:
         return Effect(f"{present}, so it will hit the limit")
-    two_digits = float(f"{usage * OFFERED_SHARE:.2g}")
-    offered_value = max(param.low, two_digits // 1)
+    rounded_limit = float(f"{usage * OFFERED_SHARE:.2g}")  # two significant digits
+    offered_value = max(param.low, rounded_limit // 1)
     if offered_value > usage:
         return Effect(f"{present}, so expect no effect at any value; increase the load first", is_felt=False)
     return Effect(f"{present}, so little or no effect is expected", is_felt=False, offer={param.name: offered_value})

@@ -178,6 +178,7 @@ class InjectionPlanner:
                 cores = await self._lab.at_host(target.host).count_cores()
             use = read_use(guard_input.cluster, target.service, cores)
             effects.append(predict_effect(guard_input.fault, guard_input.params, use))
+        # False sorts before True, so an unaffected target comes first.
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())
 
     async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> InjectionPlan | Refusal:

@@ -53,8 +53,8 @@ class Preflights:
         selected_hosts = list(hosts) or list(self._lab.hosts)
         responses = await asyncio.gather(*(self._check_host(kind, host) for host in selected_hosts))
         failed = [a for a in responses if not a.ok]
-        works = not failed if hosts else len(failed) < len(responses)
-        return failed[0] if failed and not works else Availability(ok=True)
+        is_available = not failed if hosts else len(failed) < len(responses)
+        return failed[0] if failed and not is_available else Availability(ok=True)
 
     async def _check_host(self, kind: str, host: str) -> Availability:
         """Return whether a fault type is available on a host.

@@ -106,7 +106,7 @@ class WatchdogState:
 
     def _is_owner_alive(self, injection: Injection) -> bool:
         console = self.console
-        if injection.owner == DETACHED_OWNER:
+        if injection.owner == DETACHED_OWNER:  # it has no console to lose, and runs until it expires
             return True
         if console is None or console.name != injection.owner:
             return False
@@ -160,8 +160,10 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
     while not stop.is_set():
         if not await state.renew_lease():
             return reverted_count
+
         await state.read_live()
         try:
+            # A WATCHED injection is already reverted, so it is due again only if its delayed inject call has landed.
             reasons = await state.find_early_ends()
             due = [i for i in state.list_overdue() if i.state is not InjectionState.WATCHED] + await state.find_landed()
             reasons |= {i.id: _explain_revert(i) for i in due}
@@ -169,6 +171,8 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
                 reverted_count += await _revert_due(state, reasons)
         except (StorageError, PlatformError) as error:
             _log.warning("%s", error)
+
+        # Decide whether to exit. Stuck injections need manual intervention, so they do not keep the watchdog running.
         await state.read_live()
         unreverted = [i for i in state.live if not i.state.stuck]
         if unreverted:
@@ -182,6 +186,7 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
         max_quiet_s = GIVE_UP_S if state.journal.has_pending_writes else idle_s
         if time.monotonic() - quiet_since > max_quiet_s:
             break
+
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_S):
                 await stop.wait()

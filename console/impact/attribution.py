@@ -267,6 +267,7 @@ def _covers(measurement: Measurement, fault: FaultSpan, impact: ClientImpact) ->
         return False
     slack_s = MAX_MISSING_SAMPLES * measurement.latest.seconds
     end = min(fault.ended, impact.t)
+    # The last `slack_s` may lack samples, but the first `MIN_RESUMED_S` of the fault must always be covered.
     required_until = max(end - slack_s, min(end, fault.began + MIN_RESUMED_S))
     has_baseline = measurement.span.began <= fault.began + ONSET_TOLERANCE_S
     has_samples = measurement.span.ended >= required_until

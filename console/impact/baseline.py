@@ -93,6 +93,11 @@ class _BaselineLearner:
             self._update_baseline()
 
     def _is_abnormal(self, sample: RatedSample) -> bool:
+        """Return whether to keep a sample out of the baseline, and update the recovery state.
+
+        Once there is a baseline, this excludes a fault, the low throughput until clients recover from it, the burst in
+        which they catch up, and any stall that a client reports.
+        """
         is_stalled = sample.share < STALL_SHARE and not self._source.is_server_side
         if self.baseline.ops is None:
             return is_stalled  # if the session began during a fault, there are no better samples
@@ -155,17 +160,20 @@ def rate_samples(
         while pending_faults and pending_faults[0].ended <= began:
             pending_faults.popleft()
         is_in_fault = bool(pending_faults) and pending_faults[0].began < sample.t
+
+        # Continue the current run, or start a new one after a restart or missing data.
         max_gap_s = 0.0 if fixed_baseline else (MAX_MISSING_SAMPLES - 1) * sample.seconds
         if previous is None or _has_restart_between(restarts, previous.ended, sample.t):
             runs.append([])
         elif began - previous.ended <= max_gap_s + _TIME_TOLERANCE_S:
-            began = previous.ended
+            began = previous.ended  # stretch or trim the sample so that the run has no gaps or overlaps
         else:
             runs.append([])
             if not previous.is_in_fault and not is_in_fault:
                 learner = _BaselineLearner(source)  # the client was restarted, possibly at a different rate
         if sample.t <= began:
             continue
+
         baseline = fixed_baseline or learner.baseline
         latency_ms = None if sample.mean_us is None else sample.mean_us / 1000
         share = _calculate_share(sample.ops, baseline, source)

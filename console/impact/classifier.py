@@ -93,6 +93,7 @@ def _find_high_latency(samples: Samples, source: Source, excluded: Sequence[Impa
         # Skip the first sample after a stall. Its latency comes from requests that waited during the stall.
         settled = part if part[0] is samples[0] else part[1:]
         for streak in _group_samples(settled, _has_high_latency, HOLD_S):
+            # High latency counts only from its first sample during a fault.
             group = list(dropwhile(lambda sample: not sample.is_in_fault, streak))
             high_latency_s = sum(sample.seconds for sample in group if _has_high_latency(sample))
             if len(group) > 1 and high_latency_s >= HOLD_S:
@@ -158,6 +159,8 @@ def _is_slowdown(samples: Samples) -> bool:
         if missed_s < MIN_MISSED_S or not sample.baseline.ops:
             continue
         max_share = DEGRADED_SHARE if sample.is_in_fault else UNEXPLAINED_SHARE
+        # With random arrivals, a count of N = seconds * ops has a standard deviation of sqrt(N). Dividing that by the
+        # baseline rate converts it to seconds of missed work.
         noise_s = MIN_MISSED_SIGMAS * math.sqrt(seconds / sample.baseline.ops)
         mean_share = 1 - missed_s / seconds
         if mean_share <= max_share and missed_s >= noise_s:

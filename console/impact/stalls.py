@@ -3,6 +3,9 @@
 Sample boundaries rarely coincide with a stall, so its start and end are estimated from the missing operations. For
 example, 5s samples at 100%, 60%, 0%, 20% and 100% of the baseline are missing 2s, 5s and 4s of work, which gives a
 stall of 11s.
+
+A sample's `share` is its fraction of the baseline throughput. A sample is *low* below `STALL_SHARE`. A *gap* is a
+period at or below `GAP_SHARE`, in which clients count as not served at all. It does not mean missing data.
 """
 
 from __future__ import annotations

@@ -129,7 +129,7 @@ class ClusterReport(Struct, kw_only=True):
         return [run for run in self.runs if run.name == name]
 
     def count(self, verdict: ScenarioVerdict) -> int:
-        """Return the number of scenarios with a verdict."""
+        """Return the number of scenarios whose worst run has the given verdict. A repeated scenario counts once."""
         return sum(scenario.verdict is verdict for scenario in self.scenarios)
 
     @property
@@ -158,6 +158,7 @@ class ClusterReport(Struct, kw_only=True):
 
 
 def _rank_run(run: ScenarioResult) -> tuple[int, bool, float]:
+    """Return a sort key that is highest for the worst run: by verdict, then lost writes, then time to recover."""
     recovery_s = 0.0
     if run.measurement is not None:
         recovery_s = run.measurement.recovery_s if run.measurement.recovery_s is not None else float("inf")

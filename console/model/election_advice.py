@@ -189,11 +189,17 @@ def _describe_store_rollout(old: RaftSettings, new: RaftSettings) -> list[str]:
 
 
 def list_intermediate_ticks(old: RaftSettings, new: RaftSettings) -> list[int]:
-    """Return the tick intervals in milliseconds that a rollout must pass through to avoid elections, in order."""
+    """Return the tick intervals in milliseconds that a rollout must pass through to avoid elections, in order.
+
+    During a step, stores with the longer and the shorter tick run side by side. The shorter election timeout must still
+    span `HEARTBEATS_PER_ELECTION` heartbeats at the longer tick, which gives the smallest safe ratio between the two.
+    """
     slow, fast = sorted((old, new), key=lambda each: each.tick_s, reverse=True)
     min_ratio = HEARTBEATS_PER_ELECTION * slow.heartbeat_ticks / fast.min_election_ticks
     if min_ratio >= MAX_STEP_RATIO:
         return []  # heartbeats are so rare that no practical number of steps helps
+
+    # Shrink the tick, by at most half per step, until the shortest one is within the safe ratio.
     steps = list[int]()
     tick_ms = _to_ms(slow.tick_s)
     while _to_ms(fast.tick_s) < round(min_ratio * tick_ms):

@@ -96,17 +96,17 @@ def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) 
     if total <= 0:
         return None
     rank = share * total
-    low = 0.0
-    below = 0.0
+    lower_bound = 0.0
+    count_below = 0.0
     for bound, count in buckets:
-        if count >= rank and count > below:
+        if count >= rank and count > count_below:
             if math.isinf(bound):
-                return low * 1000  # the last finite bound
-            return (low + (bound - low) * (rank - below) / (count - below)) * 1000
+                return lower_bound * 1000  # the last finite bound
+            return (lower_bound + (bound - lower_bound) * (rank - count_below) / (count - count_below)) * 1000
         if not math.isinf(bound):
-            low = bound
-        below = count
-    return low * 1000
+            lower_bound = bound
+        count_below = count
+    return lower_bound * 1000
 
 
 BASELINE_S = 60.0  # lookback window for the baseline throughput

@@ -138,23 +138,23 @@ class ListPublisher:
 
 def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -> list[dict[str, Any]]:
     """Return the events that explain the changes between two lists. ID and start time identify a process."""
-    was = {(c.id, c.started_at): c for c in before if c.running}
-    runs = {(c.id, c.started_at): c for c in now if c.running}
+    running_before = {(c.id, c.started_at): c for c in before if c.running}
+    running_now = {(c.id, c.started_at): c for c in now if c.running}
     exit_codes = {c.id: c.exit_code for c in now if not c.reason}
     shut_down = {(c.id, c.started_at) for c in now if c.stopping}
     events = []
-    for process, instance in was.items():
-        if process in runs:
+    for process, instance in running_before.items():
+        if process in running_now:
             continue
         if process in shut_down and not instance.stopping:
             events.append(build_instance_event("shutdown", instance.id, instance.name))
         events.append(build_instance_event("die", instance.id, instance.name, exit_codes.get(instance.id)))
-    for process, instance in runs.items():
-        if process not in was:
+    for process, instance in running_now.items():
+        if process not in running_before:
             events.append(build_instance_event("start", instance.id, instance.name))
-        elif instance.stopping and not was[process].stopping:
+        elif instance.stopping and not running_before[process].stopping:
             events.append(build_instance_event("shutdown", instance.id, instance.name))
-        elif instance.paused != was[process].paused:
+        elif instance.paused != running_before[process].paused:
             events.append(build_instance_event("pause" if instance.paused else "unpause", instance.id, instance.name))
     return events
 

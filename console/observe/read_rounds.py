@@ -53,6 +53,7 @@ class ReadRequest(Struct, frozen=True):
 
 def choose_sample(leaders: Mapping[bytes, int]) -> dict[bytes, int]:
     """Select up to `MAX_SAMPLED_REGIONS` keys with their leaders, round-robin across stores."""
+    # A key's turn is its position among its store's keys, so sorting by turn takes one key from each store at a time.
     counts: dict[int, int] = defaultdict(int)
     turns: dict[bytes, int] = {}
     for key, store in leaders.items():

@@ -93,7 +93,8 @@ class ReadingClient:
             repeated_at = self._clock.now()
             due = await self._clock.sleep_until_due(began, self._round_s)
             result = self._rounds.end_round(self._round_s, self._timestamps.end_round(self._round_s))
-            # If the console lagged, the stores had too little time or their responses are still unread.
+            # If the console lagged, the stores had too little time or their responses are still unread. Such a round
+            # is not emitted. The lag is measured at both wake-ups: halfway through the round, and at its end.
             lateness_s = max(repeated_at - began - self._round_s / 2, self._clock.now() - due)
             if not self._rounds.has_served:
                 unserved_rounds += 1

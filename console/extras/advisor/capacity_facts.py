@@ -156,11 +156,12 @@ async def _find_peak(request: AdviceRequest) -> _Peak | None:
         return None
 
     peak = None
-    for run in stored_runs:
+    for run in stored_runs:  # oldest first, so the latest peak wins
         loads = run.facts.get("loads")
         if not isinstance(loads, list):
             continue
         for load in loads:
+            # Each entry is a stored `MeasuredLoad`. Only the unthrottled peak step has no `percent`.
             is_peak_load = isinstance(load, dict) and load.get("percent") is None
             if is_peak_load and isinstance(load.get("reached"), (int, float)):
                 peak = _Peak(float(load["reached"]), run.id)

@@ -82,7 +82,7 @@ def parse_period(text: str, now: float) -> Period | None:
     for number, name in enumerate(WEEKDAY_NAMES):
         means_weekend = name == "saturday" and "weekend" in text
         if re.search(rf"\b{name}\b", text) or means_weekend:
-            days_back = (local.weekday() - number) % 7 or 7
+            days_back = (local.weekday() - number) % 7 or 7  # today's weekday means a week ago
             return Period((midnight - timedelta(days=days_back)).timestamp(), f"Since {name.title()}")
     if "this week" in text:
         return Period((midnight - timedelta(days=local.weekday())).timestamp(), "This week")
@@ -325,7 +325,7 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
     if question.has_match(r"\bcompare\b|\bdifferen|\bagainst\b|\btwo (last|newest)\b"):
         return await compare_runs(request)
     for run in all_runs:
-        if run.id in question.text or run.id.rpartition("-")[2] in question.words:
+        if run.id in question.text or run.id.rpartition("-")[2] in question.words:  # the full ID or its random suffix
             return [_describe_run(run)]
 
     if not question.has_match(r"\bdemos?\b"):
@@ -430,6 +430,7 @@ async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
     If all have been run, suggest rerunning one whose hypothesis was rejected.
     """
     readable_runs = await _list_readable_runs(request)
+    # Runs are listed newest first. Reversing them lets the latest run of each experiment overwrite the others.
     latest_by_experiment = {r.experiment: r for r in reversed(readable_runs)}
     for path in library.list_files():
         experiment = check_experiment(read_document(path))

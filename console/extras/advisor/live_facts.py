@@ -391,6 +391,7 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
 def describe_block(request: AdviceRequest) -> list[Fact]:
     """Explain what currently blocks injection and how to fix it, or else report the last refusal."""
     named_keys = key_names.find_named_keys(request.question.text)
+    # If the question names a key outside `FAULT_KEYS`, also explain where that key works.
     key_facts = []
     if named_keys and not FAULT_KEYS.intersection(named_keys):
         key_facts.append(_describe_key(named_keys[0]))

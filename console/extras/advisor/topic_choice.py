@@ -74,6 +74,9 @@ class Choice(Struct, frozen=True):
 def choose_topic(question: Question, view: View | None = None, ticket: str = "") -> Choice | None:
     """Return a question's topic, or None if only the manual should be searched.
 
+    A few fixed patterns are checked first. Otherwise the topic comes from the nearest example questions. It is rejected
+    if the question is about how to use the console, or has too many words that the topic's examples lack.
+
     Args:
         view: The current state, which makes some topics more likely.
         ticket: The ticket whose conversation is being continued.
@@ -85,9 +88,10 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
     if question.has_match(_ABOUT_CODE):
         return Choice(CODE_TOPIC, is_certain=False)
 
+    # A "how do I" question goes to the manual, unless it matches one of `allowed_use_topics`.
     is_about_use = question.has_match(_ABOUT_USE)
-    action_topics = _ACTION_TOPICS if question.has_match(_ABOUT_PRESENT) else _list_likely_topics(view)
-    if is_about_use and not action_topics:
+    allowed_use_topics = _ACTION_TOPICS if question.has_match(_ABOUT_PRESENT) else _list_likely_topics(view)
+    if is_about_use and not allowed_use_topics:
         return None
 
     best, manual_score = _find_best_match(question, view)
@@ -95,7 +99,7 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
         return Choice(QUESTION_TOPICS["history"], is_certain=best is not None and not is_about_use)
     if best is None:
         return None
-    if is_about_use and best.topic not in action_topics:
+    if is_about_use and best.topic not in allowed_use_topics:
         return None
     unexplained_words = load_index().find_unexplained_words(question.text, best)
     if len(unexplained_words) >= MIN_UNRELATED_WORDS and not question.components:
@@ -126,6 +130,7 @@ def _find_best_match(question: Question, view: View | None) -> tuple[Match | Non
         return None, manual_score
 
     best = topic_matches[0]
+    # The more words of the question are unknown, the more likely it is that the match is accidental.
     discounted_score = best.score * (1 - unknown_share) ** 2
     if discounted_score < max(MIN_SCORE, MIN_MANUAL_SHARE * manual_score):
         return None, manual_score

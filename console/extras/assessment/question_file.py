@@ -93,7 +93,14 @@ class AskedWorld(Strict, frozen=True, forbid_unknown_fields=True):
 
 @cache
 def load_worlds(group: str = "") -> tuple[AskedWorld, ...]:
-    """Load the worlds for one of `QUESTION_GROUPS`. Raises `QuestionFileError` if a file is invalid."""
+    """Load a group's question files in file name order. Each gives one world: a situation and the questions about it.
+
+    Raises `QuestionFileError` if a file is unreadable or invalid.
+
+    Args:
+        group: One of `QUESTION_GROUPS`, which is a subdirectory of `QUESTION_FOLDER`. The default group is the files
+            in that directory itself.
+    """
     return tuple(map(_read_world, sorted((QUESTION_FOLDER / group).glob("*.toml"))))
 
 

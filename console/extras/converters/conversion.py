@@ -116,7 +116,9 @@ class Conversion(Struct):
         if fault.pause_s:
             pauses["before"] = _simplify(fault.pause_s)
         if len(self.faults) > 1 or self.pause_s:
-            pauses["after"] = _simplify(fault.params.get("every", fault.duration_s))  # `crash-loop` is blocking
+            # Keep the fault active until the next step reverts it. Injecting `crash-loop` blocks until its last kill,
+            # so only one interval (`every`) is left to wait.
+            pauses["after"] = _simplify(fault.params.get("every", fault.duration_s))
         return action | {"pauses": pauses} if pauses else action
 
     def _build_extension(self) -> dict[str, Any]:

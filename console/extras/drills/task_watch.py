@@ -122,6 +122,7 @@ class _RefutationEvaluator(_Evaluator):
         if self._is_refuted and not view.active:
             return TaskResult(1.0, f"refuted and reverted after {elapsed_s:.0f}s")
 
+        # `called` is the session time of the inject call, so `active_s` is the age of the newest active injection.
         active = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
         active_s = min((view.now - (i.called or view.now) for i in active), default=0.0)
         baseline = measure_baseline_ops(self._drill_start.cluster) or 0.0

@@ -2,6 +2,10 @@
 
 The heuristics look for objections, and for statements on the same subject that differ in a number, date, negation,
 antonym, cause, or owner. They do not understand the text, so the results need to be reviewed.
+
+Statements are compared as `Meaning` objects, which hold two sets of word stems. `content` is the main clause without
+filler words and negations. `subject` is `content` without the words that have an antonym, so "The failover is fast" and
+"The failover is slow" have the same subject. `statement.source` is the speaker, or the file name if there is none.
 """
 
 from __future__ import annotations
@@ -117,6 +121,7 @@ def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
         if suspicion is not None:
             pairs.append(_SuspectedPair(a, b, suspicion))
 
+    # An objection such as "I disagree" need not share any words with the statement that it follows.
     paired_replies = {pair.second.statement for pair in pairs}
     for previous, reply in pairwise(meanings):
         if reply.statement not in paired_replies and _is_objection(previous, reply):
@@ -144,6 +149,7 @@ def is_claim(statement: Statement) -> bool:
 
 def has_different_names(a: Meaning, b: Meaning) -> bool:
     """Return whether the statements refer to different instances of the same kind, such as `tikv1` and `tikv2`."""
+    # A kind that `b` does not name defaults to the names in `a`, so it never counts as different.
     return any(names.isdisjoint(b.names.get(kind, names)) for kind, names in a.names.items())
 
 
@@ -324,7 +330,7 @@ def _is_enumeration(a: Meaning, b: Meaning) -> bool:
 def _is_denial(a: Meaning, b: Meaning, *, is_dialogue: bool) -> bool:
     """Return whether two statements, one of them negated, share enough words for one to be a denial of the other."""
     shared_count = len(a.subject & b.subject)
-    if a.antonym_sides.keys() & b.antonym_sides.keys():
+    if a.antonym_sides.keys() & b.antonym_sides.keys():  # `subject` omits antonyms, so count them as one shared word
         shared_count += 1
     if not is_dialogue:
         shorter_length = min(len(a.content), len(b.content))
@@ -339,6 +345,7 @@ def _is_denial(a: Meaning, b: Meaning, *, is_dialogue: bool) -> bool:
 
 def _is_opposed(sides: AntonymSides, other_sides: AntonymSides) -> bool:
     """Return whether two statements use opposite words from the same antonym pair, such as `fast` and `slow`."""
+    # A pair that the other statement does not use defaults to the same side, so it never counts as opposed.
     return any(side != other_sides.get(pair_index, side) for pair_index, side in sides.items())
 
 
@@ -356,6 +363,7 @@ def _is_either_subset(words: Words, other_words: Words) -> bool:
 
 
 def _is_same_subject(words: Words, other_words: Words) -> bool:
+    """Return whether the shared words make up enough of both the smaller set and the union of the two sets."""
     is_covered = len(words & other_words) >= MIN_OVERLAP * min(len(words), len(other_words))
     return is_covered and _measure_similarity(words, other_words) >= MIN_SIMILARITY
 
@@ -397,6 +405,7 @@ def _denies_subject(denial: Meaning, other_meaning: Meaning) -> bool:
     """Return whether `denial` states that the subject of the other statement does not exist."""
     if not denial.absent or other_meaning.is_negated or _PLAN_PATTERN.search(other_meaning.statement.text):
         return False
+    # The other statement must start with what is absent: "We have no backups" and "Backups run nightly".
     return other_meaning.terms[: len(denial.absent)] == denial.absent
 
 

@@ -180,6 +180,7 @@ class Endpoints:
     async def _read_body(self, request: web.Request, parts: list[bytes]) -> bytes:
         """Read the request body into `parts` and return it.
 
+        The caller owns `parts`, so that it can subtract their size from `_held_bytes` even if reading fails.
         Raises ExcessError, _OverloadError, or TimeoutError if a limit is exceeded.
         """
         if request.headers.get("Content-Encoding", "identity") != "identity":
@@ -198,6 +199,7 @@ class Endpoints:
         return b"".join(parts)
 
     def _is_too_frequent(self, address: str) -> bool:
+        """Return whether an address has used up its requests for the last minute. If not, count this request."""
         now = time.monotonic()
         times = self._request_times.setdefault(address, deque())
         while times and times[0] < now - MINUTE_S:

@@ -150,11 +150,14 @@ class Watch:
         await self._read_journal_once(diagnosed_incidents[-1].incident.id if diagnosed_incidents else "")
         view = session.view()
         is_monitoring = view.level is not Level.BLIND and not view.starting
-        at = session.now(), time.time(), self._list_injected()
+
+        shared_args = session.now(), time.time(), self._list_injected()  # `now`, `wall` and `injected_faults`
         problems = self._problem_alerts.collect_due_alerts(
-            view.cluster, view.incidents, *at, is_observable=is_monitoring
+            view.cluster, view.incidents, *shared_args, is_observable=is_monitoring
         )
-        collect_due = partial(self._alerts.collect_due_alerts, diagnosed_incidents, *at, is_observable=is_monitoring)
+        collect_due = partial(
+            self._alerts.collect_due_alerts, diagnosed_incidents, *shared_args, is_observable=is_monitoring
+        )
         return [*await asyncio.to_thread(collect_due), *problems, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:

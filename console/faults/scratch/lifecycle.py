@@ -122,6 +122,10 @@ async def _wait_for(
     emit: ProgressListener,
     timeout_s: float,
 ) -> None:
+    """Poll `find_missing` until it returns None, and emit each new progress line that it returns.
+
+    A new line restarts the timeout. Raises PlatformError on timeout, or if a server in `started` exits.
+    """
     host = get_host(record)
     deadline = read_loop_time() + timeout_s
     reported: set[str] = set()
@@ -139,6 +143,7 @@ async def _wait_for(
 
 
 async def _explain_exit(record: ScratchRecord, ended: ServerExit) -> str:
+    """Describe why a server exited during startup. If the error names one of the lab's defaults, add a hint."""
     outputs = await get_host(record).read_outputs(record, ended.server, caps.LAST_OUTPUT.most_items)
     if ended.server == PROXY_NAME:
         return describe_start_failure(ended, outputs)
@@ -149,10 +154,10 @@ async def _explain_exit(record: ScratchRecord, ended: ServerExit) -> str:
     failure = describe_start_failure(ended, outputs)
     defaults = record.spec.list_defaults(ended.server, record.memory)
     prefix = "" if kind == "tikv" else f"{kind}:"
-    quoted = failure.replace("_", "-")
+    hyphenated_failure = failure.replace("_", "-")
     for key, value in defaults.items():
         name = key.partition(".")[2] or key  # Server errors often omit the table name.
-        if name in quoted and not ServerSetting(kind, key, value).leads_outside:
+        if name in hyphenated_failure and not ServerSetting(kind, key, value).leads_outside:
             failure += f"; {key}={value} is the lab's default, which --set {prefix}{key}=VALUE overrides"
     return failure
 

@@ -87,6 +87,7 @@ async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | Non
         return "Splitting regions"
 
     if split_keys:  # PD also creates empty keyspace regions, whose leaders serve nothing.
+        # Count only the regions on either side of a split key.
         first_start = max((start for start in starts if start < min(split_keys)), default=b"")
         regions = [region for region in regions if first_start <= region.start <= max(split_keys)]
 

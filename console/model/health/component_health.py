@@ -377,7 +377,11 @@ class _HealthCache:
 
 
 def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
-    """Evaluate every server of a role, in natural order."""
+    """Evaluate every server of a role, in natural order.
+
+    Args:
+        voters: Whether to leave out non-voting stores, as in `list_components`.
+    """
     evaluated_cluster, cache = _HealthCache.latest
     if evaluated_cluster is not cluster:
         cache = {}

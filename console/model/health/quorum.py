@@ -100,8 +100,8 @@ class _Group(Struct, frozen=True):
     servers: frozenset[str]  # its voters, or all stores that its rules allow
     voter_count: int
     unavailable: Mapping[str, str] = EMPTY_MAPPING  # in this group only
-    allowed: AllowedPlacements | None = None
-    is_data_only: bool = False
+    allowed: AllowedPlacements | None = None  # set if the group is derived from placement rules
+    is_data_only: bool = False  # witnesses are left out, and one remaining full replica is enough
 
     @property
     def tolerance(self) -> int:
@@ -269,13 +269,16 @@ def _sort(names: Iterable[str]) -> list[str]:
 
 
 def _build_roster(cluster: Cluster, role: Role, placement: Placement, servers: Sequence[Server]) -> _Roster:
+    """Match a role's voters to the servers that the console can see, and find those that are unavailable."""
     own_servers = [server for server in servers if server.role is role]
-    seen = {*list_components(cluster, role), *(server.service for server in own_servers)}
-    seen = {name for name in seen if _may_vote(cluster, name)}
-    voters = _list_registered(cluster, role, placement) or seen
+    possible_voters = {*list_components(cluster, role), *(server.service for server in own_servers)}
+    possible_voters = {name for name in possible_voters if _may_vote(cluster, name)}
+    voters = _list_registered(cluster, role, placement) or possible_voters
+
+    # A server is located if the platform lists it or the console probes it.
     located = {server.service for server in own_servers} | cluster.instances.keys() | cluster.probes.keys()
     unmatched = voters - located
-    unidentified = (seen & located) - voters if unmatched else set()
+    unidentified = (possible_voters & located) - voters if unmatched else set()
 
     unavailable = {server.service: _DOWN for server in own_servers if not server.running or server.paused}
     for name in voters | unidentified:

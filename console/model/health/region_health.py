@@ -40,9 +40,9 @@ class MoveSeries(Struct, frozen=True):
     """The latest period of continuous region movement, as of the sample at `t`."""
 
     t: float = 0.0
-    placement: int | None = None
+    placement: int | None = None  # from `hash_placement`; None before the first sample
     began: float = 0.0
-    last_active: float = float("-inf")
+    last_active: float = float("-inf")  # time of the latest sample with a change or a cause
     seconds: float = 0.0  # from the start to the latest change; 0 once movement stops
 
     def add_look(self, t: float, placement: int | None, *, has_cause: bool = False) -> MoveSeries:
@@ -58,9 +58,10 @@ class MoveSeries(Struct, frozen=True):
         if self.placement is None:
             began = t
         elif has_ended:
-            began = self.t
+            began = self.t  # any new movement started after the previous sample
         else:
             began = self.began
+
         if has_changed:
             seconds = t - began
         elif has_ended:

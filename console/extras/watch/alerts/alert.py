@@ -65,7 +65,7 @@ class IncidentAlerts:
     Call `collect_due_alerts` periodically with the current incidents, and pass the results to an `AlertRouter`.
 
     Args:
-        session: Prefix that makes the alert keys unique to this watch.
+        session: Prefix that makes the alert keys unique to this watch, in the form `PROJECT/START_TIME`.
         register: Record of sent alerts, including those from previous watches of the same cluster.
     """
 
@@ -270,6 +270,7 @@ def is_quiet(route: AlertRoute, now: datetime) -> bool:
         return False
     begin, end = parse_quiet_hours(route)
     at = now.time()
+    # If `begin` is after `end`, the range spans midnight.
     return begin <= at < end if begin <= end else at >= begin or at < end
 
 
