@@ -57,6 +57,7 @@ class _PeerSeries(NamedTuple):
     store_label: str
 
 
+# A `NAME_s` and `NAME_n` pair holds the total seconds and the count of a histogram, whose quotient is the mean.
 _PLAIN_SERIES = {
     "process_start_time_seconds": _PlainSeries("process_start_time_seconds"),
     "process_cpu_seconds_total": _PlainSeries("cpu_s"),

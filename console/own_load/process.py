@@ -89,6 +89,7 @@ class OwnLoadProcess:
         self._stop.set()
 
     async def _run_second(self) -> None:
+        """Run as the extra client of a fault. It uses the records of the first client, and does not remove them."""
         allow_files_for(self._config.threads)  # With SQL, each thread has its own connection.
         self._report(LoadPhase.RUNNING)
         await self._run_until_stopped(self._traffic.run())
@@ -110,7 +111,7 @@ class OwnLoadProcess:
     async def _send_requests(self) -> None:
         await self._keys.create()
         await self._run_until_stopped(self._traffic.write_records())
-        self._traffic.take_tick()
+        self._traffic.take_tick()  # Discard the metrics of the initial writes.
         self._report(LoadPhase.RUNNING)
         await self._run_until_stopped(
             self._traffic.run(), self._keep_reporting(), self._apply_faults(), self._keys.keep_spreading()
@@ -191,6 +192,7 @@ class OwnLoadProcess:
             await asyncio.sleep(FAULT_POLL_S)
 
     def _confirm_fault(self, injection: str) -> None:
+        """Publish the active injection ID in the heartbeat file. An empty ID means that no fault is active."""
         self._fault = injection
         self._write_heartbeat()
 

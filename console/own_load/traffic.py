@@ -116,6 +116,7 @@ class Traffic:
 
     async def _run_thread(self, thread: int) -> None:
         config = self._config
+        # The threads share the rate equally, and start evenly spread over one period. A rate of 0 means unthrottled.
         period_s = config.threads / config.rate if config.rate else 0.0
         due = self._now() + period_s * thread / config.threads
         while True:
@@ -134,7 +135,7 @@ class Traffic:
         is counted per `GIVE_UP_S` of waiting.
         """
         began = self._now()
-        errors = 0
+        counted_timeouts = 0
         pause_s = FIRST_RETRY_S
         value = b"" if is_read else self._random.randbytes(RECORD_BYTES // 2).hex().encode()
         while True:
@@ -153,8 +154,8 @@ class Traffic:
             if result.code:
                 self._error_codes[result.code] += 1
                 self._errors += 1
-            elif waited_s >= GIVE_UP_S * (errors + 1):
-                errors += 1
+            elif waited_s >= GIVE_UP_S * (counted_timeouts + 1):
+                counted_timeouts += 1
                 self._errors += 1
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, RETRY_S)

@@ -48,6 +48,7 @@ class CampaignRecord(Struct, frozen=True):
     @property
     def latest(self) -> list[StoredItem]:
         """The last attempt at each item."""
+        # Attempts at one item share its `seq`, so each overwrites the one before.
         return list({item.seq: item for item in self.items}.values())
 
     def find_run(self, item: StoredItem) -> StoredRun | None:

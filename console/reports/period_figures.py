@@ -229,7 +229,7 @@ class PeriodFigures(Struct, frozen=True):
 
 async def load_period_figures(db: Database, since: float, until: float, mode: str) -> PeriodFigures:
     """Load a period's data and KPIs for one cluster mode (`LIVE` or `SIMULATED`). Raises `StorageError`."""
-    mode_tickets = [t for t in await tickets.list_tickets(db, most=-1) if t.mode == mode]
+    mode_tickets = [t for t in await tickets.list_tickets(db, most=-1) if t.mode == mode]  # -1 means no limit
     histories = [(t, await tickets.list_entries(db, t.id)) for t in mode_tickets]
     listed_runs = [r for r in await runs.list_runs(db, since, until) if r.mode == mode]
     experiment_runs = [r for r in listed_runs if r.type != DEMO_TYPE]

@@ -27,6 +27,7 @@ from .run_plot import LEVEL_COLOURS, draw_chart
 from .run_report import LANES_LEGEND
 from .tuning_report import TuningReport
 
+# A tone is a CSS class that sets the color. All other exit codes are "bad".
 _TONES: dict[int, str] = {ExitCode.OK: "good", ExitCode.CHECK_FAILED: "warn"}
 _CHECK_BADGES = {True: ("PASS", "good"), False: ("FAIL", "bad"), None: ("NOT CHECKED", "warn")}
 _BADGES_BY_BETTER: dict[bool | None, str] = {True: "better", False: "worse"}
@@ -61,26 +62,29 @@ def build_page(results: Results) -> str:
 
 def _build_overview(results: Results) -> Element:
     runs = [run for _, run in results.runs]
-    record = results.campaign
+    campaign_record = results.campaign
     codes: list[int] = [get_exit_code(run) for run in runs]
     if results.problem:
         codes.append(results.problem_code)
     confirmed_count = sum(get_exit_code(run) == ExitCode.OK for run in runs)
     total = len(runs) + len(results.left_out)
-    worst = max((run for run in runs if run.outage), key=lambda run: run.outage_s or 0.0, default=None)
+    longest_outage_run = max((run for run in runs if run.outage), key=lambda run: run.outage_s or 0.0, default=None)
     rows: list[Sequence[Element | str]] = [
         (tag("a", name, href=f"#run-{n}"), _build_status_badge(run), run.outage or run.why)
         for n, (name, run) in enumerate(results.runs, 1)
     ]
     rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
-    if record is None:
+    if campaign_record is None:
         budget = []
         origin = []
-        outage = worst.outage if worst else ""
+        outage = longest_outage_run.outage if longest_outage_run else ""
     else:
-        budget = [(s.what.label, format_quantity(s.spent, s.unit), s.share) for s in list_spending(record)]
-        origin = [f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id]
-        outage = record.outage
+        budget = [(s.what.label, format_quantity(s.spent, s.unit), s.share) for s in list_spending(campaign_record)]
+        origin = [
+            f"{campaign_record.campaign.mode} cluster {campaign_record.campaign.project}",
+            campaign_record.campaign.id,
+        ]
+        outage = campaign_record.outage
 
     tone = _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad")
     headline = f"{confirmed_count} of {total} confirmed" if total else "No result"

@@ -163,6 +163,7 @@ def _may_differ(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> 
     resolution = find_resolution(metric.unit, [*before, *after])
     if is_beyond_noise(before, after, resolution, SUSPICION_LEVEL):
         return True
+    # This tests whether the baseline is `RELEVANT_RATIO` times the candidate. A high p-value leaves that possible.
     return calculate_p_value(before, after, resolution, RELEVANT_RATIO) >= SUSPICION_LEVEL / 2
 
 
@@ -173,6 +174,7 @@ def _may_be_worse(metric: Metric, baseline: TuningSide, candidate: TuningSide) -
     if metric.more_is_better is None or min(len(before), len(after)) < MIN_RUNS:
         return False
     resolution = find_resolution(metric.unit, [*before, *after])
+    # Order the sides so that `larger` exceeds `smaller` exactly if the candidate is worse.
     smaller, larger = (after, before) if metric.more_is_better else (before, after)
     if statistics.median(larger) <= statistics.median(smaller) + resolution:
         return False

@@ -24,7 +24,7 @@ from console.util.data_folder import make_private_folder
 
 LOG = logging.getLogger(__name__)
 DAY_S = 86_400.0
-FRESH_S = 600.0
+FRESH_S = 600.0  # a recording that changed this recently is not compressed
 COMPRESSION_LEVEL = 4
 FLUSH_PERIOD_S = 1.0
 MAX_NAME_LENGTH = 80  # maximum length of the project name in a file name
@@ -41,16 +41,17 @@ def remove_old_records(folder: Path, settings: RecordSettings, needed: Collectio
         needed: Recordings that a ticket, run or report refers to. These are also kept.
     """
     kept_bytes = 0
-    for number, first in enumerate(reversed(list_records(folder)), 2):  # the new recording counts as number 1
-        parts = list_parts(first)
-        size, changed = _measure(parts)
+    # Visit the newest first. The recording that is about to start has rank 1.
+    for recency_rank, first_part in enumerate(reversed(list_records(folder)), 2):
+        parts = list_parts(first_part)
+        size, modified_at = _measure(parts)
         kept_bytes += size
-        is_surplus = settings.keep is not None and number > settings.keep
-        is_old = time.time() - changed > settings.days * DAY_S
-        is_too_much = kept_bytes > settings.total_megabytes * 1_000_000
-        exceeds_limit = is_surplus or is_old or is_too_much
-        is_needed = str(first).removesuffix(PACKED_SUFFIX) in needed
-        if exceeds_limit and not is_needed and not is_in_use(first):
+        exceeds_count = settings.keep is not None and recency_rank > settings.keep
+        exceeds_age = time.time() - modified_at > settings.days * DAY_S
+        exceeds_size = kept_bytes > settings.total_megabytes * 1_000_000
+        exceeds_limit = exceeds_count or exceeds_age or exceeds_size
+        is_needed = str(first_part).removesuffix(PACKED_SUFFIX) in needed
+        if exceeds_limit and not is_needed and not is_in_use(first_part):
             kept_bytes -= size
             for part in parts:
                 part.unlink(missing_ok=True)

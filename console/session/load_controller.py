@@ -136,17 +136,18 @@ class LoadController(ClientController[OwnLoadState]):
         """Forward reports from a workload run by another process with the same data directory, until canceled."""
         actor = self._resources.actor
         assert actor is not None
-        heard: OwnLoadState | None = None
+        last_forwarded: OwnLoadState | None = None
         while True:
             heartbeat = None if self.is_running or self._starting.locked() else read_own_load(actor.lab)
-            if heartbeat is not None and heartbeat.state != heard:
-                heard = heartbeat.state
-                self._pass_on(heard)
-            elif heartbeat is None and heard is not None:
-                if self.state == heard:
-                    self._pass_on(replace(heard, phase=LoadPhase.ENDED, tick=None))
-                heard = None
-            await asyncio.sleep(LOOK_PERIOD_S if heard is None else HEAR_PERIOD_S)
+            if heartbeat is not None and heartbeat.state != last_forwarded:
+                last_forwarded = heartbeat.state
+                self._pass_on(last_forwarded)
+            elif heartbeat is None and last_forwarded is not None:
+                # Report the end of the other workload, unless this session has reported its own since then.
+                if self.state == last_forwarded:
+                    self._pass_on(replace(last_forwarded, phase=LoadPhase.ENDED, tick=None))
+                last_forwarded = None
+            await asyncio.sleep(LOOK_PERIOD_S if last_forwarded is None else HEAR_PERIOD_S)
 
     def _pass_on(self, state: OwnLoadState) -> None:
         now = self._resources.clock.now()

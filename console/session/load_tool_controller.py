@@ -102,12 +102,14 @@ class LoadToolController:
         except (PlatformError, StorageError, LoadToolError) as error:
             self._report(ToolPhase.FAILED, ToolFailure(f"{self.command.name} was not started: {error}"))
             return
+
+        # When a process ends, the phase shows how far it got, because a throughput report sets it to RUNNING.
         attempts = itertools.count(1)
         while (failure := await self._run_process(variables)) is not None:
-            if self._state.phase is ToolPhase.STARTING:
+            if self._state.phase is ToolPhase.STARTING:  # the tool has never reported
                 self._report(ToolPhase.FAILED, failure)
                 return
-            if self._state.phase is ToolPhase.RUNNING:
+            if self._state.phase is ToolPhase.RUNNING:  # this process reported, so restarts are quick again
                 attempts = itertools.count(1)
             self._report(ToolPhase.RESTARTING, failure)
             await asyncio.sleep(RESTART_DELAY_S if next(attempts) <= QUICK_RESTARTS else SLOW_RESTART_DELAY_S)

@@ -114,7 +114,7 @@ class TextSearch:
         return await self._read_logs()
 
     async def _search_logs(self, question: str) -> list[SearchResult]:
-        """Return the log lines that contain all words, newest first."""
+        """Return the log lines that contain all words, grouped by component and newest first within each."""
         words = question.casefold().split()
         if not words:
             return []

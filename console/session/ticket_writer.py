@@ -115,7 +115,7 @@ class TicketWriter:
         """Queue the events that affect tickets, for `run` to write."""
         match event:
             case IncidentChanged():
-                pass
+                pass  # nothing to queue, but wake the writer
             case DiagnosisDone(_, answer) if answer.status is DiagnosisStatus.DONE:
                 self._answers.append(answer)
             case Injected(_, _, injection):
@@ -302,6 +302,7 @@ class TicketWriter:
             open_ticket_ids = {
                 written.ticket_id for written in self._written.values() if not written.has_incident_ended
             }
+            # Incidents can share a ticket, which stays open while any of them is.
             if written_state.ticket_id not in open_ticket_ids:
                 wall = self._resources.clock.wall()
                 await tickets.record_end(
@@ -351,9 +352,8 @@ class TicketWriter:
 
     async def _link_experiment_runs(self, db: Database) -> None:
         while self._ended_runs:
-            experiment_run = self._ended_runs[
-                0
-            ]  # It stays queued until all its links are written, so that a failure is retried.
+            # It stays queued until all its links are written, so that a failure is retried.
+            experiment_run = self._ended_runs[0]
             for diagnosed in self._diagnosed():
                 written = self._written.get(diagnosed.incident.id)
                 if written is None:

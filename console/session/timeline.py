@@ -73,7 +73,7 @@ class Timeline:
         self._is_presented = False
         self._leader: str | None = None
         self._sources: dict[str, bool] = {}  # whether each source was available at its last report
-        self._pd_members: frozenset[str] = frozenset()
+        self._pd_members: frozenset[str] = frozenset()  # the member names, and `PD_SOURCE`
         self._last_actions: dict[str, str] = {}  # last engine action, by component
         self._last_engine_event: EngineEvent | None = None
         self._application: ApplicationState | None = None  # as of its latest report
@@ -221,6 +221,7 @@ class Timeline:
         self._application = application
         t = application.t
         for panic in application.panics:
+            # A panic is new if it has the time of this report.
             if panic.t == t and all(panic.text != earlier.text for earlier in before.panics[-MAX_REPEATED_PANICS:]):
                 self.add_event(t, "app", f"output: {panic.text}", "warn")
         if application.is_paused and not before.is_paused:

@@ -29,14 +29,16 @@ async def find_lab(selector: LabSelector) -> DockerLab:
     TlsError.
     """
     try:
-        engine_choices = find_engines(selector.address, selector.settings)
+        endpoints = find_engines(selector.address, selector.settings)
     except PlatformError as error:
         raise OpenError(str(error), ExitCode.USAGE) from error
-    is_named = bool(selector.project) or selector.must_be_live or any(w.is_explicit for w in engine_choices)
-    is_chosen = is_named or engine_choices[0].is_configured
+    # `is_named`: the user asked for a real cluster, so not finding one must not lead to the simulator.
+    # `is_chosen` also covers a local current context. It lifts the search timeout and accepts unlabeled projects.
+    is_named = bool(selector.project) or selector.must_be_live or any(endpoint.is_explicit for endpoint in endpoints)
+    is_chosen = is_named or endpoints[0].is_configured
     if not is_named:
-        _check_local_socket(engine_choices[0])
-    engines = [Engine(w) for w in engine_choices]
+        _check_local_socket(endpoints[0])
+    engines = [Engine(endpoint) for endpoint in endpoints]
     try:
         projects_allowed = await _find_projects(selector, engines, None if is_chosen else FIND_TIMEOUT_S)
         project = _choose_project(selector, projects_allowed, is_named, accept_unlabeled=is_chosen)
@@ -168,6 +170,6 @@ def _is_engine_listening(endpoint: EngineEndpoint) -> bool:
             return False
         except PermissionError:
             raise
-        except OSError:
+        except OSError:  # inconclusive, such as a timeout, so let the first request decide
             return True
     return True

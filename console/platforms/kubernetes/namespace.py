@@ -92,6 +92,7 @@ class KubePods:
                 self._may_list_nodes = False
                 response = {}
             nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(response.get("items"))]
+            # The empty entry caches a node that is missing from the response, so that it is not requested again.
             self._labels_by_node |= {node: {}} | {str(n.get("name")): read_mapping(n.get("labels")) for n in nodes}
         return self._labels_by_node.get(node, {})
 
@@ -214,6 +215,10 @@ class KubePods:
         return current.started_at != ended_instance.started_at
 
     async def _read_tail(self, uid: str, cap: caps.Cap, *, previous: bool) -> list[str]:
+        """Return the last `cap.most_items` log lines, from the previous container if `previous` is true.
+
+        Raises PlatformError if they exceed the size limits of both `cap` and `caps.KUBE_OBJECT`.
+        """
         limit = max(cap, caps.KUBE_OBJECT, key=lambda each: each.most_bytes)
         lines = []
         size = 0

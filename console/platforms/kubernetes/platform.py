@@ -158,10 +158,11 @@ async def _require_one_cluster(lab: KubeLab) -> None:
     pods = lab.pods
     instances = await lab.list_instances()
     if not any(c.role in VOTING_ROLES for c in instances):
-        of = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
+        cluster_text = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
         raise OpenError(
-            f"the namespace {pods.namespace!r} has no PD or TiKV pods{of} (context {pods.api.access.context})"
+            f"the namespace {pods.namespace!r} has no PD or TiKV pods{cluster_text} (context {pods.api.access.context})"
         )
+    # `project` is the cluster label of a pod, so PD pods with different values belong to different clusters.
     if len({p.project for p in instances if p.role is Role.PD}) > 1 and (
         clusters := await list_clusters(lab, instances)
     ):

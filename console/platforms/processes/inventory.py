@@ -100,6 +100,7 @@ class Inventory:
         except PlatformError as error:
             self._file_failure = str(error)
         else:
+            # New servers are unstarted until `note_units` sees them run. Servers that left the file are forgotten.
             self._unstarted_ids |= deployment.servers.keys() - self.deployment.servers.keys()
             self._unstarted_ids &= deployment.servers.keys()
             self._departed_ids &= deployment.servers.keys()
@@ -120,21 +121,27 @@ class Inventory:
         rows = self.deployment.servers
         scaled_in = {server_id for server_id, row in rows.items() if row.is_offline}
         unverified_ids = (scaled_in | self._ended_ids | self._departed_ids) & rows.keys()
-        if self._departures_read_at == -math.inf:  # a tombstone store's unit may still be running
+        # The first check covers all stores, because a tombstone store's unit may still be running.
+        if self._departures_read_at == -math.inf:
             unverified_ids |= {server_id for server_id, row in rows.items() if row.instance.role is Role.STORE}
+
         is_due = time.monotonic() - self._departures_read_at >= membership.DEPARTURE_PERIOD_S
         if not unverified_ids or not is_due or not self._open_addresses:
             return
+
         self._departures_read_at = time.monotonic()
-        members = [
+        pd_members = [
             server for server in self.list_present() if server.role is Role.PD and server.id not in unverified_ids
         ]
         # PD eventually deletes tombstones, so a removed store stays removed until PD lists its address again.
-        listed_by_pd = await membership.read_membership(
-            pd, members, [self.get_instance(server_id) for server_id in unverified_ids], scaled_in | self._departed_ids
+        pd_membership = await membership.read_membership(
+            pd,
+            pd_members,
+            [self.get_instance(server_id) for server_id in unverified_ids],
+            scaled_in | self._departed_ids,
         )
         self._departed_ids = (
-            (self._departed_ids - listed_by_pd.listed) | listed_by_pd.departed
+            (self._departed_ids - pd_membership.listed) | pd_membership.departed
         ) & self.deployment.servers.keys()
 
     async def _find_status_address(self, server_id: str) -> None:

@@ -208,6 +208,12 @@ def _list_confinements(pid: int, uid: int) -> Iterator[str]:
 
 
 def _has_other_capabilities(status: Mapping[str, str], own_status: Mapping[str, str], uid: int) -> bool:
+    """Return whether a process that the console starts as `uid` would not have the server's capabilities.
+
+    `status` and `own_status` are the /proc/PID/status fields of the server and the console. Each capability set is a
+    hexadecimal bit mask.
+    """
+    # A child would inherit the console's bounding set, which must not allow more than the server's.
     if int(own_status["CapBnd"], 16) & ~int(status["CapBnd"], 16):
         return True
     if uid == 0:

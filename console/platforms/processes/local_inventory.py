@@ -78,6 +78,7 @@ class LocalInventory:
         if members and not running:
             known_servers = {}  # the whole cluster was restarted, possibly with different servers
         microservices = [server for server in new_servers if server.instance.role is Role.OTHER]
+        # A server without PD addresses, such as TiDB with embedded storage, belongs to no cluster.
         candidates = [server for server in new_servers if server.pd and server not in microservices]
         checker = await self._build_checker(members, candidates, known_servers)
         servers, refused = await _admit_candidates(known_servers, candidates, checker, may_change_user=may_change_user)

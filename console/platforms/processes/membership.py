@@ -177,6 +177,7 @@ async def _read_store_membership(
     if not stores:
         return Membership()
     tombstone_addresses = await _list_tombstone_addresses(pd, members)
+    # A store can have left only if it is known to be leaving, was added by the console, or has a tombstone.
     suspects = []
     for store in stores:
         if store.id in leaving_ids or store.is_added or _is_among(store, tombstone_addresses):
@@ -200,6 +201,7 @@ async def _read_member_membership(
 
 
 def _divide_by_list(servers: Sequence[ServerSpec], addresses: set[str]) -> Membership:
+    """Classify each server as listed if one of its addresses is in `addresses`, and as departed otherwise."""
     listed_ids = frozenset(server.id for server in servers if _is_among(server, addresses))
     return Membership(listed_ids, frozenset(server.id for server in servers) - listed_ids)
 

@@ -73,18 +73,22 @@ def open_as(user: User, path: str) -> int:
 
     If the console cannot switch to that user, the file must be owned by the user, unless the user is root.
     """
-    is_changing = os.geteuid() == 0 and user.uid != 0
-    file = _open_in_child(user, path) if is_changing else os.open(path, _READ_FLAGS)
-    status = os.fstat(file)
-    is_plain = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+    must_switch_user = os.geteuid() == 0 and user.uid != 0
+    descriptor = _open_in_child(user, path) if must_switch_user else os.open(path, _READ_FLAGS)
+    status = os.fstat(descriptor)
+    is_file_or_directory = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
     may_read = user.is_reachable or user.uid in (0, status.st_uid)
-    if is_plain and may_read:
-        return file
-    os.close(file)
+    if is_file_or_directory and may_read:
+        return descriptor
+    os.close(descriptor)
     raise OSError(errno.EACCES, f"not a file owned by {user.name}")
 
 
 def _open_in_child(user: User, path: str) -> int:
+    """Open a path as the user in a forked child, which passes the descriptor back over a socket. Raises OSError.
+
+    On failure, the child sends the errno instead. It does all its work in `preexec_fn`, so `/bin/sh` never runs.
+    """
     ours, theirs = socket.socketpair()
 
     def send_descriptor() -> None:
@@ -162,8 +166,8 @@ def run_as(
             raise PlatformError(f"a script run as {user.name} timed out after {deadline_s:g}s") from None
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             raise PlatformError(f"failed to run a script as {user.name}: {error}") from error
-        message = errors if code else output
-        text = os.pread(message.fileno(), caps.HOST_RESPONSE.most_bytes, 0).decode(errors="replace")
+        result_file = errors if code else output
+        text = os.pread(result_file.fileno(), caps.HOST_RESPONSE.most_bytes, 0).decode(errors="replace")
     if code:
         raise PlatformError(clean_line(text.strip().rpartition("\n")[2] or f"exit code {code}", 300))
     return text

@@ -95,18 +95,18 @@ def _add_detection_times(record: FaultRecord, own: Sequence[DiagnosedIncident]) 
     # A detection after the revert is caused by the revert, and one before the injection by another fault.
     start = record.began - CLOCK_TOLERANCE_S
     end = math.inf if record.reverted is None else record.reverted
-    lanes = dict[str, float]()
+    detected_at_by_source = dict[str, float]()
     pd_notices = list[float]()
     for diagnosed in own:
         incident = diagnosed.incident
         earliest = max(record.began, incident.opened)  # a symptom counts once it has opened an incident
-        for lane, t in incident.find_detection_times(start, end).items():
-            lanes[lane] = min(lanes.get(lane, math.inf), max(t, earliest))
+        for source, t in incident.find_detection_times(start, end).items():
+            detected_at_by_source[source] = min(detected_at_by_source.get(source, math.inf), max(t, earliest))
         if (notice := incident.find_pd_notice(start, end)) is not None:
             pd_notices.append(max(notice, earliest))
     return replace(
         record,
-        lanes=tuple((vantage.value, lanes.get(vantage)) for vantage in Vantage),
+        lanes=tuple((vantage.value, detected_at_by_source.get(vantage)) for vantage in Vantage),
         pd_noticed=min(pd_notices, default=None),
     )
 
@@ -129,7 +129,7 @@ def is_named(diagnosis: Diagnosis, kind: str) -> bool:
 def add_diagnosis_time(
     record: FaultRecord, previous: FaultRecord | None, run: DiagnosisRun | None, now: float
 ) -> FaultRecord:
-    """Set the time at which the fault was diagnosed. Later diagnoses do not change it."""
+    """Set the time at which the fault was diagnosed. Later diagnoses do not change it, but a misdiagnosis clears it."""
     if record.detected is None or run is None:
         return record
     if previous is not None:
@@ -144,17 +144,19 @@ def add_diagnosis_time(
     if is_model_run:
         record = _add_model_answer(record, run)
 
-    diagnosed = record.diagnosed
+    # A correct model answer overrides the rules. Otherwise, a correct rule-based diagnosis counts once the incident has
+    # been open for `SETTLE_S` and no model answer is streaming.
+    diagnosed_at = record.diagnosed
     is_awaiting_answer = is_model_run and run.status is DiagnosisStatus.STREAMING
     if record.model_diagnosis is not None:
         record = replace(record, is_misdiagnosed=False)
     elif record.is_misdiagnosed:
-        diagnosed = None
+        diagnosed_at = None
     elif not is_awaiting_answer and now - record.incidents[0].incident.opened >= SETTLE_S:
-        diagnosed = diagnosed or now
-    if diagnosed is not None:
-        diagnosed = max(diagnosed, record.detected or 0.0)
-    return replace(record, diagnosed=diagnosed)
+        diagnosed_at = diagnosed_at or now
+    if diagnosed_at is not None:
+        diagnosed_at = max(diagnosed_at, record.detected or 0.0)
+    return replace(record, diagnosed=diagnosed_at)
 
 
 def _add_model_answer(record: FaultRecord, run: DiagnosisRun) -> FaultRecord:

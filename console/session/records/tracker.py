@@ -108,6 +108,7 @@ class FaultTracker:
         cluster: Cluster,
     ) -> None:
         """Rebuild the records that can still change. This is cheap while the inputs are the same."""
+        # The newest sample stands for each series. `int(cluster.t)` makes the inputs differ at least once per second.
         samples = (cluster.workload.intervals[-1:], cluster.reads.rounds[-1:], cluster.application, int(cluster.t))
         diagnosable_count = sum(cluster.t - each.incident.opened >= SETTLE_S for each in diagnosed)
         inputs = _UpdateInputs(injections, diagnosed, run, samples, cluster.region_list, diagnosable_count)

@@ -18,6 +18,7 @@ from .simulated_observer import Style
 # Host CPU contention and cluster parameters are randomized per run to prevent overfitting to one setup.
 STRAIN_RANGE = (0.3, 1.0)
 BUSY_EVERY_NTH = 3  # in a quick suite, every Nth scenario also runs on a busy host
+# The workload rate in operations per second. None is unthrottled.
 TARGET_BY_LOAD: Mapping[str, int | None] = {"idle": 600, "target": 3000, "full": None}
 SEVERITY_BY_NAME = {"mild": 0.5, "full": 1.0}
 MIN_CONTROL_SHARE = 0.4
@@ -29,21 +30,21 @@ class EvalCase(Struct, frozen=True):
     """The parameters of one simulated run. An empty `faults` means that no fault should be diagnosed."""
 
     name: str
-    act: str
-    target: str
-    severity: str
-    load: str
+    act: str  # what is injected: a key of `ACT_BY_NAME`, or `stall` for an observer stall
+    target: str  # a selector for `choose_targets`
+    severity: str  # a key of `SEVERITY_BY_NAME`
+    load: str  # a key of `TARGET_BY_LOAD`
     seed: int
     lasts_s: float
     stores: int = 3
-    faults: tuple[str, ...] = ()
-    data_plane: tuple[str, ...] = ()
-    component: str = "none"
-    elsewhere: tuple[str, ...] = ()
+    faults: tuple[str, ...] = ()  # the fault types that count as a correct diagnosis
+    data_plane: tuple[str, ...] = ()  # additional fault types accepted in data-plane mode
+    component: str = "none"  # the expected component: `target`, a group, a service, or `none`
+    elsewhere: tuple[str, ...] = ()  # other accepted components, if no source can identify the target
     control: bool = False  # if true, any alarm counts as a false alarm
     family: str = "other"
     style: Style = "session"
-    busy: bool = False
+    busy: bool = False  # simulate a busy host
 
     @property
     def title(self) -> str:

@@ -55,6 +55,8 @@ class Engine:
 
     Create it from an `EngineEndpoint`, use it from a single event loop, and call `close` when done. Calls raise
     EngineError on failure or timeout. Blocking SDK calls run in dedicated daemon threads.
+
+    An `urgent` call counts against a separate concurrency limit, so that it never waits behind reads that hang.
     """
 
     def __init__(self, where: EngineEndpoint, *, deadline_s: float | None = None) -> None:

@@ -57,6 +57,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
     async def apply(self, lab: DockerLab, undo: TwinUndo) -> None:
         await second_container.start_container(lab, undo, TWIN_ROLE, undo["memory"])
+        # The second store exits when PD rejects it. `check_effect` reports a timeout.
         for _ in range(round(REFUSAL_TIMEOUT_S / REFUSAL_POLL_S)):
             if not await self._is_running(lab, undo):
                 break
@@ -82,6 +83,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
         return f"PD rejected a second store at {undo['address']}: {PD_REFUSAL}"
 
     async def _list_accepted_twins(self, lab: DockerLab, undo: TwinUndo) -> list[int]:
+        """Return the IDs of the other stores that PD lists at the original store's address."""
         rows = [
             r
             for r in await lab.pd_queries.list_stores()
@@ -91,8 +93,8 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
     async def revert(self, lab: DockerLab, undo: TwinUndo) -> None:
         await lab.engine.remove(build_helper_name(undo["id"], TWIN_ROLE))
-        for number in await self._list_accepted_twins(lab, undo):
-            await pd_admin.request_pd(lab, "DELETE", f"/store/{number}?force")
+        for twin_id in await self._list_accepted_twins(lab, undo):
+            await pd_admin.request_pd(lab, "DELETE", f"/store/{twin_id}?force")
 
     async def verify(self, lab: DockerLab, undo: TwinUndo) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
@@ -133,7 +135,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
 
     async def check_effect(self, lab: DockerLab, undo: MarkedUndo) -> str:
         intact, message = await Canary(undo["id"]).read(LabCanaryAccess(lab))
-        if intact is not False:
+        if intact is not False:  # None means that the records could not be read
             raise NoEffectError(message)
         return f"detected by checksum: {message}"
 

@@ -58,20 +58,27 @@ def build_credentials(access: KubeAccess, response: PluginResponse | None = None
     expires = time.time() + FILE_CACHE_S if user.token_file or user.client_certificate else math.inf
     if response is None:
         authorization, origin = _choose_authorization(user, folder)
-        pair = (
+        certificate_and_key = (
             _read_data("client-certificate", user.client_certificate_data, user.client_certificate, folder),
             _read_data("client-key", user.client_key_data, user.client_key, folder),
         )
     else:
         origin = f"the credentials of the plugin {user.exec and user.exec.command}"
         authorization = _format_bearer(response.token or "", origin)
-        pair = (response.client_certificate_data or "").encode(), (response.client_key_data or "").encode()
+        certificate_and_key = (
+            (response.client_certificate_data or "").encode(),
+            (response.client_key_data or "").encode(),
+        )
         expires = response.expiration_timestamp.timestamp() if response.expiration_timestamp else math.inf
-    holder = "the plugin's clientCertificateData" if response else "the kubeconfig client-certificate"
-    tls = _build_tls(read_authority(access), access.cluster.insecure_skip_tls_verify, *pair, holder)
+    certificate_origin = "the plugin's clientCertificateData" if response else "the kubeconfig client-certificate"
+    tls = _build_tls(
+        read_authority(access), access.cluster.insecure_skip_tls_verify, *certificate_and_key, certificate_origin
+    )
     if authorization:
         return Credentials((("Authorization", authorization), *headers), tls, origin, expires)
-    return Credentials(headers, tls, holder if pair[0] else "a request without credentials", expires)
+    return Credentials(
+        headers, tls, certificate_origin if certificate_and_key[0] else "a request without credentials", expires
+    )
 
 
 def read_authority(access: KubeAccess) -> bytes:
@@ -137,6 +144,7 @@ def _read_data(name: str, data: str, file: str, folder: Path) -> bytes:
 
 @lru_cache(maxsize=4)  # reusing the context lets the pool reuse its connections
 def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: bytes, holder: str) -> ssl.SSLContext:
+    """Build a TLS context. `holder` names the source of the client certificate in errors. Raises PlatformError."""
     try:
         trusted_certificates = b"\n".join(_CERTIFICATE_PATTERN.findall(authority)).decode()
         if authority and not trusted_certificates:

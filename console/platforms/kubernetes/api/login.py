@@ -25,6 +25,7 @@ MAX_PAUSE_S = 30.0
 PROVEN_S = 2.0  # backoff resets after this long without a rejection, since API server replicas may disagree
 LEAD_MARGIN_S = 2.0  # renewal starts this long before expiry, plus twice the last renewal's duration
 LOG = logging.getLogger(__name__)
+# The result of `log_in_ahead`, at most one entry. The next `KubeLogin` with the same settings takes it.
 _handed_over: list[tuple[KubeAccess, Credentials]] = []
 
 
@@ -101,6 +102,7 @@ class KubeLogin:
 
     def note_acceptance(self, credentials: Credentials) -> None:
         """Record that the server accepted these credentials, which resets the backoff."""
+        # Rejected credentials are still sent during backoff. If they work after all, they become current again.
         if credentials is self._refused and self._present is None and self._renewal is None:
             self._present = credentials
             self._adopted_at = time.monotonic()
@@ -130,30 +132,32 @@ class KubeLogin:
         finally:
             self._renewal = None
         if is_after_failure or self._failure is not None:
-            longest_s = MAX_PAUSE_S if find_plugin(self.access) else FIRST_PAUSE_S  # rereading files is cheap
-            self._pause_s = min(max(2 * self._pause_s, FIRST_PAUSE_S), longest_s)
+            max_pause_s = MAX_PAUSE_S if find_plugin(self.access) else FIRST_PAUSE_S  # rereading files is cheap
+            self._pause_s = min(max(2 * self._pause_s, FIRST_PAUSE_S), max_pause_s)
             self._paused_until = time.monotonic() + self._pause_s
 
     def _reread_access(self) -> None:
         """Reload the kubeconfig to pick up credentials from a new login."""
-        before = self.access
-        if not before.files or _has_pipe(before.files):
+        old_access = self.access
+        if not old_access.files or _has_pipe(old_access.files):
             return
         try:
-            now = load_access(before.context, before.namespace, before.files)
-            if (now.server, now.proxy) != (before.server, before.proxy):
-                raise PlatformError(f"context {before.context!r} now points to a different server or proxy")
-            self.access = now
+            new_access = load_access(old_access.context, old_access.namespace, old_access.files)
+            if (new_access.server, new_access.proxy) != (old_access.server, old_access.proxy):
+                raise PlatformError(f"context {old_access.context!r} now points to a different server or proxy")
+            self.access = new_access
             self.reread_failure = ""
         except PlatformError as error:
             self.reread_failure = str(error)
 
     def _adopt(self, credentials: Credentials, took_s: float) -> None:
+        """Start using these credentials, and schedule their renewal. `took_s` is how long obtaining them took."""
         now = time.time()
         if credentials.expires <= now:  # clock skew; avoid running the plugin for every request
             credentials = dataclasses.replace(credentials, expires=now + FILE_CACHE_S)
         left_s = credentials.expires - now
-        # A plugin may return its cached token until the token expires.
+
+        # A plugin may return its cached token until the token expires, so renewing early again would not help.
         is_same = self._present is not None and self._present.expires == credentials.expires
         lead_s = 0.0 if is_same else min(2 * took_s + LEAD_MARGIN_S, left_s / 4)
         self._present = credentials

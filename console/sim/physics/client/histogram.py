@@ -84,12 +84,12 @@ def _spread_over_bins(sigma_bins: int, fraction: int) -> tuple[tuple[int, float]
     in eighths of a bin.
     """
     sigma = sigma_bins / 8
-    middle = fraction / 8
+    median = fraction / 8
     width = max(1, math.ceil(SPREAD_SIGMAS * sigma))
-    edges = [_STANDARD_NORMAL.cdf((k - middle) / sigma) for k in range(-width, width + 2)]
-    out = [(k, edges[i + 1] - edges[i]) for i, k in enumerate(range(-width, width + 1))]
-    total = sum(m for _, m in out)
-    return tuple((k, m / total) for k, m in out)
+    cdf_at_edges = [_STANDARD_NORMAL.cdf((offset - median) / sigma) for offset in range(-width, width + 2)]
+    masses = [(offset, cdf_at_edges[i + 1] - cdf_at_edges[i]) for i, offset in enumerate(range(-width, width + 1))]
+    total = sum(mass for _, mass in masses)
+    return tuple((offset, mass / total) for offset, mass in masses)
 
 
 def round_up_to_hdr(us: float) -> int:
@@ -100,7 +100,7 @@ def round_up_to_hdr(us: float) -> int:
     value = max(0, int(us))
     if value < 2048:
         return value
-    unit = 1 << (value.bit_length() - 11)
+    unit = 1 << (value.bit_length() - 11)  # the bucket width: only the top 11 bits (2048 values) are kept
     return value | (unit - 1)
 
 
@@ -120,30 +120,38 @@ class Histogram:
         self.high = 0
 
     def add(self, n: float, median_us: float, sigma: float, chance: Random) -> None:
-        """Add `n` operations with a log-normal latency."""
+        """Add `n` operations with a log-normal latency. `sigma` is the standard deviation of its natural logarithm.
+
+        The bins receive their expected, fractional counts. Only the minimum and maximum are random.
+        """
         if n <= 0:
             return
-        place = math.log2(max(1.0, median_us)) * BINS_PER_OCTAVE
-        base = int(place)
-        spread = max(1, round(sigma / math.log(2) * BINS_PER_OCTAVE * 8))
+
+        # Convert the distribution to bins. `_spread_over_bins` takes eighths of a bin, so its results can be cached.
+        median_position = math.log2(max(1.0, median_us)) * BINS_PER_OCTAVE
+        median_bin = int(median_position)
+        sigma_eighths = max(1, round(sigma / math.log(2) * BINS_PER_OCTAVE * 8))
         counts = self.counts
-        top = BIN_COUNT - 1
-        masses = _spread_over_bins(spread, int((place - base) * 8))
+        last_bin = BIN_COUNT - 1
+        masses = _spread_over_bins(sigma_eighths, int((median_position - median_bin) * 8))
         for offset, mass in masses:
-            at = base + offset
-            if at < 0:
-                at = 0
-            elif at > top:
-                at = top
-            counts[at] += n * mass
-        self.low = max(0, min(self.low, base + masses[0][0]))
-        self.high = min(top, max(self.high, base + masses[-1][0]))
+            index = median_bin + offset
+            if index < 0:
+                index = 0
+            elif index > last_bin:
+                index = last_bin
+            counts[index] += n * mass
+        self.low = max(0, min(self.low, median_bin + masses[0][0]))
+        self.high = min(last_bin, max(self.high, median_bin + masses[-1][0]))
         self.count += n
-        self.total_us += n * median_us * math.exp(sigma * sigma / 2)
-        edge = chance.random() ** (1 / max(1.0, n))
-        extreme = _STANDARD_NORMAL.inv_cdf(min(1 - 1e-9, max(1e-9, edge)))
-        self.largest = max(self.largest, median_us * math.exp(sigma * extreme))
-        self.smallest = min(self.smallest, max(38.0, median_us * math.exp(-sigma * abs(extreme))))
+        self.total_us += n * median_us * math.exp(sigma * sigma / 2)  # n times the log-normal mean
+
+        # Draw the slowest of the `n` operations directly: the maximum of n uniform values is distributed as U^(1/n).
+        # The fastest is its mirror image around the median.
+        max_quantile = chance.random() ** (1 / max(1.0, n))
+        max_z_score = _STANDARD_NORMAL.inv_cdf(min(1 - 1e-9, max(1e-9, max_quantile)))
+        self.largest = max(self.largest, median_us * math.exp(sigma * max_z_score))
+        self.smallest = min(self.smallest, max(38.0, median_us * math.exp(-sigma * abs(max_z_score))))
 
     def add_one(self, us: float) -> None:
         """Add one operation with a known latency."""
@@ -158,20 +166,24 @@ class Histogram:
 
     def get_percentiles(self, percents: Sequence[float]) -> list[int]:
         """Return the latency in microseconds at each percentile, with HDR rounding. `percents` must be ascending."""
-        out: list[int] = []
+        latencies_us: list[int] = []
         seen_count = 0.0
-        at = self.low - 1
-        for share in percents:
-            need = min(self.count, max(1.0, math.ceil(self.count * share / 100)))
+        index = self.low - 1
+        for percent in percents:
+            rank = min(self.count, max(1.0, math.ceil(self.count * percent / 100)))
             bin_count = 0.0
-            while seen_count < need - 1e-6 and at < self.high:
-                at += 1
-                bin_count = self.counts[at]
+            while seen_count < rank - 1e-6 and index < self.high:
+                index += 1
+                bin_count = self.counts[index]
                 seen_count += bin_count
-            out.append(self._interpolate_value(at, need, seen_count))
-        return out
+            latencies_us.append(self._interpolate_value(index, rank, seen_count))
+        return latencies_us
 
     def _interpolate_value(self, at: int, need: float, seen: float) -> int:
+        """Return the latency of the operation with rank `need`, interpolated within bin `at`.
+
+        `seen` is the number of operations up to and including that bin.
+        """
         bin_count = self.counts[max(0, min(at, BIN_COUNT - 1))] or 1.0
         part = 1 - max(0.0, seen - need) / bin_count
         us = 2 ** ((max(0, at) + min(1.0, max(0.0, part))) / BINS_PER_OCTAVE)
