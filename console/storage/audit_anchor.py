@@ -142,7 +142,7 @@ class Anchors:
             elif old.count >= row.count:
                 return  # another process has written a later row
             elif (old.count, old.hash) != (row.count - 1, previous_hash):
-                return
+                return  # the row does not follow the head
             line = _seal_anchor(key, row)
             draft = self._home / f"{HEAD_FILE}.new"
             _write_private(draft, line)

@@ -31,7 +31,7 @@ class StoredCampaign(Struct, frozen=True):
     id: str
     title: str
     source: str
-    digest: str
+    digest: str  # SHA-256 of the campaign file
     budget: Budget
     stop_on: tuple[str, ...]
     options: Mapping[str, Any]  # the session options, reused when the campaign is resumed
@@ -47,15 +47,15 @@ class StoredCampaign(Struct, frozen=True):
 class StoredItem(Struct, frozen=True):
     """One attempt at one of a campaign's runs."""
 
-    seq: int
-    attempt: int
+    seq: int  # the run's position in the campaign, from 0
+    attempt: int  # 0 for the first attempt
     name: str
     axes: Mapping[str, Any]
     source: str
     raw: Mapping[str, Any]  # the experiment definition, as of the start of the campaign
     state: ItemState
     reason: str
-    run: str
+    run: str  # the run ID; empty until the attempt starts
     began_wall: float | None
     ended_wall: float | None
     spent: CampaignSpending
@@ -194,6 +194,7 @@ async def release_campaign(db: Database, campaign: str, holder: str) -> None:
 
 
 def _build_lease_room(campaign: str) -> str:
+    """Return the scope of a campaign's lease. Leases are keyed by lab, so this takes the place of a lab ID."""
     return f"campaign {campaign}"
 
 

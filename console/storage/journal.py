@@ -287,6 +287,7 @@ def _remove_secrets(injection: Injection) -> Injection:
 
 
 def _add_step(db: Connection, injection: Injection, note: str) -> None:
+    """Append the injection's current state to its history. The new step's `seq` is the number of earlier steps."""
     db.execute(
         "INSERT INTO steps SELECT ?, COUNT(*), ?, ?, ? FROM steps WHERE injection=?",
         (injection.id, injection.state.value, time.time(), note, injection.id),

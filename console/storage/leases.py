@@ -64,10 +64,13 @@ def _read_macos_boot_id() -> str:
     """
     import ctypes
 
-    ask = getattr(ctypes.CDLL(None), "sysctlbyname", None)
+    sysctlbyname = getattr(ctypes.CDLL(None), "sysctlbyname", None)
     value = ctypes.create_string_buffer(_BOOT_ID_BYTES)
     size = ctypes.c_size_t(_BOOT_ID_BYTES)
-    if ask is None or ask(b"kern.bootsessionuuid", value, ctypes.byref(size), None, ctypes.c_size_t(0)):
+    # The call returns 0 on success.
+    if sysctlbyname is None or sysctlbyname(
+        b"kern.bootsessionuuid", value, ctypes.byref(size), None, ctypes.c_size_t(0)
+    ):
         return ""
     return value.value.decode()
 
@@ -97,7 +100,7 @@ def read_process_stat(pid: int) -> tuple[str, str]:
     try:
         # The process name precedes these fields, and may contain spaces and parentheses.
         words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
-        return words[0], words[19]
+        return words[0], words[19]  # `state` and `starttime` in proc(5)
     except (OSError, IndexError):
         return ("", "") if sys.platform == "linux" else _read_stat_without_proc(pid)
 
@@ -182,11 +185,11 @@ def describe_process(pid: int) -> str:
     try:
         words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
         user = _find_user_name(os.stat(f"/proc/{pid}").st_uid)
-        terminal = _find_terminal_name(int(words[4]))
-        ticks = int(words[19])
+        terminal = _find_terminal_name(int(words[4]))  # `tty_nr` in proc(5)
+        start_ticks = int(words[19])  # `starttime`, in clock ticks since boot
     except (OSError, IndexError, ValueError):
         return f"process {pid}"
-    began = time.time() - read_boot_clock() + ticks / os.sysconf("SC_CLK_TCK")
+    began = time.time() - read_boot_clock() + start_ticks / os.sysconf("SC_CLK_TCK")
     terminal_text = f"on {terminal}" if terminal else "without a terminal"
     return f"process {pid} of {user} {terminal_text}, since {format_utc(began)}"
 

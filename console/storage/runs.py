@@ -127,7 +127,7 @@ async def find_run(db: Database, run_id: str) -> StoredRun | None:
 
 async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:
     """Return all runs in the same `--repeat` series as this one, oldest first. Raises StorageError."""
-    first_id = run.facts.get("repeats") or run.id
+    first_id = run.facts.get("repeats") or run.id  # each repetition holds the ID of the first run
     rows = await db.fetch_rows(
         "SELECT * FROM runs WHERE id = ? OR json_extract(journal, '$.\"chaos-console\".repeats') = ?"
         " ORDER BY began_wall",

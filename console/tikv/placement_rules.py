@@ -93,6 +93,8 @@ def parse_layouts(rules_body: Any, groups_body: Any, stores: Mapping[str, Placed
     groups = default_groups | groups
     rules_by_range = [_select_rules(covering, groups) for covering in _list_ranges(rules)]
 
+    # A store is *rejected* by a rule if its labels do not match, and *misplaced* if it holds data although every rule
+    # rejects it. A rule *excludes* the rejected stores that are not misplaced.
     @cache
     def list_rejected(constraints: tuple[_Constraint, ...] | None) -> frozenset[str]:
         return frozenset(name for name, store in stores.items() if not _matches(store.labels, constraints or ()))

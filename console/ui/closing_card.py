@@ -122,6 +122,7 @@ class ClosingCard:
             console.print(Text.assemble(*((text, CARD_STYLES.get(style, "")) for text, style in row)), crop=True)
         theme = TerminalTheme(CARD_BACKGROUND, (255, 255, 255), [CARD_BACKGROUND] * 8)
         svg = console.export_svg(title="Chaos Console", theme=theme, unique_id="card")
+        # Rich's font rules refer to external font files.
         return re.sub(r"\s*@font-face \{.*?\}", "", svg, flags=re.DOTALL)
 
     def draw_body(self, columns: int, rows: int) -> list[Line]:

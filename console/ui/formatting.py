@@ -35,8 +35,8 @@ LATENCY_NOISE = FigureNoise(0.3, 1.5, median_of=3)
 
 
 class _Figure(Struct):
-    shown: float
-    at: float
+    shown: float  # The displayed value.
+    at: float  # Time of the latest sample.
     recent: deque[float]
 
 
@@ -144,6 +144,7 @@ def shorten_number(value: float) -> str:
     >>> shorten_number(1_200_000)
     '1.2M'
     """
+    # The thresholds anticipate rounding: 999.5 becomes `1.0k` instead of `1000`, and 9,960 `10k` instead of `10.0k`.
     for limit, unit in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
         if abs(value) >= limit * 0.9995:
             scaled_value = value / limit

@@ -95,11 +95,11 @@ def find_load_state(view: View) -> LoadState:
 
     if tool is not None and tool.phase in _STATE_BY_TOOL_PHASE and not has_other_client:
         return _STATE_BY_TOOL_PHASE[tool.phase]
-    if workload.by_stores and last is not None:
+    if workload.by_stores and last is not None:  # The rate comes from store or TiDB counters.
         return _find_server_load_state(view, last)
     if workload.finished and is_tool_finished:
         return LoadState.DONE
-    if view.load_on is False and not has_other_client:
+    if view.load_on is False and not has_other_client:  # None would mean unknown.
         return LoadState.OFF
     if workload.not_understood >= MAX_UNREAD_LINES:
         return LoadState.UNREAD
@@ -146,7 +146,7 @@ def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
         return _describe_active_faults(view.active)
     if view.starting:
         return ("STARTING", "chip-info")
-    if view.journal:
+    if view.journal:  # The error that makes the journal unwritable.
         return ("NO JOURNAL", "chip-bad")
     if view.disarmed:
         return ("DISARMED", "chip-warn")

@@ -18,7 +18,7 @@ from console.util.safe_output import clean_line
 Span = tuple[str, str]
 Line = tuple[Span, ...]
 
-# base.tcss defines the colors of each style in a `.ln--<name>` class.
+# base.tcss defines the colors of each style in a `.ln--<name>` class. "t" is plain text, the default style.
 TEXT_STYLE = "ln--"
 STYLE_NAMES = (
     "t", "strong", "dim", "faint", "accent", "head", "ok", "warn", "bad", "act", "info",
@@ -98,6 +98,7 @@ def cut(spans: Line, limit: int) -> Line:
             out.append((text, style))
             remaining_cells -= need
         else:
+            # The added space forces an ellipsis even if this span fits exactly, since more text follows it.
             out.append((clip(text + " ", remaining_cells), style))
             break
     return tuple(s for s in out if s[0])

@@ -136,6 +136,7 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
 
 
 def _clean_mapping(data: Mapping[Any, Any], depth: int, max_length: int) -> dict[Any, Any]:
+    # In a pair such as `{"name": "password", "value": ...}`, the value is checked under the pair's name.
     pair_name = _find_value_name(data) if "value" in data or "Value" in data else ""
     keys = tuple(data)
     is_cacheable = (

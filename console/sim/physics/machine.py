@@ -51,6 +51,7 @@ class Machine:
         self.files: dict[str, dict[str, int]] = {}  # volume or container ID -> path -> size in bytes
         self.records: dict[str, dict[str, str]] = {}  # records written manually through the store protocol
         self.control_files: dict[str, str] = {}  # the last value written to each cgroup file
+        # `write_control_file` stores an empty string when a throttle is lifted.
         self.calls.is_disk_held = lambda: any(self.control_files.values())
         self.load = LoadProcess(self.kernel, self.engine)
         self.routes = Routes(self.kernel, self.raft, self.fabric, lambda: self.load.container, self.load.write_log)

@@ -40,13 +40,13 @@ class ScenarioError(ValueError):
 class Stage(Struct, frozen=True):
     """How to run a scenario in the simulator. An empty `act` means that it cannot be simulated."""
 
-    act: str
+    act: str  # the name of the action that `sim/evaluate` performs
     target: str
-    severities: tuple[str, ...]
+    severities: tuple[str, ...]  # each combination of a severity and a load is one variant
     loads: tuple[str, ...]
-    lasts_s: float
+    lasts_s: float  # duration of the fault
     stores: int = 3
-    control: bool = False
+    control: bool = False  # a control case, which must not raise an alarm
 
 
 class CorrectDiagnosis(Struct, frozen=True):
@@ -65,11 +65,11 @@ class Scenario(Struct, frozen=True):
     number: int
     id: str
     name: str
-    kinds: tuple[str, ...]
+    kinds: tuple[str, ...]  # fault types from the fault catalog
     family: str
-    where: str
-    reason: str
-    action: str
+    where: str  # where it can be run; one of `STAGING_PLACES`
+    reason: str  # why it is restricted; required unless `where` is `live`
+    action: str  # the recommended response
     stage: Stage
     answer: CorrectDiagnosis
     signature: Mapping[str, str]  # symptoms by observation source

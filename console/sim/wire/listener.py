@@ -34,7 +34,7 @@ class PortState(StrEnum):
     REFUSED = "refused"
     FROZEN = "frozen"
     RESET = "reset"  # accepted and closed immediately, like Docker's proxy without a backend
-    HOLE = "hole"
+    HOLE = "hole"  # black-holed: new connections time out
 
 
 class PortListener:
@@ -58,7 +58,7 @@ class PortListener:
         self._tls = tls
         self._handshakes = asyncio.Semaphore(1 if is_serial else MAX_CONNECTIONS)
         self._loop = asyncio.get_running_loop()
-        self._reserving_socket = _create_socket()
+        self._reserving_socket = _create_socket()  # never listens; it keeps the port number while the port is refused
         self._reserving_socket.bind((host, port))
         self.host = host
         self.port = int(self._reserving_socket.getsockname()[1])
@@ -68,7 +68,7 @@ class PortListener:
         self._listening_socket: socket.socket | None = None
         self._transports: set[asyncio.Transport] = set()
         self._used_transports: weakref.WeakSet[asyncio.BaseTransport] = weakref.WeakSet()
-        self._fillers: list[socket.socket] = []
+        self._fillers: list[socket.socket] = []  # the dummy connections of `_fill_queue`
         self._tasks: set[asyncio.Task[None]] = set()
         self._state_changed = asyncio.Event()
         self._close_timer: asyncio.TimerHandle | None = None
@@ -98,6 +98,8 @@ class PortListener:
                 transport.resume_reading()
             else:
                 transport.pause_reading()
+
+        # Wake the current waiters. Later ones wait on a new event for the next change.
         self._state_changed.set()
         self._state_changed = asyncio.Event()
 
@@ -228,10 +230,10 @@ class PortListener:
         """Remove the dummy connections from the accept queue, and serve any real ones that were waiting."""
         if not self._fillers:
             return
-        own_sockets = set()
+        filler_addresses = set()
         for filler in self._fillers:
             with contextlib.suppress(OSError):
-                own_sockets.add(filler.getsockname())
+                filler_addresses.add(filler.getsockname())
         if self._listening_socket is not None:
             self._listening_socket.listen(MAX_BACKLOG)
             waiting_sockets = []
@@ -240,7 +242,7 @@ class PortListener:
                     conn, peer = self._listening_socket.accept()
                 except OSError:
                     break
-                if peer in own_sockets:
+                if peer in filler_addresses:
                     conn.close()
                 else:
                     waiting_sockets.append(conn)

@@ -158,7 +158,7 @@ class MapReader:
 
         nodes = []
         for title, names in groups.items():
-            if names == [title]:
+            if names == [title]:  # An ungrouped store.
                 nodes.append(self._build_store(title))
             else:
                 nodes.append(self._build_group(title, names))
@@ -283,6 +283,7 @@ class MapReader:
             change = health.region.change
             is_new = change is not None and change.of_leader and self._view.now - change.t < FRESH_CHANGE_S
             return NEW_LEADER_CELL if is_new else LEADER_CELL
+        # PD keeps reporting a region's last leader, even if that store is down.
         pd = self._cluster.stores[name].pd
         is_reported_leader = pd is not None and pd.id == health.region.leader
         return LOST_LEADER_CELL if is_reported_leader else FOLLOWER_CELL
@@ -357,6 +358,11 @@ class MapReader:
         return EMPTY_LINE if state is None else line((state.summary, IMPACT_TONES[state.impact]))
 
     def _describe_clients(self) -> tuple[Line, ...]:
+        """Return the variants of the client status line, longest first.
+
+        With a transaction state, the brief variant keeps only the client status if clients are affected, and otherwise
+        only the transaction state.
+        """
         loads = list_components(self._cluster, Role.LOAD)
         is_injected = not self._injected.isdisjoint(loads)
         head = format_server_name("clients", None, is_selected=self._selected in loads, is_injected=is_injected)
@@ -385,6 +391,7 @@ def _describe_leaders(count: int | None) -> str:
 
 
 def _rank_status(component_status: ComponentStatus) -> tuple[bool, bool, int]:
+    """Return a sort key that puts the most severe status first: ongoing, then confirmed, then the worst link state."""
     return component_status.is_over, not component_status.is_sure, component_status.link_state.value
 
 

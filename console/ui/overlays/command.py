@@ -53,7 +53,7 @@ class Prompt(Overlay):
     def fit_to_screen(self) -> None:
         super().fit_to_screen()
         rows = len(self.build_rows(self.app.size.width - 4))
-        # Keep the header visible.
+        # The border and the input field add three rows. Keep the header visible.
         self.styles.height = min(min(MAX_ROWS_SHOWN, max(1, rows)) + 3, self.app.size.height - 1)
 
     async def on_input_submitted(self, event: Input.Submitted) -> None:
@@ -133,6 +133,10 @@ class CommandPrompt(Prompt):
         return self.input.cursor_position == len(self.input.value)
 
     def _move_or_browse(self, direction: int) -> None:
+        """Move through the suggestions or the history. `direction` is -1 for up and 1 for down.
+
+        Up on an empty input enters the history, and moving down past its newest entry leaves it.
+        """
         into_history = not self.input.value and self.history and direction < 0
         if into_history or self._history_steps:
             self._history_steps = max(0, min(len(self.history), self._history_steps - direction))
@@ -155,17 +159,21 @@ class CommandPrompt(Prompt):
         self.input.cursor_position = len(text)
 
     async def accept(self) -> None:
+        """Run the typed command, or the selected suggestion if the input is only the start of it.
+
+        A suggestion that is not a valid command yet is put in the input instead, and the prompt stays open.
+        """
         typed_text = self.input.value.strip()
         if (
             isinstance(parse_command(typed_text, self.view), Problem)
             and self.sheet.cursor.startswith(typed_text)
             and typed_text
         ):
-            chosen_key = self.sheet.cursor  # Expand an incomplete word to the selected suggestion.
-            if isinstance(parse_command(chosen_key, self.view), Problem):
-                self._set_input(chosen_key + " ")
+            suggested_line = self.sheet.cursor  # A row's key is its full completed line.
+            if isinstance(parse_command(suggested_line, self.view), Problem):
+                self._set_input(suggested_line + " ")
                 return
-            typed_text = chosen_key
+            typed_text = suggested_line
         self.close()
         if typed_text:
             if not self.history or self.history[-1] != typed_text:

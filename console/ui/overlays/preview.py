@@ -242,6 +242,7 @@ class PreviewForm(Overlay):
             self.set_value(param.name, round(max(param.low, min(param.high, value)), 6))
 
     def action_offer(self) -> None:
+        """Handle `o`: allow the fault to exceed the target limit if it needs that, or else use the suggested values."""
         self._typed_digits = ""
         if self._needs_confirmation:
             self._is_limit_exceeded = True

@@ -73,7 +73,10 @@ class RevertOverlay(Overlay):
 
     @property
     def progress(self) -> RevertProgress:
-        """The progress that the session reports, or the final results."""
+        """The final results if there are any, or else the progress that the session reports.
+
+        If the session reports no revert in progress, all active injections count as pending.
+        """
         reported_progress = self.view.revert
         if self.results is not None:
             return RevertProgress(len(self.results), len(self.results), self.results, finished=True)

@@ -74,7 +74,7 @@ class RegionTable(Listing):
     def __init__(self) -> None:
         super().__init__(id="regions")
         self.evaluated: list[RegionHealth] = []
-        self._needs_legend = False
+        self._needs_legend = False  # The matrix has room only for glyphs, so the footer explains them.
 
     def watch_view(self) -> None:
         self.evaluated = evaluate_shown_regions(self.view) if _has_list(self.view) else []
@@ -170,6 +170,7 @@ class RegionTable(Listing):
             grows="change",
         )
         leaders = Counter(health.leader for health in self.evaluated)
+        # A store's column key is `@NAME`, so that it cannot clash with a fixed key such as `state`.
         header: dict[str, Cell] = {column.key: (column.title, "head") for column in table.columns}
         leader_totals: dict[str, Cell] = {"id": ("leaders", "head")}
         for name in stores:
@@ -328,6 +329,7 @@ def _build_change(region: PdRegion, view: View) -> Line:
     change = region.change
     if change is None:
         return EMPTY_LINE
+    # `left` and `reached` are the source and destination stores. An added or removed replica has only one of them.
     stores = " → ".join(name_store(view.cluster, s) for s in (change.left, change.reached) if s is not None)
     if change.of_leader:
         mark = "★"

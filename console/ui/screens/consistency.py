@@ -40,16 +40,20 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
         two_thirds_past_start = evidence[0].began + cells * cell_s * 2 / 3
         just_past_end = max(op.ended for op in evidence) + 2 * cell_s
         end = min(end, max(two_thirds_past_start, just_past_end))
+
+    # Cells are numbered from time 0, so their boundaries stay fixed as the lanes scroll. `first` is the leftmost one.
     first = int(max(check.began, end - cells * cell_s) // cell_s) + 1
     began = first * cell_s
-    indent = -first % AXIS_STEP
+    indent = -first % AXIS_STEP  # Cells until the next multiple of `AXIS_STEP`, which gets the first label.
     times = "".join(f"╷{(first + n) * cell_s:.0f}s".ljust(AXIS_STEP) for n in range(indent, cells - 6, AXIS_STEP))
     axis = line(*_label(""), ((" " * indent + times)[:cells], "dim"))
+
     rows = [axis, line(*_label("faults"), *_draw_faults(view, began, end, cell_s))]
     for client, lane in enumerate(check.draw_lanes(began, cell_s, cells)):
         looks = (LOOK_BY_CELL.get(cell, DONE_LOOK) for cell in lane)
         spans = [(glyph * len(list(run)), style) for (glyph, style, _), run in groupby(looks)]
         rows.append(line(*_label(f"client {client}"), *spans))
+
     legend = []
     for glyph, style, word in (DONE_LOOK, *LOOK_BY_CELL.values()):
         if word:
@@ -97,6 +101,7 @@ def draw_evidence(evidence: tuple[Operation, ...], columns: int) -> list[Line]:
     """Draw each operation as a bar from start to end. Only the order matters, so times are not to scale."""
     times = sorted({op.began for op in evidence} | {op.ended for op in evidence})
     texts = [_describe_operation(op) for op in evidence]
+    # Cells between two consecutive times: up to 8, as long as the longest description still fits.
     step = max(1, min(8, (columns - LABEL_WIDTH - max(map(len, texts)) - 2) // len(times)))
     rows = []
     for op, text in zip(evidence, texts, strict=True):
@@ -113,6 +118,7 @@ def _format_value(value: object) -> str:
 
 
 def _describe_operation(op: Operation) -> str:
+    # Only a failed cas has `found`, the actual value. Any other cas shows its (expected, new) pair.
     value = op.found[0] if op.found else op.value
     if op.function == "cas" and not op.found and isinstance(value, list | tuple):
         value_text = " → ".join(map(_format_value, value))

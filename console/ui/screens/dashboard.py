@@ -31,7 +31,7 @@ from .kinds import PlayableScreen
 
 ONCE_MORE = "esc again ends the demo"
 ONCE_MORE_S = 3.0
-_SCOPE_BY_PANE_INDEX = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}
+_SCOPE_BY_PANE_INDEX = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}  # Indexes into `Dashboard.panes`.
 
 
 class _UsableKeys(NamedTuple):
@@ -292,6 +292,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self._show_pane(self.topology)
 
     def action_evidence(self) -> None:
+        """Toggle the full-screen Diagnosis pane. If another pane is in full screen, switch to Diagnosis instead."""
         is_shown = self.zoomed and self.pane is self.diagnosis
         self._show_pane(self.diagnosis)
         if is_shown or not self.zoomed:

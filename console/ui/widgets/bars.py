@@ -196,7 +196,7 @@ def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
 def _build_chapter_hint(chapter: Chapter, columns: int) -> Line:
     """Return a hint for the Space key, such as `Space: next`, or an empty line if Space does nothing."""
     if not chapter.waiting:
-        if chapter.until is None:
+        if chapter.until is None:  # Set while the demo waits for the cluster rather than for the user.
             return EMPTY_LINE
         action = "skip the wait"
     elif chapter.passes:

@@ -28,8 +28,8 @@ def find_changed_cells(old: Line, new: Line) -> tuple[int, int] | None:
     if measure_width(old) != total:
         return (0, max(measure_width(old), total))
     start = _count_common_cells(old, new)
-    end = _count_common_cells(old[::-1], new[::-1])
-    return (start, max(start + 1, total - end))
+    common_tail_width = _count_common_cells(old[::-1], new[::-1])
+    return (start, max(start + 1, total - common_tail_width))
 
 
 def _count_common_cells(old: Sequence[Span], new: Sequence[Span]) -> int:
@@ -80,16 +80,17 @@ class Board(ErrorBoundary):
         new.extend([pad(EMPTY_LINE, columns)] * (height - len(new)))
         old = self._rows
         self._rows = new
-        before = self._highlight
+        old_highlight = self._highlight
         self._highlight = highlight
         if len(old) != len(new):
             self.refresh()
             return
+
         dirty = []
-        for y, (a, b) in enumerate(zip(old, new, strict=True)):
-            if before != highlight and y in (before, highlight):
+        for y, (old_row, new_row) in enumerate(zip(old, new, strict=True)):
+            if old_highlight != highlight and y in (old_highlight, highlight):  # The highlight spans the whole row.
                 dirty.append(Region(0, y, columns, 1))
-            elif (part := find_changed_cells(a, b)) is not None:
+            elif (part := find_changed_cells(old_row, new_row)) is not None:
                 dirty.append(Region(part[0], y, part[1] - part[0], 1))
         self._draw_regions(dirty)
 
@@ -148,6 +149,7 @@ class Board(ErrorBoundary):
         return self.has_focus
 
     def _get_line_style(self, name: str, lit: bool) -> Style:
+        """Return the Rich style for a style name. If `lit` is set, add the highlight of the selected row."""
         key = (name, lit)
         style = self._style_cache.get(key)
         if style is None:

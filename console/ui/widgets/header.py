@@ -99,6 +99,8 @@ def build_header_fields(
     """Return the header fields in display order.
 
     Args:
+        failed: Connecting to the session failed.
+        quiet: Seconds since the last observation, or 0 if there is a recent one.
         clock: If set, shown instead of the view's time.
     """
     word, style = choose_console_word(view, failed)
@@ -157,7 +159,7 @@ def _list_state_wordings(view: View, quiet: int) -> tuple[Line, ...]:
     alerts = []
     if quiet:
         alerts.append(line((f"no data {format_age(quiet)}", "warn")))
-    if view.journal:
+    if view.journal:  # The error that makes the journal unwritable.
         alerts.append(line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad")))
     is_withheld = view.is_opinion_hidden and state.impact < Impact.SLOWED
     if view.starting or is_withheld:

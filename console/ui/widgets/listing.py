@@ -31,7 +31,13 @@ def draw_frame(
     foot: Line = EMPTY_LINE,
     thumb: range = range(0),
 ) -> list[Line]:
-    """Draw a border of `size` (columns, rows) around the body. `thumb` is the row range of the scrollbar thumb."""
+    """Draw a border of `size` (columns, rows) around the body.
+
+    Args:
+        right: The text at the right end of the top border.
+        foot: The text at the right end of the bottom border.
+        thumb: The row range of the scrollbar thumb.
+    """
     columns, height = size
     wall: Span = (frame.vertical, style)
     lines = [_draw_edge(title, right, columns, (frame.top_left, frame.horizontal, frame.top_right), style)]
@@ -259,6 +265,7 @@ class Listing(Board, can_focus=True):
             shows_focus=self.shows_focus,
             theme=self.app.theme,
         )
+        # `Board.paint` replaces `_rows`, so the identity check shows that nothing else has been painted since.
         if self._drawn_lines is self._rows and self._drawn_state == state:
             return  # Nothing has changed.
 

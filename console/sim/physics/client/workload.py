@@ -184,6 +184,7 @@ class SimWorkload:
             median_us += added_s * 1e6
             remaining_count = count * (1 - TAIL_SHARE)
             stalls = service.stalls if op == "READ" else service.stalls + service.write_stalls
+            # A stall delays a share of the operations by a mean of `wait_s`. `STALL_MEAN` converts that to a median.
             for share, wait_s in stalls:
                 stalled_count = min(remaining_count, count * share)
                 remaining_count -= stalled_count

@@ -35,10 +35,11 @@ class LoadProcess:
         self.workload: SimWorkload
         self.pd: PdCluster
         self.wanted = True  # if false, the container is created but not started
+        # Incremented on each start and exit. Scheduled callbacks of an earlier generation do nothing.
         self._generation = 0
-        self._began = 0.0
-        self._ticks = 0
-        self._missed_interval = False
+        self._began = 0.0  # start time of the current run
+        self._ticks = 0  # intervals scheduled so far in this run
+        self._missed_interval = False  # a summary block was due while the container was paused
 
     def is_listening(self, _port: int, /) -> bool:
         """Return False, because the load generator has no open ports."""
@@ -134,6 +135,7 @@ class LoadProcess:
     # -- results ---------------------------------------------------------------------------------------------------
 
     def _schedule_interval(self, generation: int) -> None:
+        """Schedule the next summary block relative to the start of the run, so that delays do not accumulate."""
         self._ticks += 1
         chance = self.kernel.chance("load")
         delay_s = chance.uniform(0.0, 0.003)
@@ -167,6 +169,7 @@ class LoadProcess:
     def write_log(self, text: str) -> None:
         """Write a client-go log line, unless the client is frozen. `text` starts with `[LEVEL] [file]`."""
         if self.container.running:
+            # Drop the outermost brackets, which `format_log_line` adds back. Text in any other form is written as is.
             level, _, rest = text[1:].partition("] [")
             if rest:
                 text = format_log_line(self.kernel.get_wall_time(), level, rest[:-1])

@@ -71,9 +71,10 @@ class SimEngine:
         self.containers: dict[str, SimContainer] = {}
         self.networks: dict[str, Network] = {}
         self.images: dict[str, Image] = {}
-        self._exits: dict[str, list[SimOperation]] = {}
-        self._network_exits: dict[str, SimOperation] = {}
-        self._backoff: dict[str, float] = {}
+        # The next three are keyed by container ID.
+        self._exits: dict[str, list[SimOperation]] = {}  # complete when the process exits
+        self._network_exits: dict[str, SimOperation] = {}  # completes once the disconnect events have been sent
+        self._backoff: dict[str, float] = {}  # the latest restart delay in seconds
         self._pid = 4000
         self.on_remove: list[Callable[[SimContainer], None]] = []
 
@@ -266,9 +267,9 @@ class SimEngine:
         return policy in ("always", "unless-stopped")
 
     def _schedule_restart(self, container: SimContainer) -> None:
-        ran = self.kernel.now - (container.started_at or 0.0)
-        last = 0.0 if ran > RESTART_BACKOFF_RESET_S else self._backoff.get(container.id, 0.0)
-        wait = min(RESTART_BACKOFF_MAX_S, last * 2 or RESTART_BACKOFF_S)
+        uptime_s = self.kernel.now - (container.started_at or 0.0)
+        last_wait = 0.0 if uptime_s > RESTART_BACKOFF_RESET_S else self._backoff.get(container.id, 0.0)
+        wait = min(RESTART_BACKOFF_MAX_S, last_wait * 2 or RESTART_BACKOFF_S)
         self._backoff[container.id] = wait
         container.status = "restarting"
         container.restart_timer = self.kernel.call_later(wait + NETWORK_EXIT_S[1], lambda: self._restart_now(container))

@@ -29,10 +29,11 @@ class CpuShortage:
     def __init__(self, chance: Random, level: float) -> None:
         self._chance = chance
         self._level = level
-        self._mean = 0.0
-        self._level_until = -1.0
-        self._freezes = 0.0
-        self._freeze = (-1.0, -1.0)
+        # The host moves between the states in `_LOAD_LEVELS`. `level` scales the effects of all of them.
+        self._mean = 0.0  # mean wait for a CPU in the current state, in seconds
+        self._level_until = -1.0  # when the current state ends
+        self._freezes = 0.0  # freezes per minute in the current state
+        self._freeze = (-1.0, -1.0)  # start and end of the current or next freeze
 
     def draw_wait(self, now: float) -> float:
         """Sample how many seconds a runnable process waits for a CPU, including any host freeze."""
@@ -49,6 +50,7 @@ class CpuShortage:
         return self._draw_queue_wait(chance) + (ends - now if begins <= now < ends else 0.0)
 
     def _draw_queue_wait(self, chance: Random) -> float:
+        # Log-normal. The offset of -sigma^2 / 2 gives the random factor a mean of 1.
         drawn = self._mean * math.exp(chance.gauss(-(WAIT_SIGMA**2) / 2, WAIT_SIGMA))
         return min(MAX_WAIT_S, drawn) * self._level
 
@@ -119,6 +121,7 @@ class DelayNoise:
 
     def draw_factor(self) -> float:
         """Sample the multiplier for the next second. It is always 1.0 if noise is disabled."""
+        # An AR(1) process. The square root keeps its long-run standard deviation at `DELAY_SIGMA`.
         change = self._chance.gauss(0, DELAY_SIGMA) * math.sqrt(1 - DELAY_MEMORY**2)
         self._deviation = DELAY_MEMORY * self._deviation + change
         return math.exp(self._level * self._deviation)
@@ -142,9 +145,12 @@ class Capacity:
         if self._level <= 0:
             return 1.0
         chance = self._chance
+        # Two mean-reverting random walks, a fast one and a slow one. The square roots keep their long-run standard
+        # deviations at about `FAST_SIGMA` and `DRIFT_SIGMA`.
         self._fast_noise = FAST_MEMORY * self._fast_noise + chance.gauss(0, FAST_SIGMA) * math.sqrt(1 - FAST_MEMORY**2)
         pull = 1 / DRIFT_S
         self._drift += -pull * self._drift + chance.gauss(0, DRIFT_SIGMA) * math.sqrt(2 * pull)
+
         if now >= self._next_dip:
             self._dip_until = now + chance.uniform(*DIP_LENGTH_S)
             self._dip = 1 - self._level * (1 - chance.uniform(*DIP_DEPTH))

@@ -107,12 +107,12 @@ def format_go_duration(seconds: float) -> str:
     """Format seconds as Go does: `30m0s`, `1h0m0s`, `5s`, `30.864s`, `10ms`."""
     if 0 < seconds < 1:
         return f"{round(seconds * 1e3, 6):g}ms"
-    whole, rest = divmod(round(seconds, 9), 60)
-    second = f"{rest:.9f}".rstrip("0").rstrip(".") or "0"
-    minutes = int(whole)
+    whole_minutes, rest_s = divmod(round(seconds, 9), 60)
+    seconds_text = f"{rest_s:.9f}".rstrip("0").rstrip(".") or "0"
+    minutes = int(whole_minutes)
     if minutes >= 60:
-        return f"{minutes // 60}h{minutes % 60}m{second}s"
-    return f"{minutes}m{second}s" if minutes else f"{second}s"
+        return f"{minutes // 60}h{minutes % 60}m{seconds_text}s"
+    return f"{minutes}m{seconds_text}s" if minutes else f"{seconds_text}s"
 
 
 class PdConfig:
@@ -234,6 +234,10 @@ class PdConfig:
         return {key: value for key, (value, expires_at) in self._temporary_values.items() if expires_at > now}
 
     def _locate_key(self, key: str) -> tuple[str, str | None]:
+        """Return the section and setting that a key names. The setting is None if the key names a whole section.
+
+        A bare key, such as `max-replicas`, is searched for in the sections. Raises `ConfigError` if it is not found.
+        """
         head, _, rest = key.partition(".")
         head = {"replicate": "replication"}.get(head, head)
         if rest:

@@ -28,7 +28,12 @@ ETCD_LOSS_NOTICED_S = (3.0, 4.0)  # how long a member takes to notice that it ha
 
 
 class Elections:
-    """Elects the etcd leader and the PD leader. The `on_leader` callbacks receive each new PD leader."""
+    """Elects the etcd leader and the PD leader. The `on_leader` callbacks receive each new PD leader.
+
+    `etcd_leader`, `leader` and `term` are the actual state. Each `PdMember` has attributes with the same names, which
+    are its *view*: what it believes, which can lag behind. So `member.leader == member.name` means that a member
+    considers itself the PD leader. A failed PD leader remains `leader`, with `lost_at` set, until its lease expires.
+    """
 
     def __init__(self, kernel: SimKernel, fabric: Fabric, members: dict[str, PdMember]) -> None:
         self.kernel = kernel
@@ -41,11 +46,11 @@ class Elections:
         self.lost_while_frozen = False
         self.on_leader: list[Callable[[PdMember], None]] = []
         self._step_down_s = STEP_DOWN_S * (kernel.spec.pd.lease_s / MEASURED_SETTINGS.lease_s)
-        self._etcd_generation = 0
+        self._etcd_generation = 0  # the etcd leader's process generation when elected, to detect a restart
         self._etcd_timer: SimTimer | None = None
-        self._lease_timer: SimTimer | None = None
-        self._view_timers: dict[str, SimTimer] = {}
-        self._loss_timers: dict[str, SimTimer] = {}
+        self._lease_timer: SimTimer | None = None  # the pending PD leader election
+        self._view_timers: dict[str, SimTimer] = {}  # by member: it learns of the current leaders
+        self._loss_timers: dict[str, SimTimer] = {}  # by member: it notices that the etcd leader is unreachable
 
     # -- queries -----------------------------------------------------------------------------------------------------
 

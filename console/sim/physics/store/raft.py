@@ -246,6 +246,7 @@ class Raft:
 
         As in TiKV, the right half keeps the region ID. It also keeps all of the workload.
         """
+        # Reserve a block of IDs. The highest is for the new region, and the others are for its peers.
         self._last_id += len(region.peers) + 1
         peers = {store: self._last_id - n for n, store in enumerate(region.peers, 1)}
         left_region = Region(self._last_id, region.start, key, peers)

@@ -30,7 +30,7 @@ RECOVERY_RETRY_S = 5.0
 MAX_KEPT_EVENTS = 100
 KBIT_PER_BYTE = 0.008
 WRITE_BLOCK_BYTES = 4096  # an I/O delay is simulated as a throttle of one block per delay
-HOLD_S = "86400"  # in effect, until the controller recovers the fault
+HOLD_S = "86400"  # a `chx hold` time long enough to last until the controller recovers the fault
 Recover = Callable[[], object]
 
 
@@ -200,7 +200,7 @@ class ChaosController:
         """Return the pods selected by name or label. If the mode limits the count, the first pods are used."""
         selector = spec.get("selector") or {}
         pods = self._state.objects["pods"]
-        labels = (selector.get("labelSelectors") or {}).items()
+        labels = (selector.get("labelSelectors") or {}).items()  # set-like, so `<=` below is a subset test
         if selector.get("pods"):
             names = selector["pods"].get(NAMESPACE, ())
         else:
@@ -266,7 +266,7 @@ class ChaosController:
         result = run_chx(self._world, target, ["chx", "hold", fault_id, HOLD_S, *fault_args])
         if result.code or result.on_finish is None:
             raise ChaosRefusalError(result.err.strip() or "the daemon refused")
-        return result.on_finish
+        return result.on_finish  # what `chx hold` runs when its time is up, which reverts the fault
 
     def _fail_writes(self, target: SimContainer) -> Recover:
         """Simulate failing disk writes by crashing the process after `FIRST_WRITE_S`.

@@ -148,12 +148,12 @@ def build_table(pods: list[dict[str, Any]], version: str) -> dict[str, Any]:
     rows = []
     for pod in pods:
         status = pod["status"]["containerStatuses"][0]
-        (phase, details), *_ = status["state"].items()
-        word = details.get("reason", phase.capitalize())
+        (state_name, details), *_ = status["state"].items()  # the only key is running, waiting or terminated
+        status_text = details.get("reason", state_name.capitalize())
         cells = [
             pod["metadata"]["name"],
             f"{int(status['ready'])}/1",
-            word,
+            status_text,
             str(status["restartCount"]),
             pod["spec"]["nodeName"],
         ]

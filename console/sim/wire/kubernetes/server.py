@@ -214,6 +214,7 @@ class KubeServer:
         pod = self._find("pods", parts[0])
         container = self.state.find_container(parts[0])
         options = _read_body(wire_request) if wire_request.body else {}
+        # Without a precondition, the pod's own UID is used, so the check passes.
         uid = (options.get("preconditions") or {}).get("uid", pod["metadata"]["uid"])
         if uid != pod["metadata"]["uid"]:
             raise KubeRefusalError(409, "Conflict", f"Precondition failed: UID in precondition: {uid}")
@@ -341,6 +342,7 @@ class KubeServer:
         value = self._find(resource, name)
         change = _read_body(wire_request)
         version = value["metadata"]["resourceVersion"]
+        # A patch without a version is unconditional.
         expected_version = (change.get("metadata") or {}).get("resourceVersion", version)
         if expected_version != version:
             raise KubeRefusalError(409, "Conflict", "the object has been modified")

@@ -24,7 +24,7 @@ def find_store(q: PdCall) -> StoreMeta | WireResponse:
 def answer_stores(q: PdCall) -> WireResponse:
     """Handle `GET /stores?state=`. Tombstone stores are included only on request."""
     wanted_states = q.wire_request.query.get("state")
-    states = {0, 1}
+    states = {0, 1}  # `StoreState` values: 0 is Up, 1 is Offline and 2 is Tombstone
     if wanted_states:
         if not all(s.isdecimal() for s in wanted_states):
             return build_pretty_response(f'strconv.Atoi: parsing "{wanted_states[0]}": invalid syntax', 400)
@@ -207,6 +207,7 @@ def split_regions(q: PdCall) -> WireResponse:
     except ValueError:
         return build_pretty_response("encoding/hex: invalid byte", 400)
     created_regions = q.world.pd.split_regions(list(decoded_keys))
+    # A key counts as processed if a region now starts at it, even if one already did.
     split_keys = decoded_keys & {region.start for region in q.world.raft.regions.values()}
     return build_pretty_response(
         {"processed-percentage": 100 * len(split_keys) // len(decoded_keys), "regions-id": created_regions}

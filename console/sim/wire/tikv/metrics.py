@@ -164,20 +164,25 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
     )
     name = "tikv_raftstore_disk_probe_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of fail-fast disk probe duration.")
-    tests = node.count_disk_probes()
+    probe_count = node.count_disk_probes()
     page.add_histogram(
-        name, {"disk": "raft", "outcome": "success"}, bounds=(), counts=(), total=tests, sum_=tests * node.disk.sync_s
+        name,
+        {"disk": "raft", "outcome": "success"},
+        bounds=(),
+        counts=(),
+        total=probe_count,
+        sum_=probe_count * node.disk.sync_s,
     )
     name = "tikv_pd_request_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of PD requests duration")
-    beats = world.pd.stores.metas[node.id].heartbeats if node.id in world.pd.stores.metas else 0
+    heartbeats = world.pd.stores.metas[node.id].heartbeats if node.id in world.pd.stores.metas else 0
     page.add_histogram(
         name,
         {"type": "store_heartbeat"},
         bounds=(0.001, 0.01, 0.1),
-        counts=(beats, beats, beats),
-        total=beats,
-        sum_=beats * 0.0006,
+        counts=(heartbeats, heartbeats, heartbeats),
+        total=heartbeats,
+        sum_=heartbeats * 0.0006,
     )
     if node.pd_failures:  # this series appears only after the first failure to reach PD
         page.add_family(
@@ -199,61 +204,64 @@ def _add_histogram(
 
 
 def _add_requests(node: StoreNode, page: MetricsPage) -> None:
-    n = node.counters
+    counters = node.counters
     name = "tikv_grpc_msg_duration_seconds"
     _add_histogram(
         page,
         name,
         "Bucketed histogram of grpc server messages",
-        [({"type": "raw_get", "priority": "medium"}, n.get), ({"type": "raw_put", "priority": "medium"}, n.put)],
+        [
+            ({"type": "raw_get", "priority": "medium"}, counters.get),
+            ({"type": "raw_put", "priority": "medium"}, counters.put),
+        ],
     )
-    page.add_text(render_idle_requests(name, n.get.bounds))
+    page.add_text(render_idle_requests(name, counters.get.bounds))
     page.add_family(
         "tikv_storage_engine_async_request_total",
         "counter",
         "Total number of engine asynchronous requests",
         [
-            ({"type": "write", "status": "success"}, int(n.put.total)),
-            ({"type": "write", "status": "err_disk_full"}, int(n.disk_full_errors)),
-            ({"type": "snapshot", "status": "success"}, int(n.get.total)),
+            ({"type": "write", "status": "success"}, int(counters.put.total)),
+            ({"type": "write", "status": "err_disk_full"}, int(counters.disk_full_errors)),
+            ({"type": "snapshot", "status": "success"}, int(counters.get.total)),
         ],
     )
     for name, help_text, histogram in (
-        ("append_log", "Bucketed histogram of peer appending log duration.", n.append),
-        ("commit_log", "Bucketed histogram of peer commits logs duration.", n.commit),
-        ("apply_log", "Bucketed histogram of peer applying log duration.", n.apply),
+        ("append_log", "Bucketed histogram of peer appending log duration.", counters.append),
+        ("commit_log", "Bucketed histogram of peer commits logs duration.", counters.commit),
+        ("apply_log", "Bucketed histogram of peer applying log duration.", counters.apply),
     ):
         _add_histogram(page, f"tikv_raftstore_{name}_duration_seconds", help_text, [({}, histogram)])
     _add_histogram(
         page,
         "tikv_raftstore_request_wait_time_duration_secs",
         "Bucketed histogram of request wait time duration.",
-        [({}, n.wait)],
+        [({}, counters.wait)],
     )
     _add_histogram(
-        page, "raft_engine_write_duration_seconds", "Histogram of raft engine write duration", [({}, n.append)]
+        page, "raft_engine_write_duration_seconds", "Histogram of raft engine write duration", [({}, counters.append)]
     )
 
 
 def _add_network(world: World, node: StoreNode, page: MetricsPage) -> None:
     name = "tikv_raftstore_inspect_network_duration_seconds"
-    histogram = world.inspections
-    rows = [key for key in histogram.count if key[0] == node.id]
-    if not rows:
+    inspections = world.inspections
+    links = [key for key in inspections.count if key[0] == node.id]  # (source, target) store IDs
+    if not links:
         return
     page.begin_family(name, "histogram", "Bucketed histogram of inspect network duration.")
-    for source, target in rows:
+    for source, target in links:
         key = (source, target)
         now = world.now
         labels = {"source": str(source), "target": str(target)}
-        counts = [m.get_value(now) for m in histogram.buckets[key]]
+        counts = [m.get_value(now) for m in inspections.buckets[key]]
         page.add_histogram(
             name,
             labels,
             bounds=RTT_BOUNDS_S,
             counts=counts,
-            total=histogram.count[key].get_value(now),
-            sum_=histogram.seconds[key].get_value(now),
+            total=inspections.count[key].get_value(now),
+            sum_=inspections.seconds[key].get_value(now),
         )
 
 

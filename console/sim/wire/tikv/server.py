@@ -61,6 +61,7 @@ class StatusPort:
 
     def draw_cpu_delay(self) -> float:
         """Sample how long a throttled process waits for its next CPU period (docs/facts/tikv.md 5.1 row 19)."""
+        # The meter counts throttled periods per second, and there are 10 CPU periods in a second.
         throttled_share = self.world.usages[self.node.container.id].meters["throttled"].rate / 10
         if throttled_share <= 0 or self.chance.random() > throttled_share:
             return 0.0
