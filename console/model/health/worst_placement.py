@@ -73,6 +73,7 @@ def _count_lost_when_spread(slots: Sequence[_Slot], voters: int) -> int:
 
     This assumes that PD spreads the voters evenly at each level of the location label hierarchy.
     """
+    # Each level of the recursion consumes one label. All slots have the same number of labels left.
     if voters <= 1 or not slots[0][0]:
         return _count_lost_anywhere(slots, voters)
     domains: dict[str, list[_Slot]] = {}
@@ -84,12 +85,13 @@ def _count_lost_when_spread(slots: Sequence[_Slot], voters: int) -> int:
     if unlabeled_slots and len(domains) < voters:
         return _count_lost_anywhere(slots, voters)
 
+    # Find the most voters that every domain can get. A domain with fewer slots than that is filled completely.
     share = 0
     while share < voters and sum(min(len(domain), share + 1) for domain in domains.values()) <= voters:
         share += 1
     remainder = voters
     lost_count = 0
-    gains = []
+    gains = []  # how many more voters each domain would lose if it held one more
     for domain in domains.values():
         placed = min(len(domain), share)
         lost_here = _count_lost_when_spread(domain, placed)
