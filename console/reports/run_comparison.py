@@ -12,6 +12,7 @@ from functools import partial
 
 from msgspec import Struct
 
+from console.model.component import Role
 from console.model.experiment import Status, shorten_status
 from console.model.fault import Outcome
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
@@ -19,6 +20,7 @@ from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES, RunFacts
 from console.model.run_values import MeasureKey
 from console.storage.runs import StoredRun
+from console.tikv.names import guess_role
 from console.util.formatting import compact_units, format_table_head, format_utc, join_words
 from console.util.safe_output import clean_line, escape_markdown_cell
 from console.util.structs import replace
@@ -165,7 +167,12 @@ def _describe_versions(run: StoredRun) -> str:
     stores = {effect.get("store") for effect in run.facts.get("stores") or ()}
     programs = set()
     for name, version in versions.items():
-        program = "TiKV" if name in stores else "PD"
+        if name in stores:
+            program = "TiKV"
+        elif guess_role(name) is Role.TIDB:
+            program = "TiDB"
+        else:
+            program = "PD"
         programs.add(f"{program} {version}")
     return ", ".join(sorted(programs, reverse=True))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +13,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignState
 from console.model.experiment import Run
 from console.model.session_api import UnavailableError
+from console.reports import run_comparison
 from console.reports.run_comparison import to_markdown
 from console.session.run_reports import Reports
 from console.storage import Database, campaigns, runs, started_runs
@@ -145,3 +147,8 @@ async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Pa
     assert "- nothing" in text
     assert "Every night" in "\n".join(await reports.read_report("c1"))
     await db.close()
+
+
+def test_versions_name_each_program() -> None:
+    facts = {"versions": {"pd0": "8.5.7", "tidb0": "8.5.4", "tikv0": "8.5.0"}, "stores": [{"store": "tikv0"}]}
+    assert run_comparison._describe_versions(SimpleNamespace(facts=facts)) == "TiKV 8.5.0, TiDB 8.5.4, PD 8.5.7"

@@ -337,6 +337,8 @@ async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:
     assert "Next test dmesg or State.OOMKilled" in text
     agreeing = replace(view, earlier=(happenings.build_diagnosis_run(author="rules"),))
     assert find_contradiction(agreeing) is None
+    revised = replace(view, earlier=(*agreeing.earlier, *view.earlier))  # newest first
+    assert find_contradiction(revised) is None
 
 
 async def test_the_strip_shows_the_newest_events_last() -> None:

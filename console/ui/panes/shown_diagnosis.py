@@ -138,7 +138,7 @@ def find_contradiction(view: View) -> DiagnosisRun | None:
     if run is None or run.diagnosis is None:
         return None
     answer = (run.diagnosis.fault, run.diagnosis.component)
-    for other in (find_rules_answer(view), *reversed(view.earlier)):
+    for other in (find_rules_answer(view), *view.earlier):
         if other is None or other.diagnosis is None:
             continue
         if other.incident == run.incident and other.author != run.author:
