@@ -74,7 +74,7 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
     """Return the components that may be the cause of an incident.
 
     These are normally the incident's own components. If it has none, they are the store that serves nearly all traffic,
-    any mildly slow components, the cluster as a whole and the load client.
+    any component with a symptom that is more than a hint, the cluster as a whole and the load client.
     """
     if incident.components:
         return incident.components

@@ -19,7 +19,7 @@ from .view import ComponentDetails, ExperimentEntry, View
 
 
 class RefusedError(Exception):
-    """A request to start a check, workload or experiment, or to confirm a rollback, was refused."""
+    """A request was refused or could not be carried out, such as starting a check, workload or experiment."""
 
 
 class UnavailableError(Exception):

@@ -103,7 +103,10 @@ class ThroughputDetector(_IntervalDetector):
 
 
 def _evaluate_stall(load: Workload, baseline_ops: float, t: float, ledger: Ledger) -> bool:
-    """Report a stall, or clear it at `t`. Return whether the workload is stalled."""
+    """Report a stall, or clear it at `t`. Return whether the workload is stalled.
+
+    While throughput is low but no interval is empty, the finding is left as it is.
+    """
     newest_first = reversed(load.intervals)
     low_intervals = list(takewhile(lambda each: each.ops < STALL_SHARE * baseline_ops, newest_first))
     stalled_count = sum(each.ops <= NO_THROUGHPUT_SHARE * baseline_ops for each in low_intervals)

@@ -32,6 +32,7 @@ _ABOUT_USE = (
     r"|^\W*(?:explain|define|simulate|inject|make)\b|\bwhat(?: is|'?s) an? |\bmean(?:s|ing)?\W*$|\bdifference\b"
     r"|\bwhich (?:kind of )?fault(?! is (?:active|injected|on|running))\b|\bhow does .* work\b|\bstands? for\b"
 )
+# Matches questions about what is happening now, as in "why is that?".
 _ABOUT_PRESENT = r"\b(?:now|currently)\b|\b(?:this|that|it)(?: \w+)?\W*$"
 # Matches direct questions. A request such as "stop a store" could be about either state or usage.
 _ASKS_FOR_STATE = r"^\W*(?:wh\w+|how|is|are|was|were|did|has|have)\b"
