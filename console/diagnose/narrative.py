@@ -74,13 +74,8 @@ class _Sentences(NamedTuple):
         )
         return " ".join(texts)
 
-    def build_sections(self, *, is_pd_member: bool) -> DiagnosisSections:
-        if is_pd_member and self.response:
-            # Small panes show only the first sentence. For a PD member, it should say whether that was the leader.
-            leadership, *other_responses = self.response
-            evidence = [leadership, *self.reasons, *other_responses]
-        else:
-            evidence = [*self.reasons, *self.response]
+    def build_sections(self) -> DiagnosisSections:
+        evidence = [*self.reasons, *self.response]
         return DiagnosisSections(
             headline=self.headline,
             cause=_drop_empty(self.cause, self.alternatives, self.domain_servers),
@@ -128,7 +123,6 @@ def diagnose(
         response=list(describe_response(best, affected_names, incident, cluster)),
         alternatives=_describe_rivals(best, shown_alternatives),
     )
-    is_pd_member = len(affected_names) == 1 and affected_names[0] in cluster.members
 
     if shown_fault == FaultWord.QUORUM_LOSS:  # repair the underlying fault, which is ranked next
         underlying_signature = load_signatures()[lower_ranked[0].fault].adapt_to((), cluster.traits)
@@ -158,7 +152,7 @@ def diagnose(
         is_over=is_over,
         stalled_s=stalled_s,
         domain=domain,
-        sections=sentences.build_sections(is_pd_member=is_pd_member),
+        sections=sentences.build_sections(),
     )
 
 

@@ -357,8 +357,8 @@ def _draw_listed_stores(canvas: Canvas, node: Node, columns: range, rows: range)
         more = f"+{len(node.stores) - len(stores)} more"
         if not reports_problem:
             text = clip(more, len(columns))
-        elif len(f"{more} · {text}") <= len(columns):
-            text = f"{more} · {text}"
+        elif len(f"{text} · {more}") <= len(columns):
+            text = f"{text} · {more}"
     draw_store_list(canvas, stores, columns, list_rows)
     if has_status_row or reports_problem:
         y = rows[-1] if has_status_row else rows.stop

@@ -7,32 +7,31 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from textual import on
 from textual.app import ComposeResult
 from textual.message import Message
 from textual.reactive import reactive
 
-from console.impact.words import label_period
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.fault_record import FaultRecord
-from console.model.incident import Finding, Incident, Vantage
-from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState
+from console.model.incident import Incident, Vantage
+from console.model.ticket import Ticket, TicketAct, TicketState
 from console.model.view import View
-from console.ui.formatting import format_clock, format_clock_tenths, format_seconds
+from console.ui.formatting import format_clock, format_seconds
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice, TicketActRequested, TicketsChanged
-from console.ui.styled_text import EMPTY_LINE, Line, Span, line, measure_width, wrap, wrap_after
+from console.ui.styled_text import EMPTY_LINE, Line, Span, line, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
-from console.util.formatting import format_utc_minute, format_utc_second, pluralize
+from console.util.formatting import format_utc_minute, pluralize
 
 from ..overlays.command import Prompt
 from .base import ConsoleScreen
+from .findings import Findings
 from .kinds import LoadedScreen
 
 TICKET_COLUMNS = (
@@ -54,7 +53,6 @@ _STATE_CELLS: dict[TicketState, Span] = {
     TicketState.RESOLVED: ("○ resolved", "dim"),
 }
 _SEVERITY_STYLES = {"critical": "bad", "warning": "warn"}
-_LABEL_WIDTH = 12
 FLICKER_KEY = "flickers"
 NO_TICKET = "no ticket: withdrawn and info-level incidents do not create one"
 
@@ -81,129 +79,6 @@ def build_summary_cell(ticket: Ticket | None) -> Cell:
     state_text, tone = _STATE_CELLS[ticket.state]
     _glyph, _, label = state_text.partition(" ")
     return (f"{ticket.id} {label}{repetitions}", tone)
-
-
-def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: int, *, evidence: bool) -> list[Line]:
-    """Return a ticket's diagnosis, related objects and history, and optionally its evidence."""
-    rows = []
-    if evidence:
-        rows += _build_labelled_lines("evidence", "\n".join(ticket.evidence), columns)
-    rows += _build_labelled_lines("diagnosis", ticket.narrative, columns)
-    rows += _build_labelled_lines("injected", ticket.injection, columns)
-    rows += _build_labelled_lines("run", ticket.run, columns)
-    rows += _build_labelled_lines("record", ticket.record, columns)
-    for entry in entries:
-        text = f"{entry.text or '—'}  ({entry.who})"
-        head = line((f"{format_utc_second(entry.at_wall)} ", "dim"), (f"{entry.label:<13}", "info"))
-        rows += _build_hanging_lines(head, text, columns)
-    return rows
-
-
-def _build_labelled_lines(label: str, text: str, columns: int) -> list[Line]:
-    head = line((f"{label:<{_LABEL_WIDTH}}", "head"))
-    rows = []
-    for part in text.splitlines():
-        rows += _build_hanging_lines(head, part, columns)
-    return rows
-
-
-def _build_hanging_lines(head: Line, text: str, columns: int) -> list[Line]:
-    """Wrap text beside a label, with a hanging indent."""
-    return wrap_after(head, text, max(10, columns - measure_width(head)))
-
-
-class Findings(Listing):
-    """Shows an incident's findings from all sources, and its ticket."""
-
-    def __init__(self) -> None:
-        super().__init__(id="findings")
-        self.incidents: tuple[Incident, ...] = ()
-        self.ticket: Ticket | None = None
-        self.entries: tuple[TicketEntry, ...] = ()
-        self._cluster = Cluster()
-        self._record: FaultRecord | None = None
-
-    def show_incidents(self, incidents: tuple[Incident, ...], ticket: Ticket | None, view: View) -> None:
-        """Show the findings of the given incidents, and the ticket.
-
-        The caller passes either one incident or all withdrawn ones, which ended without being confirmed. The loaded
-        ticket history is kept if it is still the same ticket.
-        """
-        if ticket is None or self.ticket is None or ticket.id != self.ticket.id:
-            self.entries = ()
-        self.incidents = incidents
-        self.ticket = ticket
-        self._cluster = view.cluster
-        self._record = view.find_record(incidents[0].id) if len(incidents) == 1 else None
-        self.rebuild()
-
-    def build_heading(self) -> Line:
-        shown_incidents = self.incidents
-        ticket = self.ticket
-        if not shown_incidents and ticket is not None:
-            return line((f"Ticket {ticket.id} {ticket.place}", "title"))
-        if len(shown_incidents) == 1:
-            name = f" {shown_incidents[0].id} {shown_incidents[0].component}"
-        elif shown_incidents:
-            name = " of withdrawn incidents"
-        else:
-            name = ""
-        return line((f"Findings{name}", "title"))
-
-    def build_rows(self, columns: int) -> list[Row]:
-        if not self.incidents and self.ticket is None:
-            return [Row(EMPTY_LINE), Row(line(("Select an incident to see its findings.", "dim")))]
-        findings: list[Finding] = []
-        for incident in self.incidents:
-            findings += incident.findings
-        rows = [_describe_finding(finding) for finding in findings]
-        if self._record is not None:
-            rows += _describe_first_impact(self._record, findings)
-        lines = []
-        for row in sorted(rows, key=lambda row: row.seen):
-            lines += _build_finding(row, name_vantage(row.vantage.value, self._cluster), columns)
-        if self.ticket is not None:
-            has_findings = bool(lines)
-            if has_findings:
-                lines += [EMPTY_LINE, line((f"Ticket {self.ticket.id}, {self.ticket.state.label}", "strong"))]
-            lines += build_ticket_lines(self.ticket, self.entries, columns, evidence=not has_findings)
-        return [Row(each) for each in lines]
-
-
-class _FindingRow(NamedTuple):
-    seen: float
-    vantage: Vantage
-    symptom: str
-    text: str
-
-
-def _describe_finding(finding: Finding) -> _FindingRow:
-    if finding.is_aftermath:
-        end = "during recovery"
-    elif finding.cleared is None:
-        end = "open"
-    elif finding.cleared < finding.seen:  # A late report describes something that has already happened.
-        end = f"at {format_clock(finding.cleared)}"
-    else:
-        end = f"until {format_clock(finding.cleared)}"
-    return _FindingRow(finding.seen, finding.vantage, finding.symptom.value, f"{finding.text} ({end})")
-
-
-def _describe_first_impact(record: FaultRecord, findings: Sequence[Finding]) -> list[_FindingRow]:
-    """Return a row for when client impact was first measured, unless a workload finding was reported by then."""
-    detected = dict(record.lanes).get(Vantage.WORKLOAD)
-    if detected is None or not record.impact.periods:
-        return []
-    if any(finding.vantage is Vantage.WORKLOAD and finding.seen <= detected for finding in findings):
-        return []
-    return [_FindingRow(detected, Vantage.WORKLOAD, "client-impact", label_period(record.impact.periods[0]))]
-
-
-def _build_finding(row: _FindingRow, vantage: str, columns: int) -> list[Line]:
-    head = line(
-        (f"{format_clock_tenths(row.seen)} ", "dim"), (f"{vantage:<9}", "info"), (f"{row.symptom:<18} ", "strong")
-    )
-    return wrap_after(head, row.text, columns - measure_width(head))
 
 
 class NotePrompt(Prompt):
