@@ -301,7 +301,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         template="the other stores [report|reported] slow links to {it}"),
     Symptom.PEERS_PENDING: _shared_effect(
         Signal.PD, _LAGGING_REPLICAS, indicates=Kind.PEER_LINK, side_effect_of=_RAFT_KINDS,
-        template="{it} lost leaders despite normal heartbeats, and replicas [are|were] lagging"),
+        template="{it} lost leaders that PD did not transfer, and replicas [are|were] lagging"),
     Symptom.UNHEALTHY: _shared_effect(
         Signal.MEMBERS, _ON_ERROR, indicates=Kind.OUTAGE, side_effect_of=_RAFT_KINDS,
         template="{detail} [cannot|could not] reach {it}"),
@@ -348,7 +348,8 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         template="{its} leaders moved to {detail}"),
     Symptom.LEADER_GONE: _hint(
         Signal.MEMBERS, side_effect_of=Kind.OUTAGE, template="{it} [refuses|refused] peer connections"),
-    Symptom.CLOSING: _hint(Signal.MEMBERS, side_effect_of=Kind.OUTAGE, template="{it} reported a shutdown"),
+    Symptom.CLOSING: _hint(
+        Signal.MEMBERS, side_effect_of=Kind.OUTAGE, template="{it} [is|was] starting or shutting down"),
     Symptom.ALL_BUSY: _hint(
         Signal.REQUESTS, side_effect_of=Kind.LOAD, template="the extra load [goes|went] to all stores with leaders"),
     Symptom.ONE_BUSY: _hint(

@@ -1,4 +1,4 @@
-"""Explains an outage's duration in terms of the cluster's election settings, if those are known."""
+"""Explains why clients stalled: the cluster's election settings, or connections to an unresponsive TiDB server."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from console.impact.attribution import ImpactSummary
 from console.impact.periods import ImpactPeriod, ImpactType
 from console.model.cluster import Cluster
+from console.model.component import Role
 from console.model.election_advice import format_range
 from console.model.election_settings import (
     MEASUREMENT_ERROR_S,
@@ -18,9 +19,11 @@ from console.model.election_settings import (
 from console.model.health.cluster_level import find_lost_majority
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom
+from console.tikv.names import find_role
 from console.util.formatting import format_duration
 
 _LEADER_LOSS_FAULTS = (FaultWord.KILL, FaultWord.CRASH, FaultWord.PAUSE, FaultWord.PARTITION, FaultWord.ISOLATE_PEERS)
+_HANG_FAULTS = (FaultWord.PAUSE, FaultWord.PARTITION)  # connections stay open, so clients get no error
 
 
 def describe_raft_wait(settings: RaftSettings) -> str:
@@ -46,15 +49,23 @@ def format_setting(seconds: float) -> str:
 def explain_outage(
     fault: str, names: Sequence[str], incident: Incident, cluster: Cluster, impact: ImpactSummary
 ) -> str:
-    """Compare an incident's outage with the election settings. Returns an empty string if they do not apply."""
+    """Explain an incident's outage. Returns an empty string if no explanation applies."""
     if fault not in _LEADER_LOSS_FAULTS or len(names) != 1 or find_lost_majority(cluster) is not None:
         return ""
     if names[0] in cluster.stores:
         return _explain_store_outage(names[0], incident, cluster, impact)
+    if find_role(cluster, names[0]) is Role.TIDB:
+        return _explain_tidb_outage(fault, names[0], impact)
     was_pd_leader = any(f.symptom is Symptom.LEADER_LOST and f.component == names[0] for f in incident.findings)
     if not was_pd_leader or (pd := read_pd_settings(cluster)) is None:
         return ""
     return _compare(describe_pd_wait(pd), impact.select(ImpactType.BLOCKED), incident, pd)
+
+
+def _explain_tidb_outage(fault: str, name: str, impact: ImpactSummary) -> str:
+    if fault not in _HANG_FAULTS or not impact.select(ImpactType.STALLED):
+        return ""
+    return f"Queries sent to {name} hang without an error, which can block every worker of a connection pool."
 
 
 def _explain_store_outage(name: str, incident: Incident, cluster: Cluster, impact: ImpactSummary) -> str:

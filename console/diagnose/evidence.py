@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from statistics import fmean, median, pstdev
 
+from console.cluster.pd import OLD_HEARTBEATS_S
 from console.cluster.workload import MIN_BASELINE_INTERVALS, compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
@@ -136,6 +137,8 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     """
     evidence = read_findings(incident, cluster, component)
     _add_signals(evidence, cluster, blind)
+    if not _has_pd_observed_stores(cluster, incident.began, evidence.elapsed):
+        evidence.signals.discard(Signal.HEARTBEATS)
     _weaken_approximate_cap(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
     _add_throughput_pattern(evidence, incident, cluster, incident.began + evidence.elapsed)
@@ -200,6 +203,16 @@ def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
         signals.add(Signal.CLIENT)
 
 
+def _has_pd_observed_stores(cluster: Cluster, began: float, elapsed_s: float) -> bool:
+    """Return whether PD's store states were usable for long enough to show a late heartbeat during the cause.
+
+    They are ignored for a while after a PD failover, so a store that failed with the PD leader still looks healthy.
+    """
+    end = began + elapsed_s
+    failover_times = [t for t in (cluster.leader_changed, cluster.pd_resumed) if t is not None and began <= t <= end]
+    return not failover_times or end - max(failover_times) > OLD_HEARTBEATS_S + MOMENT_S
+
+
 def _weaken_approximate_cap(evidence: Evidence, incident: Incident) -> None:
     """Mark a nearly constant send rate as weak evidence of a bandwidth cap if TCP statistics are unavailable.
 
@@ -232,7 +245,7 @@ def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> No
     if not has_failed_probes and _is_answering(store, cluster) and evidence.elapsed >= MOMENT_S:
         evidence.add_clue(Clue.ANSWERING, "its status port responds")
 
-    if store.pd is None:
+    if store.pd is None or not _has_pd_observed_stores(cluster, began, evidence.elapsed):
         return
     is_heartbeat_late = Symptom.HEARTBEAT_LATE in clues or Symptom.DISCONNECTED in clues
     if store.pd.state == "Up" and not is_heartbeat_late and evidence.elapsed >= MIN_FRESH_S:

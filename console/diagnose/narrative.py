@@ -12,6 +12,7 @@ from typing import NamedTuple
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
 from console.impact.attribution import ImpactSummary, summarize_span
 from console.impact.measurement import list_fault_times, measure_impact
+from console.impact.periods import ImpactType
 from console.impact.words import list_impact_sentences
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
@@ -26,7 +27,7 @@ from .ambiguity import find_ambiguity, is_plausible
 from .commands import fill_commands, find_component
 from .election_words import explain_outage
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
-from .response_words import MAX_NAMED, describe_response
+from .response_words import MAX_NAMED, describe_response, was_pd_leader
 from .severity import MIN_CERTAIN_CONFIDENCE, evaluate_severity
 from .signatures import Signature, load_signatures
 
@@ -54,6 +55,7 @@ class _Sentences(NamedTuple):
     """The sentences of a diagnosis, which are shown both as a paragraph and in sections. Any of them may be empty."""
 
     headline: str
+    title: str  # the headline of the sections, which also names the PD leader
     cause: str  # the fault's name and the confidence
     domain_servers: str  # the affected servers of a zone or host
     reasons: list[str]
@@ -77,7 +79,7 @@ class _Sentences(NamedTuple):
     def build_sections(self) -> DiagnosisSections:
         evidence = [*self.reasons, *self.response]
         return DiagnosisSections(
-            headline=self.headline,
+            headline=self.title,
             cause=_drop_empty(self.cause, self.alternatives, self.domain_servers),
             evidence=_drop_empty(*evidence),
             impact=_drop_empty(*self.clients, self.election),
@@ -113,14 +115,19 @@ def diagnose(
 
     placeholders = _build_placeholders(affected_names, incident, cluster, known_start)
     is_violation = shown_fault == FaultWord.INCONSISTENCY  # client performance is irrelevant to it
+    is_tso_measured = bool(impact.select(ImpactType.BLOCKED))
+    title_placeholders = dict(placeholders)
+    if was_pd_leader(placeholders["c"], incident):
+        title_placeholders["c"] += " (PD leader)"
     sentences = _Sentences(
         headline=_write_headline(signature, shown_fault, best.confidence, incident, placeholders),
+        title=_write_headline(signature, shown_fault, best.confidence, incident, title_placeholders),
         cause=_name_cause(signature, best.confidence),
         domain_servers=_describe_domain(affected_names, incident, cluster),
         reasons=list(_describe_reasons(best, quoted_names, incident, cluster.traits.noun, signature)),
         clients=[] if is_violation else _describe_clients(incident, impact, cluster.t),
         election=explain_outage(shown_fault, affected_names, incident, cluster, impact),
-        response=list(describe_response(best, affected_names, incident, cluster)),
+        response=list(describe_response(best, affected_names, incident, cluster, is_tso_measured=is_tso_measured)),
         alternatives=_describe_rivals(best, shown_alternatives),
     )
 

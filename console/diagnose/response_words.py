@@ -21,9 +21,14 @@ MIN_RECOVERY_S = 1  # a faster recovery is not mentioned
 
 
 def describe_response(
-    best_hypothesis: Hypothesis, names: list[str], incident: Incident, cluster: Cluster
+    best_hypothesis: Hypothesis, names: list[str], incident: Incident, cluster: Cluster, *, is_tso_measured: bool
 ) -> Iterator[str]:
-    """Yield sentences on the cluster's response and recovery progress."""
+    """Yield sentences on the cluster's response and recovery progress.
+
+    Args:
+        is_tso_measured: Whether the client impact states how long a PD failover took. The estimate from polling PD is
+            then left out, because a new leader serves TSO a few seconds before it serves its HTTP API.
+    """
     first_name = names[0]
     is_single = len(names) == 1
     is_active = incident.cause_ended is None
@@ -33,9 +38,11 @@ def describe_response(
     if is_single and first_name in cluster.stores and best_hypothesis.fault != FaultWord.STORE_LIMIT:
         yield from _describe_store_response(first_name, findings, cluster, is_active=is_active)
     elif is_single and first_name in cluster.members:
-        yield _describe_pd_response(first_name, findings, incident, cluster)
+        yield _describe_pd_response(first_name, incident, cluster, is_tso_measured=is_tso_measured)
     elif incident.domain is not None and not is_quorum_loss:
-        yield _describe_pd_failover(names, incident, cluster)
+        old_leader = _find_replaced_pd_leader(names, incident)
+        if old_leader is not None:
+            yield _describe_pd_response(old_leader, incident, cluster, is_tso_measured=is_tso_measured)
 
     role = find_role(cluster, first_name)
     if is_active and not is_quorum_loss and find_lost_majority(cluster) is role:
@@ -85,19 +92,17 @@ def _describe_store_response(
         yield f"PD reports it as {pd.state}."
 
 
-def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
+def _describe_pd_response(name: str, incident: Incident, cluster: Cluster, *, is_tso_measured: bool) -> str:
     """Describe a PD member's role when the incident began, and who the leader is now."""
+    findings = _map_findings(incident, name)
     leader_lost = findings.get(Symptom.LEADER_LOST)
     leader_moved = findings.get(Symptom.LEADER_MOVED)
     successor = leader_moved.other if leader_moved else cluster.leader
 
     if leader_lost is not None and leader_lost.alone:
-        if leader_lost.cleared is None:
-            duration = format_duration(cluster.t - leader_lost.onset)
-            return f"{name} was the PD leader. PD has been leaderless for {duration}."
-        duration = format_duration(leader_lost.cleared - leader_lost.onset)
-        takeover = "" if successor in (None, name) else f", until {successor} took over"
-        return f"{name} was the PD leader. PD was leaderless for {duration}{takeover}."
+        new_leader = None if successor == name else successor
+        failover = _describe_failover(leader_lost, new_leader, cluster.t, is_tso_measured=is_tso_measured)
+        return f"{name} was the PD leader. {failover}".rstrip()
 
     if leader_moved is not None or _has_handed_over(name, incident, cluster):
         return f"{successor} took over as PD leader."
@@ -114,13 +119,30 @@ def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incide
     return f"{name} is a follower. The PD leader is {cluster.leader}."
 
 
-def _describe_pd_failover(names: list[str], incident: Incident, cluster: Cluster) -> str:
-    """Describe the PD failover, if the leader was in the failed zone or host."""
+def _describe_failover(leader_lost: Finding, new_leader: str | None, now: float, *, is_tso_measured: bool) -> str:
+    if is_tso_measured and new_leader is not None:
+        return f"{new_leader} took over."
+    if is_tso_measured:
+        return "PD has no leader." if leader_lost.cleared is None else ""
+    if leader_lost.cleared is None:
+        return f"PD has been leaderless for {format_duration(now - leader_lost.onset)}."
+    takeover = "" if new_leader is None else f", until {new_leader} took over"
+    return f"PD was leaderless for {format_duration(leader_lost.cleared - leader_lost.onset)}{takeover}."
+
+
+def _find_replaced_pd_leader(names: list[str], incident: Incident) -> str | None:
+    """Return the PD leader that failed with a zone or host, if there was one."""
     for name in names:
         findings = _map_findings(incident, name)
         if Symptom.LEADER_LOST in findings or Symptom.LEADER_MOVED in findings:
-            return _describe_pd_response(name, findings, incident, cluster)
-    return ""
+            return name
+    return None
+
+
+def was_pd_leader(name: str, incident: Incident) -> bool:
+    """Return whether PD lost its leader when this member failed."""
+    leader_lost = _map_findings(incident, name).get(Symptom.LEADER_LOST)
+    return leader_lost is not None and leader_lost.alone
 
 
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:

@@ -15,6 +15,7 @@ REPORTED_ELSEWHERE = "Client impact is reported under another incident."
 STALLED_ELSEWHERE = "Clients are still stalled. The stall is reported under another incident."
 DURING_ANOTHER = "during another fault"
 MAX_NOISE_SHARE = 0.1  # a rate this close to the baseline is displayed as the baseline
+MIN_TRICKLE_SHARE = 0.03  # a stall with this much of the baseline throughput is described as partial
 _SUBJECT_BY_SOURCE = {
     Source.APPLICATION: "The app",
     Source.CLIENT: "Clients",
@@ -289,7 +290,7 @@ def _describe_no_impact(summary: ImpactSummary, *, is_open: bool) -> str:
 
 
 def _format_stalls(stalls: list[ImpactPeriod]) -> str:
-    """Format the duration of the ongoing or longest stall, adding the longest gap and the total if they differ."""
+    """Format the duration of the ongoing or longest stall, with details if it was partial or repeated."""
     stall = stalls[-1]
     if not stall.is_ongoing:
         stall = max(stalls, key=lambda period: period.seconds)
@@ -297,6 +298,8 @@ def _format_stalls(stalls: list[ImpactPeriod]) -> str:
     details = list[str]()
     if len(stall.gaps) > 1 and not stall.is_ongoing and stall.seconds - stall.longest_gap_s > MIN_MISSED_S:
         details.append(f"longest gap {format_duration(stall.longest_gap_s)}")
+    if stall.baseline_ops and stall.mean_ops >= MIN_TRICKLE_SHARE * stall.baseline_ops:
+        details.append(f"{stall.mean_ops / stall.baseline_ops:.0%} of baseline throughput")
     if len(stalls) > 1:
         total_s = sum(period.seconds for period in stalls)
         details.append(f"{format_duration(total_s)} total")

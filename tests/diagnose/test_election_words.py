@@ -6,12 +6,15 @@ from typing import NamedTuple
 import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.diagnose.election_words import explain_outage
 from console.diagnose.llm.bundle import build_bundle
 from console.impact.lag import find_lease, list_cluster_outages
+from console.model.component import Role
 from console.model.election_settings import PdSettings, RaftSettings
 from console.model.fault import InjectionRequest
 from console.model.view import View
 from console.sim.physics.kernel.kernel import ClusterSpec
+from console.util.structs import replace
 
 pytestmark = pytest.mark.thorough
 
@@ -71,6 +74,14 @@ def test_pd_settings_account_for_a_tso_outage() -> None:
     assert "PD takes 4–5s to elect a new leader (1s election interval, 2s lease). That accounts for" in narrative
 
 
+def test_pd_failover_has_one_duration() -> None:
+    (diagnosis,) = play(ClusterSpec(), "kill", 20, "pd-leader").view.verdicts.values()
+    assert "(PD leader) was killed" in diagnosis.sections.headline
+    assert "blocking transactions for" in diagnosis.narrative
+    assert " took over." in diagnosis.narrative
+    assert "leaderless" not in diagnosis.narrative
+
+
 @pytest.mark.parametrize(
     ("spec", "kind", "seconds", "after_revert_s"),
     [
@@ -93,3 +104,12 @@ def test_short_outage_is_measured(seed: int) -> None:
     assert find_lease(cluster) == TUNED.raft.lease_s
     assert list_cluster_outages(cluster)[-1].seconds == pytest.approx(played.leaderless_s, abs=1.0)
     assert played.view.latest_record.impact.stalled_s == pytest.approx(played.client_stall_s, abs=1.0)
+
+
+@pytest.mark.parametrize(("fault", "is_explained"), [("pause", True), ("partition", True), ("kill", False)])
+def test_stall_behind_an_unresponsive_tidb_server_is_explained(fault: str, is_explained: bool) -> None:
+    view = play(ClusterSpec(), "pause", 6).view
+    tidb = replace(view.cluster.instances["tikv0"], service="tidb0", role=Role.TIDB)
+    cluster = replace(view.cluster, instances={**view.cluster.instances, "tidb0": tidb})
+    text = explain_outage(fault, ["tidb0"], view.incidents[0], cluster, view.latest_record.impact)
+    assert ("Queries sent to tidb0 hang" in text) == is_explained

@@ -87,7 +87,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert "not injected here" not in timer
         return
     if (
-        "CLIENTS LAGGING" in header
+        "CLIENTS SEEING HIGH LATENCY" in header
         and timer.count("to detect") == 1
         and " active" in faults.replace("No active faults", "")
     ):

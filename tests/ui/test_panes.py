@@ -11,7 +11,8 @@ from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault_record import FaultRecord
 from console.model.view import TimelineEvent, View
-from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_test
+from console.ui.panes.diagnosis import build_other_incidents
+from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_test, find_shown_run
 from console.ui.panes.strip import filter_events
 from console.ui.panes.timer import compare_with_pd, format_detection_time, list_timings
 from console.ui.panes.topology_table import draw_share_bar
@@ -323,6 +324,16 @@ async def test_another_incident_has_a_line_while_its_cause_lasts(is_over: bool) 
     assert "tikv1 was killed" in text
     below_headline = " ".join(text.partition("tikv1 was killed")[2].split())
     assert ("Also pd0 has been paused for 7s" in below_headline) == (not is_over)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("columns", "shows_impact"), [(70, True), (40, False)])
+def test_wide_pane_shows_the_impact_of_the_other_incident(columns: int, shows_impact: bool) -> None:
+    view = play("pause tikv2", 22, "latency tikv4", 15, stores=6)[-1]
+    rows = build_other_incidents(view, find_shown_run(view), columns)
+    text = " ".join("".join(text for text, _ in row) for row in rows)
+    assert "tikv4" in text
+    assert ("Clients" in text) == shows_impact
 
 
 async def test_a_contradiction_is_shown_with_the_test_that_decides() -> None:

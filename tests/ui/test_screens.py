@@ -122,7 +122,7 @@ def test_incident_rows_count_from_the_injection_like_the_dashboard() -> None:
     incident = record.incidents[0].incident
     cells = build_incident_cells(incident, record=record)
     assert incident.began > record.began + 0.2
-    for lane, detected in record.lanes:
+    for lane, detected in {**dict(record.lanes), "pd": record.pd_noticed}.items():
         assert cells[lane][0] == ("—" if detected is None else format_seconds(detected - record.began))
 
 

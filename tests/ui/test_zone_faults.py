@@ -37,6 +37,13 @@ def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool) -> None:
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("zone", "abc")  # one of them holds the PD leader
+def test_zone_partition_is_diagnosed_despite_a_pd_failover(zone: str) -> None:
+    views = play(f"partition zone:{zone}", 45, stores=6, zones=3)
+    assert {view.fault_records[0].diagnosis.fault for view in views[-35:]} == {"partition"}
+
+
+@pytest.mark.thorough
 def test_simultaneous_faults_in_different_zones_stay_separate() -> None:
     view = play("kill tikv0", "kill pd1", 15, stores=6, zones=3)[-1]
     assert sorted(each.component for each in view.incidents if not each.flicker) == ["pd1", "tikv0"]

@@ -183,7 +183,7 @@ NETWORK_FAULTS = (
         params=(Param("rate", default=1000, low=32, high=1_000_000, unit="kbit/s", help="egress limit"),),
         failure_type="latency",
         removes_target=False,
-        status=ComponentStatus("throttled", "network", Links.ALL, LinkState.SLOW),
+        status=ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),
     ),
     Fault(
         kind=FaultWord.DNS,

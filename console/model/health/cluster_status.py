@@ -68,7 +68,7 @@ _STATE_BY_IMPACT_TYPE = {
     ImpactType.DEGRADED: (Impact.SLOWED, StateValue.SLOWED, "slowed"),
     ImpactType.NO_TRAFFIC: (Impact.SLOWED, StateValue.NO_TRAFFIC, "silent for {duration}"),
     ImpactType.FAILING: (Impact.SLOWED, StateValue.FAILING, "failing"),
-    ImpactType.HIGH_LATENCY: (Impact.SLOWED, StateValue.HIGH_LATENCY, "lagging"),
+    ImpactType.HIGH_LATENCY: (Impact.SLOWED, StateValue.HIGH_LATENCY, "seeing high latency"),
 }
 
 

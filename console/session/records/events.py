@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from console.impact.periods import ImpactPeriod, ImpactType, Source
+from console.impact.thresholds import RECOVERED_SHARE
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
 from console.model.fault_outcome import name_side_effect
@@ -34,8 +35,8 @@ class _ImpactWording(NamedTuple):
 _WORDS_BY_IMPACT_TYPE = {
     ImpactType.STALLED: _ImpactWording("bad", "stalled", "resumed after {duration}"),
     ImpactType.BLOCKED: _ImpactWording("bad", "blocked", "resumed after {duration}"),
-    ImpactType.DEGRADED: _ImpactWording("warn", "slowed", "back to baseline throughput"),
-    ImpactType.HIGH_LATENCY: _ImpactWording("warn", "lagging", "back to baseline latency"),
+    ImpactType.DEGRADED: _ImpactWording("warn", "slowed", f"back above {RECOVERED_SHARE:.0%} of baseline"),
+    ImpactType.HIGH_LATENCY: _ImpactWording("warn", "seeing high latency", "back to baseline latency"),
     ImpactType.FAILING: _ImpactWording("warn", "failing", "succeeding again after {errors}"),
     ImpactType.NO_TRAFFIC: _ImpactWording("warn", "stopped sending requests", "active again after {duration}"),
 }
@@ -106,7 +107,8 @@ def _list_detection_events(record: FaultRecord, platform_events: Sequence[Timeli
         yield TimelineEvent(record.pd_noticed, FINDING_SOURCE, pd_finding.text, "bad")
     for finding in findings:
         if finding.symptom is Symptom.LEADERS_LEFT and finding.seen >= record.began:
-            yield TimelineEvent(finding.seen, FINDING_SOURCE, finding.text, "warn")
+            # PD learns of an election from heartbeats, often after clients have resumed.
+            yield TimelineEvent(finding.seen, FINDING_SOURCE, f"PD reports that {finding.text}", "warn")
 
 
 def _find_nearest(findings: Sequence[Finding], t: float) -> Finding:
@@ -132,24 +134,22 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
     # If a slowdown is adjacent to a stall, the stall's event marks the transition.
     stalls = record.impact.select(ImpactType.STALLED) if period.type is ImpactType.DEGRADED else []
     follows_stall = any(stall.ended == period.began for stall in stalls)  # adjacent periods share the exact time
-    precedes_stall = any(stall.began == period.ended for stall in stalls)
     if not follows_stall:
         began = period.began
         # The onset is interpolated, and must not list the effect just before its cause.
         if record.detected is not None and 0 < record.detected - began <= SAME_EVENT_S:
             began = min(record.detected, period.ended)
         yield TimelineEvent(began, source, f"{subject} {wording.start_text}", wording.start_tone)
-    has_recovered = not period.is_ongoing and not precedes_stall and not _turns_into_throughput_loss(period, record)
-    if has_recovered:
+    if not period.is_ongoing and not _turns_into_throughput_loss(period, record):
         yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
 
 
 def _turns_into_throughput_loss(period: ImpactPeriod, record: FaultRecord) -> bool:
-    """Return whether a period of errors or high latency was followed directly by a stall or slowdown.
+    """Return whether a period of errors, high latency or low throughput ended during another stall or slowdown.
 
     The end of such a period must not be reported as a recovery.
     """
-    if period.type not in (ImpactType.FAILING, ImpactType.HIGH_LATENCY):
+    if period.type not in (ImpactType.FAILING, ImpactType.HIGH_LATENCY, ImpactType.DEGRADED):
         return False
     for other in record.impact.periods:
         if other.type not in (ImpactType.STALLED, ImpactType.DEGRADED):
@@ -175,7 +175,10 @@ def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
     if record.reverted is not None:
         yield TimelineEvent(record.reverted, "operator", f"reverted {record.title}", "act")
     if record.verified is not None:
-        yield TimelineEvent(record.verified, "diagnosis", *describe_result(record))
+        text, tone = describe_result(record)
+        if record.title not in text:  # Several faults can end together.
+            text = f"{record.title}: {text}"
+        yield TimelineEvent(record.verified, "diagnosis", text, tone)
     if record.healthy is not None:
         verb = "are" if len(names) > 1 and domain is None else "is"
         yield TimelineEvent(record.healthy, "console", f"{subject} {verb} healthy", "good")

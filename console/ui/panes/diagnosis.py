@@ -48,6 +48,7 @@ _STATUS_WORDS = {
 }
 _SEVERITY_STYLES = {"critical": "chip-bad", "warning": "chip-warn", "info": "chip-info"}
 BAR_WIDTH = 16
+MIN_OTHER_DETAIL_COLUMNS = 60  # a narrower pane shows only the headline of another incident
 MAX_OTHER_INCIDENTS = 3
 MIN_SHOWN_CONFIDENCE = 0.05  # Alternative hypotheses below this confidence are hidden.
 
@@ -354,8 +355,13 @@ def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[L
     """Return a row with the headlines of other ongoing incidents. Only the most severe incident is shown in full."""
     confirmed = [each for each in build_cluster_status(view).causes if each.incident.sure]
     others = [each for each in confirmed if not each.is_over and each.incident.id != run.incident]
-    headlines = [(f"{each.diagnosis.headline}.", "strong") for each in others[-MAX_OTHER_INCIDENTS:]]
-    return draw_row("Also", headlines, columns) if headlines else []
+    if not others:
+        return []
+    sentences: list[Span] = [(f"{each.diagnosis.headline}.", "strong") for each in others[-MAX_OTHER_INCIDENTS:]]
+    sections = others[0].diagnosis.sections
+    if len(others) == 1 and sections is not None and columns >= MIN_OTHER_DETAIL_COLUMNS:
+        sentences += [(text, "t") for text in (*sections.cause[1:], *sections.impact[:1])]
+    return draw_row("Also", sentences, columns)
 
 
 def describe_action(diagnosis: Diagnosis, injection: Injection | None, view: View) -> tuple[Span, ...]:

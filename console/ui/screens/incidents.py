@@ -5,7 +5,7 @@ The selected incident's findings and ticket history are shown below the list.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from textual import on
@@ -53,6 +53,7 @@ _STATE_CELLS: dict[TicketState, Span] = {
     TicketState.RESOLVED: ("○ resolved", "dim"),
 }
 _SEVERITY_STYLES = {"critical": "bad", "warning": "warn"}
+MIN_SOURCE_WIDTH = 6
 FLICKER_KEY = "flickers"
 NO_TICKET = "no ticket: withdrawn and info-level incidents do not create one"
 
@@ -108,10 +109,11 @@ class NotePrompt(Prompt):
 
 
 def _list_columns(cluster: Cluster) -> tuple[Column, ...]:
-    source_columns = [
-        Column(vantage.value, name_vantage(vantage.value, cluster).upper(), width=8, keep=70 - index, right=True)
-        for index, vantage in enumerate(Vantage)
-    ]
+    source_columns = []
+    for index, vantage in enumerate(Vantage):
+        title = "PD NOTICED" if vantage is Vantage.PD else name_vantage(vantage.value, cluster).upper()
+        width = max(MIN_SOURCE_WIDTH, len(title))
+        source_columns.append(Column(vantage.value, title, width=width, keep=70 - index, right=True))
     return (
         Column("state", "", width=9, keep=100),
         Column("id", "INCIDENT", width=10, keep=90),
@@ -121,7 +123,6 @@ def _list_columns(cluster: Cluster) -> tuple[Column, ...]:
         Column("began", "BEGAN", width=7, keep=80, right=True),
         Column("ended", "ENDED", width=7, keep=60, right=True),
         *source_columns,
-        Column("findings", "FINDINGS", width=8, keep=20, right=True),
     )
 
 
@@ -137,10 +138,12 @@ def build_incident_cells(
     """
     is_open = incident.ended is None
     began = incident.began
-    detection_times: Mapping[str, float | None] = incident.find_detection_times()
+    detection_times: dict[str, float | None] = dict(incident.find_detection_times())
+    # As on the dashboard, PD has noticed a fault when it reports it. Its metrics may show symptoms earlier.
+    detection_times[Vantage.PD] = incident.filter_to_pd_reports().find_detection_times().get(Vantage.PD)
     if record is not None and record.injection and record.incident == incident.id:
         began = record.began
-        detection_times = dict(record.lanes)
+        detection_times = {**dict(record.lanes), Vantage.PD: record.pd_noticed}
 
     state = ("● open", "bad") if is_open else ("○ ended", "dim")
     component = incident.component if incident.domain is None else incident.domain.selector
@@ -154,7 +157,6 @@ def build_incident_cells(
         "diagnosis": summary,
         "began": (format_clock(began), "t"),
         "ended": (ended, "dim"),
-        "findings": (str(len(incident.findings)), "dim"),
     }
     for vantage in Vantage:
         t = detection_times.get(vantage.value)

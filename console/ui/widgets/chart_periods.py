@@ -34,7 +34,7 @@ BAND_STYLES = {
     ImpactType.FAILING: PeriodStyle(("▀", "warn"), "chip-warn"),
     ImpactType.BLOCKED: PeriodStyle(("▀", "bad"), "chip-bad"),
 }
-_SHORT_WORDS = {"transactions blocked": "txns blocked", "high latency": "lagging"}
+_SHORT_WORDS = {"transactions blocked": "txns blocked"}
 MAX_BAND_LABEL_COLUMNS = 22  # A label that another one displaces by more than this is omitted.
 _LABEL_STYLES = ("chip-bad", "chip-warn")
 
