@@ -100,6 +100,17 @@ def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     return effect
 
 
+def is_slowdown_expected(fault: Fault, effect: Effect) -> bool:
+    """Return whether the fault is expected to slow the requests that its target serves.
+
+    A slow disk does not count, because the other replicas can commit without it.
+    """
+    if fault.failure_type != "latency" and fault.kind not in (FaultWord.CPU, FaultWord.CPU_STRESS):
+        return False
+    depends_on_usage = fault.kind in _RULE_BY_KIND
+    return effect.is_felt and (bool(effect.text) or not depends_on_usage)
+
+
 def needs_rates(kind: str) -> bool:
     """Return whether the prediction for this fault type needs two samples of engine statistics."""
     return kind in (FaultWord.CPU, FaultWord.MEMORY, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH)

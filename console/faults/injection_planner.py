@@ -44,6 +44,7 @@ from console.tikv.names import HOTTEST_STORE, PLACE_PATTERN
 from console.util.structs import replace
 
 from . import guard, revert_procedure
+from .expected_clients import predict_client_impact
 from .expected_effect import predict_effect, read_use
 from .guard import GuardInput
 from .kind import PREVIEW_ID, FaultKind, InjectionSpec, SettingsUndo, Undo
@@ -60,6 +61,7 @@ from .target_selection import SelectorError, find_selected_domain, parse_region,
 CALL_AFTER_GRACE_S = 20.0  # time to kill the process, restart it and observe the restart
 REPLICA_WAIT_S = 10.0  # how long to wait for lagging replicas, which are common while PD rebalances
 _SETTINGS_KEYS = SettingsUndo.__optional_keys__  # all keys of `SettingsUndo`, since none is required
+_OVERRIDABLE_REFUSALS = (RefusalCode.BLAST_RADIUS, RefusalCode.QUORUM)
 
 ClusterReader = Callable[[], tuple[Cluster, float]]  # returns the latest observed cluster state and the current time
 
@@ -131,6 +133,8 @@ class InjectionPlanner:
         mechanism = kind.spec.mechanism
         if far_side := ", ".join(instance.service for instance in guard_input.far_side):
             mechanism += f": {far_side}"
+        effect = await self._predict_effect(guard_input) if refusal is None else Effect()
+        is_predictable = refusal is None or refusal.code in _OVERRIDABLE_REFUSALS
         return Preview(
             kind=request.kind,
             targets=tuple(_freeze_target(target) for target in targets),
@@ -141,7 +145,8 @@ class InjectionPlanner:
             undo=revert_steps,
             refusal=refusal,
             current_load=describe_load(guard_input.cluster, target_names),
-            effect=await self._predict_effect(guard_input) if refusal is None else Effect(),
+            effect=effect,
+            client_impact=predict_client_impact(guard_input, effect) if is_predictable else "",
             domain=guard_input.domain,
             unlocated=_list_unlocated(guard_input),
             needs_confirmation=_needs_confirmation(guard_input),

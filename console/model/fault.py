@@ -386,6 +386,7 @@ class Preview(Struct, frozen=True):
     domain: str = ""  # the targeted host or zone, such as `zone:b`
     unlocated: tuple[str, ...] = ()  # servers that may be in that domain, but have no known location
     needs_confirmation: bool = False  # the domain exceeds the blast radius limit; see `InjectionRequest.exceed_limit`
+    client_impact: str = ""  # what clients are expected to experience; empty if it cannot be predicted
 
     def describe_unlocated(self) -> str:
         """Return a warning about the servers that a host or zone fault may miss; empty if there are none."""

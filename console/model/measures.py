@@ -27,12 +27,25 @@ if TYPE_CHECKING:
 
 
 def describe_load(cluster: Cluster, names: Iterable[str]) -> str:
-    """Describe each component's leader count and CPU usage. Components with no load data are omitted."""
-    descriptions = [_describe_component(cluster, name) for name in names]
+    """Describe the components' leader counts and CPU usage, with one total for the stores.
+
+    Components with no load data are omitted.
+    """
+    stores = []
+    descriptions = []
+    for name in names:
+        if name in cluster.stores:
+            stores.append(name)
+        elif name == cluster.leader:
+            descriptions.append(f"{name} is the PD leader and handles all cluster operations")
+        else:
+            descriptions.append(_describe_total_load(cluster, [name]))
+    if stores:
+        descriptions.insert(0, _describe_total_load(cluster, stores))
     return "; ".join(text for text in descriptions if text)
 
 
-def _map_leader_counts(cluster: Cluster) -> dict[str, int]:
+def map_leader_counts(cluster: Cluster) -> dict[str, int]:
     """Return the leader count of each store for which PD reports one."""
     counts = {}
     for name, store in cluster.stores.items():
@@ -41,23 +54,41 @@ def _map_leader_counts(cluster: Cluster) -> dict[str, int]:
     return counts
 
 
-def _describe_component(cluster: Cluster, name: str) -> str:
-    if name == cluster.leader:
-        return f"{name} is the PD leader and handles all cluster operations"
-    store = cluster.stores.get(name)
-    parts = list[str]()
-    leaders_by_store = _map_leader_counts(cluster)
-    total = sum(leaders_by_store.values())
-    if store is not None and name in leaders_by_store and total:
-        leaders = leaders_by_store.pop(name)
-        share = f"{100 * leaders / total:.0f}%"
-        if leaders_by_store and leaders > max(leaders_by_store.values()):
-            share += ", most of any store"
-        parts.append(f"leads {leaders:,} of {total:,} regions ({share})")
-    instance = cluster.instances.get(name)
-    if instance is not None and instance.stats is not None and instance.stats.cpu_pct is not None:
-        parts.append(f"uses {instance.stats.cpu_pct:.0f}% of a core")
-    return f"{name} {' and '.join(parts)}" if parts else ""
+def _describe_total_load(cluster: Cluster, names: Sequence[str]) -> str:
+    """Describe one component, or several stores together."""
+    is_single = len(names) == 1
+    parts = []
+    if leaders := _describe_leader_share(cluster, names):
+        parts.append(f"{'leads' if is_single else 'lead'} {leaders}")
+    if (cpu_percent := _sum_cpu_percent(cluster, names)) is not None:
+        parts.append(f"{'uses' if is_single else 'use'} {cpu_percent:.0f}% of a core")
+    subject = names[0] if is_single else f"{len(names)} stores"
+    return f"{subject} {' and '.join(parts)}" if parts else ""
+
+
+def _describe_leader_share(cluster: Cluster, names: Sequence[str]) -> str:
+    """Return text such as `4 of 12 regions (33%)`, or an empty string unless every leader count is known."""
+    counts = map_leader_counts(cluster)
+    total = sum(counts.values())
+    if not total or any(name not in counts for name in names):
+        return ""
+    leaders = sum(counts[name] for name in names)
+    share = f"{100 * leaders / total:.0f}%"
+    other_counts = [count for name, count in counts.items() if name not in names]
+    if len(names) == 1 and other_counts and leaders > max(other_counts):
+        share += ", most of any store"
+    return f"{leaders:,} of {total:,} regions ({share})"
+
+
+def _sum_cpu_percent(cluster: Cluster, names: Sequence[str]) -> float | None:
+    """Return the total CPU usage, or None unless every component was measured."""
+    total = 0.0
+    for name in names:
+        instance = cluster.instances.get(name)
+        if instance is None or instance.stats is None or instance.stats.cpu_pct is None:
+            return None
+        total += instance.stats.cpu_pct
+    return total
 
 
 METRICS_FRESH_S = 15.0  # stores are scraped every five seconds
@@ -218,7 +249,7 @@ def _measure_latency(cluster: Cluster) -> float | None:
 
 
 def _count_leaderless(cluster: Cluster) -> float | None:
-    leader_counts = _map_leader_counts(cluster)
+    leader_counts = map_leader_counts(cluster)
     if cluster.regions.total is None or not leader_counts:
         return None
     return max(0, cluster.regions.total - sum(leader_counts.values()))

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from console.model.cluster import Cluster, PdStore, Store
+from console.model.cluster import Cluster, Instance, InstanceStats, PdStore, Store
+from console.model.component import Role
 from console.model.measures import describe_load
 from console.util.structs import replace
 
@@ -16,10 +17,6 @@ LED_CLUSTER = Cluster(leader="pd0", stores={f"tikv{n}": build_store(n, leaders) 
 
 def test_leaders_are_a_share_of_all() -> None:
     assert describe_load(LED_CLUSTER, ["tikv0"]) == "tikv0 leads 6 of 9 regions (67%, most of any store)"
-    assert (
-        describe_load(LED_CLUSTER, ["tikv2", "tikv1"])
-        == "tikv2 leads 0 of 9 regions (0%); tikv1 leads 3 of 9 regions (33%)"
-    )
     assert describe_load(LED_CLUSTER, ["pd0"]) == "pd0 is the PD leader and handles all cluster operations"
 
 
@@ -32,3 +29,11 @@ def test_unknown_load_is_not_described() -> None:
 def test_no_store_leads_the_most_in_a_tie() -> None:
     balanced = replace(LED_CLUSTER, stores={f"tikv{n}": build_store(n, 4) for n in range(3)})
     assert describe_load(balanced, ["tikv1"]) == "tikv1 leads 4 of 12 regions (33%)"
+
+
+def test_several_stores_have_one_total() -> None:
+    stats = InstanceStats(1.0, cpu_pct=4.0)
+    instances = {name: Instance(name, name, Role.STORE, stats=stats) for name in ("tikv0", "tikv1")}
+    cluster = replace(LED_CLUSTER, instances=instances)
+    assert describe_load(cluster, ["tikv0", "tikv1"]) == "2 stores lead 9 of 9 regions (100%) and use 8% of a core"
+    assert describe_load(cluster, ["tikv1", "tikv2"]) == "2 stores lead 3 of 9 regions (33%)"

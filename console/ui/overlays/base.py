@@ -17,6 +17,8 @@ from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Listing, Row
 
+BORDER_ROWS = 2
+
 
 class OverlayHost(Protocol):
     """The interface of a screen that hosts dialogs."""
@@ -138,16 +140,20 @@ class Overlay(ErrorBoundary):
     def set_up(self) -> None:
         """Prepare the dialog once all its widgets are mounted."""
 
+    @property
+    def max_height(self) -> int:
+        """The height that the screen allows, including the border."""
+        return max(3, self.app.size.height - 2)
+
     def fit_to_screen(self) -> None:
         """Size the dialog to its content, limited by the screen size."""
         screen = self.app.size
         columns = screen.width if self.docked else min(self.columns, screen.width - 2)
         self.styles.width = columns
-        max_height = max(3, screen.height - 2)
         if not self.rows:
-            self.styles.height = min(max_height, len(self.build_rows(columns - 4)) + 2)
+            self.styles.height = min(self.max_height, len(self.build_rows(columns - 4)) + BORDER_ROWS)
         else:
-            self.styles.height = min(max_height, self.rows)
+            self.styles.height = min(self.max_height, self.rows)
 
     def refresh_content(self) -> None:
         """Redraw the dialog, resizing it if needed."""

@@ -10,16 +10,18 @@ from textual.timer import Timer
 from console.model.domains import format_domain
 from console.model.fault import Fault, InjectionRequest, Param, Preview
 from console.ui.messages import InjectRequested, Notice, PreviewRequested
-from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap_after
+from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, measure_width, pad, wrap_after
 from console.ui.widgets.listing import Row
 from console.util.finite_number import MAX_DIGITS
 from console.util.private_text import hide_private
 
-from .base import Overlay
+from .base import BORDER_ROWS, Overlay
 
 LABEL_WIDTH = 14
 DURATION_PARAM = Param("duration", default=300.0, low=1.0, high=600.0, unit="s", help="time until automatic revert")
 PREVIEW_DELAY_S = 0.15  # Debounce, so that typing "120" requests one preview instead of three.
+# The rows that are omitted, in this order, if the dialog is taller than the screen.
+OPTIONAL_LABELS = ("expires", "current load", "mechanism", "symptoms")
 
 
 def choose_step(param: Param) -> float:
@@ -111,11 +113,13 @@ class PreviewForm(Overlay):
         return f"{self.fault.kind} on {self.target}"
 
     def build_rows(self, columns: int) -> list[Row]:
-        rows = [
-            *self._build_text_rows("fault", self.fault.title, columns, "strong"),
-            *self._build_preview_rows(columns),
-            Row(EMPTY_LINE),
-        ]
+        title_rows = self._build_text_rows("fault", self.fault.title, columns, "strong")
+        form_rows = self._build_form_rows(columns)
+        room = self.max_height - BORDER_ROWS - len(title_rows) - len(form_rows)
+        return [*title_rows, *self._build_preview_rows(columns, room), *form_rows]
+
+    def _build_form_rows(self, columns: int) -> list[Row]:
+        rows = [Row(EMPTY_LINE)]
         for param in self.fields:
             rows.append(Row(self._build_field(param, columns), f"p:{param.name}"))
         problem = self.problem
@@ -145,7 +149,7 @@ class PreviewForm(Overlay):
     def _needs_confirmation(self) -> bool:
         return self.preview is not None and self.preview.needs_confirmation
 
-    def _build_preview_rows(self, columns: int) -> list[Row]:
+    def _build_preview_rows(self, columns: int, room: int) -> list[Row]:
         preview = self.preview
         if preview is None:
             return [Row(line(("running safety checks…", "dim")))]
@@ -154,19 +158,25 @@ class PreviewForm(Overlay):
         offer = f"o sets {preview.effect.offer_text} for an effect" if preview.effect.offer_text else ""
         effect_style = "t" if preview.effect.is_felt else "warn"
         expiry = f"automatically after {format_value(preview.expires_s)}s"
-        return [
-            *self._build_text_rows("targets", targets, columns),
-            *self._build_text_rows("not included", preview.describe_unlocated(), columns, "warn"),
-            *self._build_text_rows("limit", limit, columns, "warn"),
-            *self._build_text_rows("mechanism", preview.mechanism, columns),
-            *self._build_text_rows("symptoms", preview.signature, columns),
-            *self._build_text_rows("current load", preview.current_load, columns),
-            *self._build_text_rows("effect", preview.effect.text, columns, effect_style),
-            *self._build_text_rows("", offer, columns, "act"),
-            *self._build_text_rows("quorum", preview.quorum, columns, "warn"),
-            *self._build_text_rows("reverted by", preview.undo, columns),
-            *self._build_text_rows("expires", expiry, columns, "dim"),
-        ]
+        sections = (
+            ("targets", targets, "t"),
+            ("not included", preview.describe_unlocated(), "warn"),
+            ("limit", limit, "warn"),
+            ("mechanism", preview.mechanism, "t"),
+            ("symptoms", preview.signature, "t"),
+            ("clients", preview.client_impact, "t"),
+            ("current load", preview.current_load, "t"),
+            ("effect", preview.effect.text, effect_style),
+            ("", offer, "act"),
+            ("quorum", preview.quorum, "warn"),
+            ("reverted by", preview.undo, "t"),
+            ("expires", expiry, "dim"),
+        )
+        rows_by_label = {label: self._build_text_rows(label, text, columns, style) for label, text, style in sections}
+        for label in OPTIONAL_LABELS:
+            if sum(map(len, rows_by_label.values())) > room:
+                del rows_by_label[label]
+        return [row for rows in rows_by_label.values() for row in rows]
 
     def _describe_targets(self, preview: Preview) -> str:
         if preview.domain:
@@ -196,7 +206,14 @@ class PreviewForm(Overlay):
         limits = f"{format_value(param.low)} to {format_value(param.high)}"
         name = pad(line((param.name, "head")), LABEL_WIDTH + 1)
         head = line(*name, (f" {value} ", "field"), f" {param.unit}")
-        return join_parts([head, line((limits, "dim")), line((param.help, "dim"))], columns, ("  ", "t"))
+        description = line((param.help, "dim"))
+        with_range = line(*head, "  ", (limits, "dim"), "  ", *description)
+        if measure_width(with_range) <= columns:
+            return with_range
+        # The range is the first to go, because the error for an out-of-range value states it.
+        if measure_width(line(*head, "  ", *description)) <= columns:
+            return line(*head, "  ", *description)
+        return join_parts([head, line((limits, "dim"))], columns, ("  ", "t"))
 
     def build_footer(self) -> Line:
         parts = []

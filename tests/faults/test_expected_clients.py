@@ -1,0 +1,97 @@
+"""Test the client impact that a preview predicts from the fault type and the roles of its targets."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.faults.expected_clients import predict_client_impact
+from console.faults.guard import GuardInput
+from console.model.cluster import Cluster, PdStore, Store, StoreMetrics
+from console.model.election_settings import PD_ELECTION_PART, RAFT_FIGURES
+from console.model.fault import Availability, Effect
+from console.model.fault_catalogue import FAULTS
+from console.util.structs import replace
+
+from .containers import SERVICE_NAMES, build_container
+
+INSTANCES = tuple(build_container(name) for name in (*SERVICE_NAMES, "tidb0", "tiflash0"))
+ELECTIONS = "expected: requests to its regions stall until new leaders are elected"
+PD_ELECTION = "transactions wait for TSO until PD elects a new leader"
+
+
+def build_cluster(leaders: tuple[int, ...] = (6, 3, 0), ticks_s: tuple[float, ...] = (1, 1, 1)) -> Cluster:
+    stores = {}
+    for number, (count, tick_s) in enumerate(zip(leaders, ticks_s, strict=True)):
+        metrics = StoreMetrics(0, dict(zip(RAFT_FIGURES, (tick_s, 2, 10, 10, 20, 9), strict=True)), {})
+        name = f"tikv{number}"
+        stores[name] = Store(name, PdStore(number, "", "Up", None, count, 9, 1), metrics=metrics)
+    config = {PD_ELECTION_PART: {"tick_s": 0.5, "election_s": 3, "lease_s": 5}}
+    return Cluster(leader="pd0", stores=stores, config=config)
+
+
+def predict(kind: str, targets: str, cluster: Cluster | None = None, effect: Effect | None = None) -> str:
+    situation = GuardInput(
+        fault=FAULTS[kind],
+        params={param.name: param.default for param in FAULTS[kind].params},
+        duration_s=60,
+        targets=[each for each in INSTANCES if each.service in targets.split(",")],
+        selector=targets,
+        instances=INSTANCES,
+        cluster=cluster or build_cluster(),
+        live=(),
+        availability=Availability(ok=True),
+    )
+    return predict_client_impact(situation, effect or Effect())
+
+
+@pytest.mark.parametrize(
+    ("kind", "targets", "expected"),
+    [
+        ("kill", "tikv1", f"{ELECTIONS} (10–20s)"),
+        ("isolate-peers", "tikv1", f"{ELECTIONS} (10–20s)"),
+        ("long-absence", "tikv1", f"{ELECTIONS} (10–20s)"),
+        ("kill", "tikv2", "no impact expected"),
+        ("stop", "tikv1", "expected: requests stall only if a store exits before its leaders have moved"),
+        (
+            "rolling-restart",
+            "tikv0,tikv1",
+            "expected: requests stall only if a store exits before its leaders have moved",
+        ),
+        ("pause", "pd0", f"expected: {PD_ELECTION} (11–14s)"),
+        ("stop", "pd0", f"expected: {PD_ELECTION}"),
+        ("pause", "pd1", "no impact expected"),
+        ("kill", "tidb0", "expected: connections to tidb0 fail"),
+        ("pause", "pd0,tikv2,tidb0", f"expected: {PD_ELECTION} (11–14s); connections to tidb0 hang"),
+        ("kill", "tikv0,tikv1", "expected: regions that lose quorum stall until the revert"),
+        ("restart", "tikv0,tikv1", "expected: regions that lose quorum stall until the restart completes"),
+        ("quorum-loss", "pd1,pd2", "expected: transactions stall until the revert"),
+        ("latency", "tikv1", "expected: slower requests to its regions"),
+        ("loss", "tidb0", "expected: slower queries through tidb0"),
+        ("latency", "tikv2", ""),
+        ("latency", "pd1", ""),
+        ("kill", "tiflash0", ""),
+        ("isolate-pd", "tikv0,tikv1", ""),
+        ("memory", "tikv1", ""),
+        ("lying-disk", "tikv1", ""),
+        ("client-paused", "ycsb", ""),
+    ],
+)
+def test_impact_follows_from_the_fault_and_the_roles(kind: str, targets: str, expected: str) -> None:
+    assert predict(kind, targets) == expected
+
+
+def test_election_time_comes_from_the_remaining_stores_and_is_never_assumed() -> None:
+    assert predict("kill", "tikv0", build_cluster(ticks_s=(1, 0.2, 0.2))) == f"{ELECTIONS} (2–4s)"
+    assert predict("kill", "tikv0", build_cluster(ticks_s=(0, 0, 0))) == ELECTIONS
+    assert predict("kill", "pd0", replace(build_cluster(), config={})) == f"expected: {PD_ELECTION}"
+
+
+def test_unknown_leaders_do_not_predict_no_impact() -> None:
+    assert predict("kill", "tikv2", build_cluster(leaders=(0, 0, 0))).startswith(ELECTIONS)
+    assert predict("kill", "pd1", replace(build_cluster(), leader=None)) == ""
+
+
+def test_a_limit_slows_clients_only_if_the_target_reaches_it() -> None:
+    assert predict("cpu", "tikv1", effect=Effect("it will hit the limit")) == "expected: slower requests to its regions"
+    assert predict("cpu", "tikv1", effect=Effect("no effect", is_felt=False)) == ""
+    assert predict("bandwidth", "tikv1") == ""

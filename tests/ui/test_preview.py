@@ -1,0 +1,50 @@
+"""Test that the preview of every fault fits the smallest screen, with its client impact and parameter descriptions."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.model.component import Role
+from console.model.fault import InjectionRequest, Preview
+from console.model.fault_catalogue import FAULTS
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.ui.overlays.preview import PreviewForm
+
+from .driving import open_app
+
+pytestmark = pytest.mark.thorough
+
+
+async def collect_previews() -> dict[tuple[str, str], Preview]:
+    """Preview each fault on one target of each role, and on a whole zone."""
+    previews = {}
+    async with open_virtual_session(1, cluster=ClusterSpec(stores=6, zones=3, regions=24)) as session:
+        await asyncio.sleep(15)
+        leader = session.cluster.leader
+        zone = f"zone:{session.cluster.stores[leader.replace('pd', 'tikv')].pd.zone}"
+        selectors = {Role.STORE: ("tikv1", zone), Role.PD: (leader, "majority"), Role.LOAD: ("ycsb",)}
+        for fault in FAULTS.values():
+            for role in fault.targets:
+                for selector in selectors.get(role, ()):
+                    request = InjectionRequest(fault.kind, selector)
+                    previews[fault.kind, selector] = await session.operations.preview(request)
+    return previews
+
+
+async def test_every_preview_fits_80x24() -> None:
+    previews = await asyncio.to_thread(lambda: run_in_virtual_time(collect_previews()))
+    assert previews["kill", "tikv1"].client_impact.endswith("until new leaders are elected (10–20s)")
+    async with open_app(size=(80, 24)) as d:
+        await d.press("f", "enter")
+        form = d.overlay
+        for (kind, selector), preview in previews.items():
+            fresh = PreviewForm(FAULTS[kind], selector)
+            form.fault, form.fields, form.values, form.preview = fresh.fault, fresh.fields, fresh.values, preview
+            rows = ["".join(text for text, _ in row.line) for row in form.build_rows(74)]
+            text = " ".join(" ".join(rows).split())
+            assert len(rows) <= 20, rows
+            assert preview.client_impact in text
+            assert [param.name for param in form.fields if param.help not in text] == []
