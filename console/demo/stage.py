@@ -50,6 +50,7 @@ class DemoStage:
         self._options = options
         self.index = 0  # The position of the current chapter in the script.
         self.fault_labels: dict[str, str] = {}  # Keyed by injection ID.
+        self.tuned_settings = ""
         self._next_step = ""  # What `space` does, if it does not open the next chapter.
         self._caption = ""
         # `_is_waiting` is set while waiting for the presenter, and `_skip` asks to end a wait for the cluster.
@@ -110,6 +111,7 @@ class DemoStage:
             until=self._wait_deadline,
             focus=DEFAULTS_BY_ACT[chapter.does].focus,
             fault_labels=tuple(self.fault_labels.items()),
+            tuned_settings=self.tuned_settings,
         )
 
     # Waiting

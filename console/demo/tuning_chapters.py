@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.diagnose.election_words import describe_raft_wait
+from console.diagnose.election_words import describe_raft_wait, format_setting
+from console.model.election_advice import LEASE_KEY, TICK_KEY
 from console.model.election_settings import RaftSettings, find_slowest, read_raft_settings
 from console.util.formatting import format_duration
 
@@ -92,6 +93,7 @@ class TuningChapters:
     async def _apply_settings(self, settings: RaftSettings) -> None:
         await self._session.tune_simulator(settings)
         self._is_tuned = settings == TUNED_RAFT
+        self._stage.tuned_settings = _describe_changes(RaftSettings(), settings)
 
     def _is_ready(self) -> bool:
         cluster = self._session.cluster
@@ -108,3 +110,12 @@ class TuningChapters:
             return ""
         stalls = f"{format_duration(self._before_s)} before tuning, {format_duration(self._after_s)} after"
         return f"Simulated stall: {stalls}. {NEXT_STEP}"
+
+
+def _describe_changes(old: RaftSettings, new: RaftSettings) -> str:
+    """Return text such as `raft-base-tick-interval 1s → 200ms`, or an empty string if nothing changed."""
+    changes = []
+    for key, old_s, new_s in ((TICK_KEY, old.tick_s, new.tick_s), (LEASE_KEY, old.lease_s, new.lease_s)):
+        if old_s != new_s:
+            changes.append(f"{key.removeprefix('raftstore.')} {format_setting(old_s)} → {format_setting(new_s)}")
+    return ", ".join(changes)

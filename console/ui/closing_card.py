@@ -174,6 +174,8 @@ class ClosingCard:
 
     def _list_facts(self) -> list[tuple[str, str]]:
         facts = [*self._list_check_facts(), *self._list_verify_facts()] or [("data", "not checked")]
+        if (chapter := self._view.chapter) is not None and chapter.tuned_settings:
+            facts.insert(0, ("tuned", chapter.tuned_settings))
         facts += self._list_crash_facts()
         for number, record in self._faults.items():
             if side_effects := build_outcome(record).side_effects:
@@ -198,12 +200,23 @@ class ClosingCard:
         return [("crashes", "no unexpected crashes" if expected_ids else "none detected")]
 
     def _list_check_facts(self) -> list[tuple[str, str]]:
-        """Return each consistency check's verdict, the faults it covered and its read mode."""
+        """Return each consistency check's verdict, the faults it covered and its read mode.
+
+        Several checks get one row each, which starts with the faults and names the read mode only if any was stale.
+        """
         checks = self._list_checks()
         facts = list[tuple[str, str]]()
+        has_stale_reads = any(check.was_stale for check in checks)
         for check in checks:
-            facts.append(("data", self._hide_names(format_analysis(check.analysis))))
-            facts.append(("checked", f"{self._describe_coverage(check)}, {_describe_reads(check)}"))
+            verdict = self._hide_names(format_analysis(check.analysis))
+            coverage = self._describe_coverage(check)
+            coverage_and_reads = f"{coverage}, {_describe_reads(check)}"
+            if len(checks) == 1:
+                facts += [("data", verdict), ("checked", coverage_and_reads)]
+            elif has_stale_reads:
+                facts.append(("data", f"{coverage_and_reads}; {verdict}"))
+            else:
+                facts.append(("data", f"{coverage}: {verdict}"))
         unchecked_numbers = []
         for number, record in self._faults.items():
             if not any(_is_partly_checked(check, record) for check in checks):
@@ -255,6 +268,8 @@ class ClosingCard:
         """Format fault numbers, for example `the fault`, `fault 2` or `faults 1 to 4 and 7`."""
         if self._fault_count == 1:
             return "the fault"
+        if len(numbers) == 1 and (label := self._fault_labels.get(self._faults[numbers[0]].injection)):
+            return f"fault {numbers[0]} ({label})"
         consecutive_runs: list[list[int]] = []
         for number in numbers:
             if consecutive_runs and number == consecutive_runs[-1][-1] + 1:

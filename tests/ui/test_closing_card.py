@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import xml.etree.ElementTree as ET
 
 import pytest
@@ -63,8 +64,9 @@ def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None
     first = CheckState("a", CheckPhase.ENDED, analysis=Analysis(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
     second = CheckState("b", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED), recorded=(105.0, 125.0))
     rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
-    assert "checked throughout fault 1 and during part of fault 2, with leader reads" in rows
-    assert any(row.startswith("checked throughout fault 6, with stale follower reads") for row in rows)
+    text = " ".join(rows)
+    assert "data throughout fault 1 and during part of fault 2, with leader reads; 9 operations checked" in text
+    assert any(row.startswith("data throughout fault 6, with stale follower reads") for row in rows)
     assert "unchecked faults 3 to 5" in rows
 
 
@@ -149,5 +151,9 @@ def test_the_tuning_result_labels_its_rows_and_draws_both_checks() -> None:
     rows = [get_plain_text(row) for row in ClosingCard(result).draw_body(116, 34)]
     assert "kill tikv1, before tuning" in rows[2]
     assert "kill tikv1, after tuning" in rows[3]
+    tuned, before, after = (" ".join(row.split()) for row in rows[5:8])
+    assert tuned == "tuned raft-base-tick-interval 1s → 200ms, raft-store-max-leader-lease 9s → 1.8s"
+    assert re.fullmatch(r"data throughout fault 1 \(before tuning\): .* no violation", before)
+    assert re.fullmatch(r"data throughout fault 2 \(after tuning\): .* no violation", after)
     strip = [row for row in rows if row.startswith("data")][-1]
     assert len(strip.split()) == 3
