@@ -8,12 +8,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, Store, StoreMetrics
+from console.model.cluster import Cluster, Instance, SqlServer, Store, StoreMetrics
 from console.model.component import Role
 from console.model.view import View
 from console.session.game_master import remove_opinion
+from console.ui.cluster_map.map_reader import MapReader
 from console.ui.cluster_map.nodes import FOLLOWER_CELL, LEADER_CELL, Node
 from console.ui.cluster_map.server_load import describe_store_load
+from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import Header
 from console.util.structs import replace
 
@@ -238,8 +240,37 @@ def test_stars_of_large_stores_keep_their_proportions() -> None:
     assert [count_stars(leaders) for leaders in (0, 4, 31, 72)] == [0, 1, 5, 10]
 
 
-@pytest.mark.parametrize(("age_s", "text"), [(2, "100 req/s · 2.0ms"), (30, "100 req/s · 32s ago")])
-def test_old_store_load_shows_its_age(age_s: int, text: str) -> None:
+@pytest.mark.parametrize(("age_s", "text"), [(2, "100 req/s · 2.0ms"), (30, "100 req/s · stale")])
+def test_old_store_load_is_marked_stale(age_s: int, text: str) -> None:
     metrics = StoreMetrics(100 - age_s, {}, {"grpc_n": 100.0, "grpc_s": 0.2}, seconds=4)
     cluster = Cluster(t=100, stores={"tikv0": Store("tikv0", metrics=metrics)})
     assert describe_store_load(cluster, ["tikv0"]) == text
+
+
+def read_server_labels(room: int, second_state: str = "running") -> str:
+    view = fakes.build_view()
+    instances = dict(view.cluster.instances)
+    sql_servers = {}
+    for name, state, rate in (("tidb0", "running", 7.0), ("tidb1", second_state, 8.0)):
+        instances[name] = replace(parts.build_container(name, state), role=Role.TIDB)
+        sql_servers[name] = SqlServer(metrics=StoreMetrics(view.cluster.t, {}, {"sql_n": rate}))
+    view = replace(view, cluster=replace(view.cluster, instances=instances, sql_servers=sql_servers))
+    return "".join(get_plain_text(text) for _, text in MapReader(view, "").read_content(3).fit_servers(room))
+
+
+def test_tidb_servers_that_do_not_fit_share_a_label_unless_one_is_unhealthy() -> None:
+    assert read_server_labels(27) == "● tidb0 7 QPS ● tidb1 8 QPS"
+    assert read_server_labels(26) == "2 TiDB servers · 15 QPS"
+    assert read_server_labels(16) == "2 TiDB · 15 QPS"
+    assert read_server_labels(10) == "2 TiDB"
+    assert "tidb1 paused" in read_server_labels(26, "paused")
+
+
+def test_a_killed_store_keeps_its_zone() -> None:
+    view = fakes.build_view()
+    zones = {"tikv0": "a", "tikv1": "b", "tikv2": "c"}
+    stores = {name: replace(each, pd=replace(each.pd, zone=zones[name])) for name, each in view.cluster.stores.items()}
+    instances = {**view.cluster.instances, "tikv1": parts.build_container("tikv1", "exited")}
+    view = replace(view, cluster=replace(view.cluster, stores=stores, instances=instances))
+    node = next(node for node in MapReader(view, "").read_content(3).nodes if node.title == "tikv1")
+    assert (node.status[0], node.detail[0]) == ("down", "zone b")

@@ -113,7 +113,7 @@ def _draw_clients(canvas: Canvas, content: MapContent, middle: int, y: int, room
     """Draw the client status on one line, preceded by as many labels as fit for servers that have no box."""
     link = " ─ "
     clients = content.fit_clients(room)
-    servers = join_labels(content.servers, room - measure_width(clients) - len(link), (" ", "t"))
+    servers = content.fit_servers(room - measure_width(clients) - len(link))
     if servers:
         servers.append(("", ((link, LINE_STYLE),)))
     _write_centred(canvas, middle, y, [*servers, ("", clients)])
@@ -180,7 +180,7 @@ def _draw_application(canvas: Canvas, content: MapContent, plan: BoxPlan, middle
     for y, part in enumerate(transaction_lines[:APPLICATION_ROWS], top):
         canvas.write(left + APPLICATION_WIDTH + 1, y, (part, "bad"))
     x = plan.left + 1
-    for name, label in join_labels(content.servers, room, (" ", "t")):
+    for name, label in content.fit_servers(room):
         canvas.write(x, top + 1, *label, name=name)
         x += measure_width(label)
 

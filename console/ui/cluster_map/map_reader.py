@@ -102,6 +102,7 @@ class MapReader:
             application=application,
             injected_cuts=self._partitions,
             leaderless=leaderless_count,
+            sql_summaries=self._summarize_sql_servers(),
         )
 
     def _build_label(self, name: str, health: ComponentHealth | None) -> Label:
@@ -129,7 +130,17 @@ class MapReader:
         """Return the server's status if it is unhealthy, otherwise its QPS if it is a TiDB server."""
         if (component_status := self._status.unhealthy_components.get(name)) is not None:
             return _name_status(component_status)
-        return ("" if self._status.is_unknown else describe_sql_load(self._cluster, name), "dim")
+        return ("" if self._status.is_unknown else describe_sql_load(self._cluster, [name]), "dim")
+
+    def _summarize_sql_servers(self) -> tuple[Line, ...]:
+        """Return the variants of a label for all TiDB servers, longest first."""
+        names = list_components(self._cluster, Role.TIDB)
+        if len(names) <= 1:
+            return ()
+        load = "" if self._status.is_unknown else describe_sql_load(self._cluster, names)
+        suffix = (f" · {load}" if load else "", "dim")
+        count = f"{len(names)} TiDB"
+        return line(f"{count} servers", suffix), line(count, suffix), line(count)
 
     def _build_sql_node(self, name: str) -> Node:
         return Node(
@@ -194,6 +205,8 @@ class MapReader:
             status = _name_status(component_status)
             if component_status.detail:
                 detail = (component_status.detail, choose_status_tone(component_status))
+            else:
+                detail = (self._name_zone(name), "dim")
         elif self._status.is_unknown or pd is None:
             status = ("unknown", "dim")
         else:

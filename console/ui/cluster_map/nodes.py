@@ -115,6 +115,26 @@ class MapContent(Struct, frozen=True):
     leaderless: int | None  # Number of leaderless regions, or None without a complete, current region list.
     transactions: Line = EMPTY_LINE  # A warning shown while transactions cannot start.
     application: Span | None = None  # The app's status. If set, the application box replaces the client status.
+    sql_summaries: tuple[Line, ...] = ()  # Variants of one label for all TiDB servers, longest first.
+
+    def fit_servers(self, room: int) -> list[tuple[str, Line]]:
+        """Return (name, text) pairs for the servers that have no box.
+
+        If they do not all fit, the TiDB servers share one label, unless one of them is unhealthy or otherwise notable.
+        """
+        gap = (" ", "t")
+        sql_names = {node.stores[0] for node in self.sql_nodes}
+        sql_labels = [label for label in self.servers if label.name in sql_names]
+        needs_name = any(label.is_notable or label.component_status is not None for label in sql_labels)
+        if needs_name or not sql_labels or not self.sql_summaries or _measure_labels(self.servers) <= room:
+            return join_labels(self.servers, room, gap)
+
+        other_labels = [label for label in self.servers if label.name not in sql_names]
+        for summary in self.sql_summaries:
+            labels = [Label(sql_labels[0].name, summary, None, is_notable=False), *other_labels]
+            if _measure_labels(labels) <= room:
+                break
+        return join_labels(labels, room, gap)
 
     def fit_clients(self, width: int) -> Line:
         """Return the longest client status line that fits, or truncate the shortest if none fits."""
@@ -128,6 +148,11 @@ class MapContent(Struct, frozen=True):
         return any(
             not pair.isdisjoint(left.stores) and not pair.isdisjoint(right.stores) for pair in self.injected_cuts
         )
+
+
+def _measure_labels(labels: Sequence[Label]) -> int:
+    """Return the width of the labels with one space between them."""
+    return sum(measure_width(label.text) for label in labels) + len(labels) - 1
 
 
 def _is_dim(cell: Span) -> bool:

@@ -29,7 +29,7 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
     """Return the total request rate and mean latency, such as `1.0k req/s · 0.8ms`.
 
     The result is empty unless every store was measured, because a partial sum would understate the load. If a
-    measurement is old, its age replaces the latency, so that it is not taken for the current load.
+    measurement is old, `stale` replaces the latency, so that the rate is not taken for the current load.
     """
     requests = 0.0
     seconds = 0.0
@@ -45,7 +45,7 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
             age_s = max(age_s, cluster.t - metrics.at + metrics.seconds / 2)  # A rate is a mean between two scrapes.
     text = f"{shorten_number(round_to_two_digits(requests))} req/s"
     if age_s > MAX_CURRENT_AGE_S:
-        return f"{text} · {age_s:.0f}s ago"
+        return f"{text} · stale"
     if not requests or not seconds:
         return text
     latency_ms = round_to_two_digits(1000 * seconds / requests)
@@ -53,8 +53,13 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
     return f"{text} · {latency}"
 
 
-def describe_sql_load(cluster: Cluster, name: str) -> str:
-    """Return a TiDB server's client statement rate, such as `15 QPS`, or an empty string if it was not measured."""
-    server = cluster.sql_servers.get(name)
-    rate = None if server is None else _read_rate(server.metrics, "sql_n", cluster.t)
-    return "" if rate is None else f"{format_count(round_to_two_digits(rate))} QPS"
+def describe_sql_load(cluster: Cluster, names: Iterable[str]) -> str:
+    """Return the total client statement rate of TiDB servers, such as `15 QPS`. Empty unless all were measured."""
+    total = 0.0
+    for name in names:
+        server = cluster.sql_servers.get(name)
+        rate = None if server is None else _read_rate(server.metrics, "sql_n", cluster.t)
+        if rate is None:
+            return ""
+        total += rate
+    return f"{format_count(round_to_two_digits(total))} QPS"

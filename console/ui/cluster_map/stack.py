@@ -64,7 +64,7 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
     clients = content.fit_clients(width - 2)
     canvas.write(right - 1 - measure_width(clients), y, *clients, (" ┘", LINE_STYLE))
     x = left
-    for name, text in join_labels(content.servers, width - measure_width(clients) - 3, (" ", "t")):
+    for name, text in content.fit_servers(width - measure_width(clients) - 3):
         canvas.write(x, y, *text, name=name)
         x += measure_width(text)
 
@@ -78,5 +78,6 @@ def _draw_box(canvas: Canvas, node: Node, left: int, y: int, width: int, title_w
     cells_width = inner_width - title_width - status_width - 2
     canvas.write(left + 2 + title_width, y, *node.fit_cells(cells_width))
     text, style = node.status
-    words = f"{text} {node.detail[0]}" if node.detail[0] and style != "dim" else text
+    detail, detail_style = node.detail
+    words = f"{text} {detail}" if detail and "dim" not in (style, detail_style) else text
     canvas.write(left + 1 + inner_width - status_width, y, (clip(words, status_width), style))
