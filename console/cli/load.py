@@ -162,5 +162,5 @@ def _format_row(label: str, tick: LoadTick) -> str:
     data = _to_data(tick)
     ops = "-" if data["ops"] is None else f"{data['ops']:,.0f}"
     mean = "-" if data["mean_ms"] is None else f"{data['mean_ms']:,.1f}"
-    codes = describe_error_codes(read_error_codes(tick.error_codes))
+    codes = describe_error_codes(read_error_codes(tick.error_codes), stated_total=tick.errors)
     return f"{label:>6} {tick.count:>10,} {ops:>7} {mean:>9} {tick.errors:>6,}  {codes}".rstrip()

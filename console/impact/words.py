@@ -230,7 +230,7 @@ def _describe_errors(summary: ImpactSummary, source: Source) -> str:
     text = f"{pluralize(summary.errors, noun)} failed"
     if any(period.is_ongoing for period in summary.select(ImpactType.FAILING)):
         text += " so far"
-    codes = describe_error_codes(summary.error_codes)
+    codes = describe_error_codes(summary.error_codes, stated_total=summary.errors)
     if codes:
         text += f" ({codes})"
     return f"{text}."

@@ -14,6 +14,30 @@ MAX_CODES = 20  # rarer ones count as `OTHER_CODE`
 MAX_COUNT = 10**12
 MAX_DESCRIBED_CODES = 4
 _CODE = re.compile(rf"\d{{4,5}}|{TIMEOUT_CODE}|{OTHER_CODE}", re.ASCII)
+# Common codes of the MySQL client, the MySQL server and TiDB.
+_MEANING_BY_CODE = {
+    "1040": "too many connections",
+    "1045": "access denied",
+    "1053": "server shutting down",
+    "1062": "duplicate key",
+    "1205": "lock wait timeout",
+    "1213": "deadlock",
+    "1317": "query interrupted",
+    "2002": "cannot connect",
+    "2003": "cannot connect",
+    "2006": "server has gone away",
+    "2013": "lost connection",
+    "2026": "TLS error",
+    "3024": "query timeout",
+    "8027": "schema out of date",
+    "8028": "schema changed",
+    "9001": "PD timeout",
+    "9002": "TiKV timeout",
+    "9003": "TiKV busy",
+    "9004": "resolve lock timeout",
+    "9005": "region unavailable",
+    "9007": "write conflict",
+}
 
 
 def read_error_codes(counts: Mapping[str, object]) -> ErrorCodes:
@@ -46,12 +70,20 @@ def count_errors(codes: ErrorCodes) -> int:
     return sum(count for _, count in codes)
 
 
-def describe_error_codes(codes: ErrorCodes) -> str:
-    """Return text such as `error 2013: 8, timeout: 2, other: 1`, or an empty string if no error has a code."""
+def describe_error_codes(codes: ErrorCodes, stated_total: int | None = None) -> str:
+    """Return text such as `8 × error 2013, lost connection; 2 × timeout`, or an empty string if no error has a code.
+
+    Args:
+        stated_total: The error count that the surrounding text gives. It is not repeated if one code accounts for it.
+    """
     named = tuple(pair for pair in codes if pair[0] != OTHER_CODE)
     shown = sum_error_codes([named[:MAX_DESCRIBED_CODES]], total=count_errors(codes))
-    parts = []
-    for code, count in shown:
-        label = f"error {code}" if code.isdecimal() else code
-        parts.append(f"{label}: {count:,}")
-    return ", ".join(parts)
+    if len(shown) == 1 and count_errors(shown) == stated_total:
+        return _describe_code(shown[0][0])
+    return "; ".join(f"{count:,} × {_describe_code(code)}" for code, count in shown)
+
+
+def _describe_code(code: str) -> str:
+    if code in _MEANING_BY_CODE:
+        return f"error {code}, {_MEANING_BY_CODE[code]}"
+    return f"error {code}" if code.isdecimal() else code

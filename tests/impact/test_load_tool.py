@@ -124,7 +124,7 @@ def test_stall_before_a_crash_ends_with_it() -> None:
     assert (summary.stalled_s, summary.missed_operations) == (10, 1000)
     assert summarize_impact(summary) == "clients stalled 10s, 1 error, load tool down 6s"
     assert describe_impact(summary, is_open=False) == (
-        "Clients stalled for 10s. 1 request failed (error 2013: 1). "
+        "Clients stalled for 10s. 1 request failed (error 2013, lost connection). "
         "The load tool was down for 6s (sysbench failed with signal SIGSEGV), which is not counted as an outage."
     )
 
@@ -210,7 +210,9 @@ def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
         tick = {"seconds": 1.0, "count": 100, "errors": 9 if codes else 0, "error_codes": codes}
         cluster = fold(cluster, Observation(t, OWN_LOAD, "state", {"run": "a-load", "phase": "running", "tick": tick}))
     summary = summarize_span(measure_impact(cluster, (FAULT,)), *FAULT)
-    assert describe_impact(summary, is_open=False) == "18 requests failed (error 2013: 12, timeout: 4, other: 2)."
+    assert describe_impact(summary, is_open=False) == (
+        "18 requests failed (12 × error 2013, lost connection; 4 × timeout; 2 × other)."
+    )
     assert "(" not in describe_impact(
         replace(summary, periods=(replace(summary.periods[0], error_codes=()),)), is_open=False
     )
@@ -242,4 +244,17 @@ def test_sums_are_bounded_and_lose_no_error(seed: int) -> None:
     total = sum_error_codes(map(read_error_codes, parts))
     assert count_errors(total) == sum(part.total() for part in parts)
     assert len(total) <= 21
-    assert describe_error_codes(total).count(":") == 5
+    assert describe_error_codes(total).count("×") == 5
+
+
+@pytest.mark.parametrize(
+    ("code", "stated_total", "text"),
+    [
+        ("9005", 2, "error 9005, region unavailable"),
+        ("9005", None, "2 × error 9005, region unavailable"),
+        ("9005", 3, "2 × error 9005, region unavailable"),
+        ("4321", 2, "error 4321"),
+    ],
+)
+def test_a_common_code_is_explained_and_a_count_is_given_once(code: str, stated_total: int | None, text: str) -> None:
+    assert describe_error_codes(((code, 2),), stated_total) == text
