@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from console.faults.write_consent import suggest_config_remedy
 from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
 from console.model.exit_codes import ExitCode
 from console.model.session_api import RefusedError
@@ -125,9 +126,9 @@ class ConsistencyChapters:
             return
         try:
             await self._session.consistency.start(CheckRequest())
-        except RefusedError:
+        except RefusedError as refusal:
             self.is_refused = True
-            raise
+            raise RefusedError(suggest_config_remedy(str(refusal))) from refusal
         self.is_refused = False
         self._is_ours = True
 

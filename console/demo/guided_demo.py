@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from console.cluster.own_load import has_client, is_serving_load
 from console.experiments.application_verdict import FaultTrial
+from console.faults.write_consent import suggest_config_remedy
 from console.impact.lag import (
     describe_lag,
     find_cluster_return,
@@ -273,7 +274,7 @@ class GuidedDemo:
                 return False
             self._stage.print_line(f"load on: {tool.command.name}")
         elif self._needs_built_in_load():
-            self._stage.print_line(await self._session.operations.set_load(on=True))
+            self._stage.print_line(suggest_config_remedy(await self._session.operations.set_load(on=True)))
         return True
 
     def _needs_built_in_load(self) -> bool:

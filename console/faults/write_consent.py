@@ -41,13 +41,13 @@ class Writer(StrEnum):
 # Key prefixes in PD's etcd. Running TiDB servers register under the first. The second exists if TiDB ever ran.
 _TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
 _HAS_TIDB = "TiDB is registered with PD, and RawKV writes would corrupt its transactional data"
+_CHECK_REMEDY = "use `:check raw`, `--raw`, or `raw = true` under [safety]"
+_LOAD_REMEDY = "use `:load raw`, `--raw`, or `raw = true` under [safety]"
+_CONFIG_REMEDY = "set `raw = true` under [safety] in the config file"
 # The `y` key shows a one-line response, so the load message starts with the remedy.
 _NOT_KNOWN_RAW_BY_WRITER = {
-    Writer.CHECK: (
-        "the cluster may hold transactional data; if it is RawKV-only, use `:check raw`, `--raw`, or `raw = "
-        "true` under [safety]"
-    ),
-    Writer.LOAD: "if the cluster is RawKV-only, use `:load raw`, `--raw`, or `raw = true` under [safety]",
+    Writer.CHECK: f"the cluster may hold transactional data; if it is RawKV-only, {_CHECK_REMEDY}",
+    Writer.LOAD: f"if the cluster is RawKV-only, {_LOAD_REMEDY}",
     Writer.CANARY: "the cluster may hold transactional data; start go-ycsb with `-p tikv.type=raw` or `txn`",
 }
 
@@ -63,6 +63,11 @@ class WriteConsent(Struct, frozen=True):
 
 class _NoConsentError(Exception):
     pass
+
+
+def suggest_config_remedy(message: str) -> str:
+    """Adapt a refusal for a command that has no `--raw` option. Other messages are returned unchanged."""
+    return message.replace(_CHECK_REMEDY, _CONFIG_REMEDY).replace(_LOAD_REMEDY, _CONFIG_REMEDY)
 
 
 async def request_consent(

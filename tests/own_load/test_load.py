@@ -11,6 +11,9 @@ from typing import Any
 import pytest
 
 from console.cluster.fold import fold_all
+from console.demo.guided_demo import GuidedDemo
+from console.demo.script import find_script
+from console.demo.stage import PlayOptions
 from console.demo.tape import virtual_session
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.runs.harness import RunHarness
@@ -213,3 +216,16 @@ def test_load_request_is_parsed() -> None:
     for wrong in ("d", "0", "10001", "-5", "²"):
         with pytest.raises(ValueError, match="rate"):
             parse_load_request(wrong)
+
+
+@pytest.mark.thorough
+def test_the_demo_suggests_only_a_remedy_that_it_accepts(play: Play) -> None:
+    async def scene(session: Session) -> None:
+        lines = list[str]()
+        options = PlayOptions(lambda _, line: lines.append(line), auto=True)
+        await GuidedDemo(session, find_script("store-kill"), options).run()
+        refusals = [line for line in lines if "RawKV-only" in line]
+        assert len(refusals) == 2  # the workload and the consistency check
+        assert all(line.endswith("RawKV-only, set `raw = true` under [safety] in the config file") for line in refusals)
+
+    play(scene)
