@@ -296,7 +296,7 @@ def _play_in_virtual_time(
     stores, zones = read_simulated_size(sim=True, stores=cluster_args.stores, zones=cluster_args.zones)
     return play_demo(
         script,
-        cluster_args.seed or 1,
+        1 if cluster_args.seed is None else cluster_args.seed,
         target=target,
         blind=cluster_args.blind,
         detect_s=timeout,

@@ -11,6 +11,7 @@ from console.cli.common import CommandError
 from console.demo.commands import demo
 from console.demo.script import ChapterAct, ScriptError, load_scripts, read_script
 from console.demo.tape.virtual_session import play_demo
+from console.model.exit_codes import ExitCode
 from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_status import UNSEEN
 from console.session.game_master import GAME_MASTER as GAME_MASTER
@@ -158,3 +159,13 @@ def test_the_example_of_the_manual_is_played_to_its_end(tmp_path: Path) -> None:
 def test_tuning_demo_refuses_a_live_cluster(option: list[str]) -> None:
     with pytest.raises(CommandError, match="requires a simulated cluster"):
         demo.main(["tuning", "--auto", "--plain", *option], standalone_mode=False)
+
+
+@pytest.mark.parametrize(("option", "seed"), [(["--seed", "0"], 0), (["--seed", "7"], 7), ([], 1)])
+def test_demo_runs_the_given_seed(option: list[str], seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def report_seed(_script: object, played_seed: int, **_: object) -> None:
+        raise CommandError(f"seed {played_seed}", ExitCode.NOT_RUN)
+
+    monkeypatch.setattr("console.demo.tape.virtual_session.play_demo", report_seed)
+    with pytest.raises(CommandError, match=f"^seed {seed}$"):
+        demo.main(["--sim", "--auto", "--plain", *option], standalone_mode=False)
