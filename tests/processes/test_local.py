@@ -6,6 +6,7 @@ import json
 import shlex
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -142,9 +143,17 @@ def test_watchdog_restarts_the_server_that_a_killed_console_had_killed(servers: 
     console = subprocess.Popen([sys.executable, "-m", "console", *words], stdout=subprocess.DEVNULL)
     wait_until(lambda: servers.find("tikv2") is None or console.poll() is not None)
     assert console.poll() is None
+    children = psutil.Process(console.pid).children()
     console.kill()
     console.wait()
-    wait_until(lambda: is_listening(servers.status["tikv2"]))
+    try:
+        assert children
+        wait_until(lambda: is_listening(servers.status["tikv2"]))
+    finally:
+        # A watchdog that is still verifying its revert would restart the server that the fixture kills.
+        for child in children:
+            with suppress(psutil.NoSuchProcess):
+                child.kill()
 
 
 @pytest.mark.thorough
