@@ -172,3 +172,11 @@ async def test_hung_scripts_are_bounded_and_do_not_block_a_revert(host: Host, is
     finally:
         started.unlink(missing_ok=True)
         await shell.close()
+
+
+async def test_concurrent_closes_release_the_connection_once(host: Host) -> None:
+    shell = host.open_shell()
+    await shell.run("true")
+    folder = shell._folder
+    assert await asyncio.gather(shell.close(), shell.close(), return_exceptions=True) == [None, None]
+    assert not await asyncio.to_thread(Path(folder).exists)

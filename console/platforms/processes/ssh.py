@@ -218,13 +218,19 @@ class SshShell(Shell):
         return error
 
     async def close(self) -> None:
-        if self._folder:
+        if not self._folder:
+            return
+        exit_command = self._build_command("-O", "exit", "--", self.host)
+        # Take ownership before the first await, so that a concurrent call has nothing left to close.
+        folder, cleanup_fd = self._folder, self._cleanup_fd
+        self._folder, self._cleanup_fd = "", -1
+        try:
             with contextlib.suppress(OSError, TimeoutError):
                 async with asyncio.timeout(DEADLINE_S):
-                    await communicate(self._build_command("-O", "exit", "--", self.host), "")
-            shutil.rmtree(self._folder, ignore_errors=True)
-            os.close(self._cleanup_fd)
-            self._folder = ""
+                    await communicate(exit_command, "")
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+            os.close(cleanup_fd)
 
 
 def _add_markers(command: str) -> str:
