@@ -174,6 +174,8 @@ class DrillAttempt:
         return 0.0 if began is None else max(0.0, self._session.now() - began - self._overloaded_s)
 
     def _finish_drill(self) -> None:
+        if self.score is not None:  # An answer can finish the drill while `_update` is suspended.
+            return
         answer = replace(self._answer or DrillAnswer(elapsed_s=self._measure_elapsed()), hints=len(self._hints))
         task = self._review_result if self._task_watch is None else self._task_watch.result
         has_task = self._drill.task is not None or self._post_mortem is not None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
@@ -9,6 +10,7 @@ from unittest import mock
 
 import pytest
 
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.advisor.checks import postmortem_text
 from console.extras.drills import learning_path
@@ -18,12 +20,13 @@ from console.extras.drills.drill_score import (
     HINT_PRICE,
     DrillAnswer,
     DrillAnswerError,
+    Score,
     TaskResult,
     Truth,
     evaluate_drill,
     parse_answer,
 )
-from console.extras.drills.hidden_events import RepairError, parse_repair
+from console.extras.drills.hidden_events import HiddenEvents, RepairError, parse_repair
 from console.extras.drills.learner_session import build_learner_session
 from console.extras.drills.learning_path import (
     REPEAT_AFTER_S,
@@ -243,3 +246,22 @@ async def test_tickets_are_hidden_during_a_drill() -> None:
     found = await before.lookups.search.find("pause")
     assert {f.where for f in found} <= {FoundIn.FAULT, FoundIn.SCENARIO}
     assert [str(after.lookups.tickets), str(after.lookups.search)] == ["tickets", "search"]
+
+
+@pytest.mark.thorough
+def test_an_answer_during_an_update_is_scored_once() -> None:
+    async def play() -> list[Score]:
+        async with open_virtual_session(1) as session:
+            scores = list[Score]()
+            events = HiddenEvents(load_drills()["dead-store"], 1, lambda work: work(get_world_lab(session).world))
+
+            async def answer_meanwhile(work: Callable[..., object], *arguments: object) -> None:
+                work(*arguments)
+                if attempt.began is not None:
+                    attempt.answer("kill tikv1")
+
+            attempt = DrillAttempt(session, events, lambda score, _: scores.append(score), answer_meanwhile)
+            await attempt.run()
+            return scores
+
+    assert len(run_in_virtual_time(play())) == 1
