@@ -401,3 +401,18 @@ def test_rules_and_labels_are_kept_as_pd_keeps_them(still: SimServer) -> None:
         assert http.get(f"{api}/regions/check/miss-peer").json()["count"] == 0
         assert http.request("DELETE", f"{api}/store/4/label", json="disk").status_code == 200
         assert http.request("DELETE", f"{api}/store/4/label", json="disk").status_code == 500
+
+
+def test_a_limit_for_an_unknown_store_is_refused_and_changes_nothing(sim: SimServer) -> None:
+    with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
+        before = http.get("/stores/limit").json()
+        refused = http.post("/store/99/limit", json={"rate": 2})
+        assert (refused.status_code, refused.json()) == (500, "[PD:core:ErrStoreNotFound]store 99 not found")
+        assert http.post("/store/stores/limit", json={"rate": 2}).status_code == 400
+        assert http.get("/stores/limit").json() == before
+
+        limit = {"add-peer": 2, "remove-peer": 2}
+        http.post("/store/4/limit", json={"rate": 2})
+        assert http.get("/stores/limit").json() == {**before, "4": limit}
+        http.post("/stores/limit", json={"rate": 2})
+        assert http.get("/stores/limit").json() == dict.fromkeys(before, limit)

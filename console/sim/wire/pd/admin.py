@@ -311,6 +311,9 @@ def set_store_state(world: World, store: int, request: WireRequest) -> WireRespo
 
 def set_limit(world: World, request: WireRequest) -> WireResponse:
     """Handle `POST /stores/limit` and `POST /store/<id>/limit`, which limit peer changes per minute."""
+    chosen_stores = _choose_limited_stores(world, request)
+    if isinstance(chosen_stores, WireResponse):
+        return chosen_stores
     body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
@@ -320,11 +323,6 @@ def set_limit(world: World, request: WireRequest) -> WireResponse:
     if rate <= 0:
         return build_pretty_response("invalid rate which should be larger than 0", 400)
 
-    metas = world.pd.stores.metas
-    store_id = request.path.rstrip("/").split("/")[-2]  # `stores` if the limit is for all stores
-    is_single_store = store_id.isdecimal() and int(store_id) in metas
-    chosen_stores = [metas[int(store_id)]] if is_single_store else list(metas.values())
-
     kind = body.get("type", "")
     for meta in chosen_stores:
         if kind in ("", "add-peer"):
@@ -332,6 +330,19 @@ def set_limit(world: World, request: WireRequest) -> WireResponse:
         if kind in ("", "remove-peer"):
             meta.remove_limit = float(rate)
     return build_pretty_response("Set store limit successfully.")
+
+
+def _choose_limited_stores(world: World, request: WireRequest) -> list[StoreMeta] | WireResponse:
+    """Return the stores that the request's path names, or PD's error response."""
+    metas = world.pd.stores.metas
+    *_, parent, store_id, _ = request.path.rstrip("/").split("/")
+    if parent != "store":
+        return list(metas.values())
+    if not store_id.isdecimal():
+        return build_pretty_response(f'strconv.ParseUint: parsing "{store_id}": invalid syntax', 400)
+    if int(store_id) not in metas:
+        return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {int(store_id)} not found", 500)
+    return [metas[int(store_id)]]
 
 
 def set_rate_limit(world: World, request: WireRequest) -> WireResponse:
