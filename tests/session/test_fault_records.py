@@ -7,7 +7,8 @@ import pytest
 from console.diagnose.pipeline import DiagnosedIncident
 from console.impact.attribution import ImpactSummary
 from console.impact.periods import ImpactPeriod, ImpactType, Source
-from console.model.cluster import Cluster, EngineEvent, SourceHealth
+from console.model.cluster import Cluster, EngineEvent, Instance, SourceHealth
+from console.model.component import Role
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Target
 from console.model.fault_outcome import build_outcome
@@ -451,3 +452,11 @@ def test_end_of_errors_during_a_stall_is_no_recovery(stall_ended: int, is_ongoin
     texts = [event.text for event in list_record_events(record, [])]
     assert "clients failing" in texts
     assert ("clients succeeding again after 1 error" in texts) is is_listed
+
+
+@pytest.mark.parametrize(("service", "role", "pd_sees"), [("sql-a", Role.TIDB, False), ("tidb0", Role.STORE, True)])
+def test_the_reported_role_outranks_the_name(service: str, role: Role, pd_sees: bool) -> None:
+    tracker = FaultTracker()
+    cluster = Cluster(t=100.0, instances={service: Instance(service, service, role)})
+    tracker.update([build_injection(service=service)], [build_incident(10.1, service, docker=10.2)], None, cluster)
+    assert tracker.records[-1].pd_sees is pd_sees

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.diagnose.signatures import load_signatures
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.correct_diagnosis import find_answer_word, is_correct_diagnosis
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, DiagnosisStatus
@@ -15,7 +16,7 @@ from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.incident import Vantage
 from console.model.vocabulary import FaultWord
 from console.session.diagnosis_policy import SETTLE_S
-from console.tikv.names import guess_role
+from console.tikv.names import find_role
 from console.util.structs import replace
 
 from .attribution import CLOCK_TOLERANCE_S, find_latest_end, list_components
@@ -24,7 +25,7 @@ from .injected_fault import InjectedFault
 STARTUP_S = 8.0  # an incident detected this early predates the session
 
 
-def build_injected_record(fault: InjectedFault, own: Sequence[DiagnosedIncident]) -> FaultRecord:
+def build_injected_record(fault: InjectedFault, own: Sequence[DiagnosedIncident], cluster: Cluster) -> FaultRecord:
     """Return the record of an injected fault, without its diagnosis time and client impact."""
     reverted = _date_revert(fault, own)
     record = FaultRecord(
@@ -37,7 +38,11 @@ def build_injected_record(fault: InjectedFault, own: Sequence[DiagnosedIncident]
         before=fault.began == 0,  # a fault that predates the session is dated at its start
         is_external=fault.times[fault.first.id].external_began is not None,
     )
-    return _add_incidents(record, own)
+    record = _add_incidents(record, own)
+
+    # PD tracks the health of stores and of its own members, but not of TiDB servers.
+    is_sql_only = all(find_role(cluster, injection.component) is Role.TIDB for injection in fault.injections)
+    return replace(record, pd_sees=False) if is_sql_only else record
 
 
 def build_observed_record(diagnosed: DiagnosedIncident) -> FaultRecord:
@@ -76,15 +81,10 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
     if best is not None:
         is_misdiagnosed = best.incident.flicker or not is_named(best.diagnosis, record.kind)
 
-    # PD tracks the health of stores and of its own members, but not of TiDB servers.
-    targets = [injection.component for injection in record.injections]
-    is_sql_only = bool(targets) and all(guess_role(name) is Role.TIDB for name in targets)
-    is_visible_type = signature is None or signature.pd_sees
-
     return replace(
         _add_detection_times(record, own),
         incidents=tuple(RecordedIncident(each.incident, each.diagnosis) for each in ranked),
-        pd_sees=is_visible_type and not is_sql_only,
+        pd_sees=signature is None or signature.pd_sees,
         is_misdiagnosed=is_misdiagnosed,
         running=record.is_active or any(each.incident.ended is None for each in own),
     )

@@ -137,6 +137,7 @@ class FaultTracker:
             [fault for fault in faults if fault.first.id not in closed],
             [each for each in diagnosed if each.incident.id not in closed_incidents],
             previous,
+            cluster,
         )
         records = list(closed.values())
         if attributed_records:
@@ -262,7 +263,10 @@ class _Draft:
 
 
 def _attribute_incidents(
-    faults: Sequence[InjectedFault], diagnosed: Sequence[DiagnosedIncident], previous: Mapping[str, FaultRecord]
+    faults: Sequence[InjectedFault],
+    diagnosed: Sequence[DiagnosedIncident],
+    previous: Mapping[str, FaultRecord],
+    cluster: Cluster,
 ) -> list[FaultRecord]:
     """Return a record for each fault, in order, followed by one for each confirmed incident that belongs to none."""
     attributions = [_Attribution(fault, list_own_incidents(fault, faults, diagnosed)) for fault in faults]
@@ -273,7 +277,7 @@ def _attribute_incidents(
         attributed_ids.update(each.incident.id for each in own)
         reassigned_ids = _list_reassigned(fault, later=attributions[index + 1 :])
         incidents = _keep_shown_incidents(own, previous.get(fault.first.id), diagnosed, reassigned_ids)
-        record = build_injected_record(fault, incidents)
+        record = build_injected_record(fault, incidents, cluster)
         open_ids = {each.incident.id for each in incidents if each.incident.ended is None}
         drafts.append(_Draft(replace(record, running=record.is_active or bool(open_ids - reassigned_ids)), attribution))
 
