@@ -91,6 +91,7 @@ def _build_facts(run: Run) -> RunFacts:
         "unexpected": list(run.unexpected),
         "how": run.how,
         "versions": dict(run.versions),
+        "roles": dict(run.roles),
         "repeats": run.repeats,
         "loads": [to_builtins(load) for load in run.loads],
         "stores": [

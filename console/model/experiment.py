@@ -419,6 +419,7 @@ class Run(Struct, frozen=True):
 
     # Context
     versions: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # server version by component
+    roles: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # the role of each server in `versions`
     repeats: str = ""  # for later runs of a `--repeat` series, the ID of the first run
 
     @property

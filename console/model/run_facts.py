@@ -73,6 +73,7 @@ class RunFacts(TypedDict, total=False):
     unexpected: list[str]
     how: str  # console version and seed
     versions: dict[str, str]  # server version by component
+    roles: dict[str, str]  # the role of each server in `versions`
     repeats: str  # ID of the first run in the series; empty for the first run
     loads: list[Mapping[str, Any]]  # the steps of a ramp
     stores: list[Mapping[str, Any]]  # each store before and under the fault

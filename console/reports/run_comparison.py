@@ -39,6 +39,7 @@ _MORE_IS_BETTER: dict[str, bool] = {
     MeasureKey.COVERAGE: True,
 }
 Series = Sequence[StoredRun]  # Repeated runs of one experiment.
+_PROGRAM_BY_ROLE: dict[str, str] = {Role.STORE: "TiKV", Role.PD: "PD", Role.TIDB: "TiDB", Role.TIFLASH: "TiFlash"}
 
 
 class Metric(Struct, frozen=True):
@@ -164,17 +165,18 @@ def _describe_difference(row: ComparisonRow) -> str:
 def _describe_versions(run: StoredRun) -> str:
     """Return text such as `TiKV 8.5.7, PD 8.5.7`, or an empty string if no versions were stored."""
     versions = run.facts.get("versions") or {}
-    stores = {effect.get("store") for effect in run.facts.get("stores") or ()}
-    programs = set()
-    for name, version in versions.items():
-        if name in stores:
-            program = "TiKV"
-        elif guess_role(name) is Role.TIDB:
-            program = "TiDB"
-        else:
-            program = "PD"
-        programs.add(f"{program} {version}")
+    programs = {f"{_name_program(run, server)} {version}" for server, version in versions.items()}
     return ", ".join(sorted(programs, reverse=True))
+
+
+def _name_program(run: StoredRun, server: str) -> str:
+    roles = run.facts.get("roles") or {}
+    if program := _PROGRAM_BY_ROLE.get(roles.get(server, "")):
+        return program
+    # Older runs have no roles.
+    if any(effect.get("store") == server for effect in run.facts.get("stores") or ()):
+        return "TiKV"
+    return "TiDB" if guess_role(server) is Role.TIDB else "PD"
 
 
 def _compare_texts(

@@ -152,3 +152,8 @@ async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Pa
 def test_versions_name_each_program() -> None:
     facts = {"versions": {"pd0": "8.5.7", "tidb0": "8.5.4", "tikv0": "8.5.0"}, "stores": [{"store": "tikv0"}]}
     assert run_comparison._describe_versions(SimpleNamespace(facts=facts)) == "TiKV 8.5.0, TiDB 8.5.4, PD 8.5.7"
+
+
+def test_versions_use_the_recorded_roles() -> None:
+    facts = {"versions": {"tidb0": "8.5.7", "sql-a": "8.5.4"}, "roles": {"tidb0": "pd", "sql-a": "tidb"}}
+    assert run_comparison._describe_versions(SimpleNamespace(facts=facts)) == "TiDB 8.5.4, PD 8.5.7"

@@ -20,7 +20,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.run_values import RunEvent
 from console.util.structs import replace
 
-from .evidence import read_versions
+from .evidence import map_roles, read_versions
 from .experiment import create_run_id, store_run
 from .harness import RunHarness
 from .rerun_command import describe_conditions, list_cluster_options
@@ -87,7 +87,8 @@ async def store_trial(record: TrialRecord, trial: FaultTrial) -> FaultTrial:
     harness = record.harness
     record.marks.append(RunMark(session.now(), trial.verdict.value, trial.reason))
     run = _build_run(record, trial, await harness.find_scratch())
-    run = replace(run, versions=await read_versions(harness.actor.lab))
+    versions = await read_versions(harness.actor.lab)
+    run = replace(run, versions=versions, roles=map_roles(session.cluster, versions))
     folder = harness.home / "experiments" / run.id
     journal = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (run.start, session.now()))

@@ -7,11 +7,13 @@ from collections.abc import Collection, Sequence
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.lab import Lab
+from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.reports.finding_archive import Evidence
 from console.tikv.address import PD_API
+from console.tikv.names import find_role
 from console.util.safe_output import clean_line
 
 LOG_LINES = 2000
@@ -37,6 +39,11 @@ async def read_versions(lab: Lab) -> dict[str, str]:
         if name and version
     }
     return dict(sorted(versions.items()))
+
+
+def map_roles(cluster: Cluster, servers: Collection[str]) -> dict[str, str]:
+    """Map each server to its role, which its name does not always reveal."""
+    return {name: find_role(cluster, name).value for name in servers}
 
 
 async def _read_sql_versions(lab: Lab) -> dict[str, str]:

@@ -52,7 +52,7 @@ from console.util.correlation import use_correlation_id
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .evidence import collect_evidence, read_versions
+from .evidence import collect_evidence, map_roles, read_versions
 from .follow_up import escalate_run
 from .harness import RunHarness
 from .rerun_command import build_rerun_command, describe_conditions, name_source
@@ -357,7 +357,8 @@ async def _run_and_store(
         elections=ElectionSettings.read(session.cluster),
         tso_stall_s=_read_tso_stall(session.cluster, state.impact),
     )
-    run = replace(evaluate_run(state, setting), versions=versions, repeats=first_run_id)
+    roles = map_roles(session.cluster, versions)
+    run = replace(evaluate_run(state, setting), versions=versions, roles=roles, repeats=first_run_id)
 
     # Save the files and the database row, then announce the result.
     journal = build_journal(run)
