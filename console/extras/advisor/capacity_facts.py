@@ -147,7 +147,7 @@ async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
 
 
 async def _find_peak(request: AdviceRequest) -> _Peak | None:
-    """Return the latest measured peak throughput, or None."""
+    """Return the latest measured peak throughput, or None. A step that served no requests measured no peak."""
     if request.sources.db is None:
         return None
     try:
@@ -163,7 +163,7 @@ async def _find_peak(request: AdviceRequest) -> _Peak | None:
         for load in loads:
             # Each entry is a stored `MeasuredLoad`. Only the unthrottled peak step has no `percent`.
             is_peak_load = isinstance(load, dict) and load.get("percent") is None
-            if is_peak_load and isinstance(load.get("reached"), (int, float)):
+            if is_peak_load and isinstance(load.get("reached"), (int, float)) and load["reached"] > 0:
                 peak = _Peak(float(load["reached"]), run.id)
     return peak
 

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import time
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
 
 from console.extras.advisor.advisor import Advisor, Conversations, is_cluster_needed
+from console.extras.advisor.capacity_facts import compare_with_peak
+from console.extras.advisor.fact import AdviceRequest
 from console.extras.advisor.grounding import PROPOSABLE_COMMANDS
 from console.extras.advisor.service import build_offline_advisor
+from console.extras.advisor.wording import parse_question
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
 from console.model.fault_catalogue import FAULTS
@@ -204,6 +208,17 @@ async def test_the_detection_of_an_earlier_session_comes_from_its_ticket(monkeyp
 
 async def test_the_present_throughput_is_given_if_no_peak_is_known() -> None:
     assert "ops/s. No peak" in (await ask_advisor(fakes.build_view(), "", "capacity")).text
+
+
+@pytest.mark.parametrize(("peaks", "expected"), [([0], "No peak"), ([5000, 0.0], "Peak throughput is 5,000 ops/s")])
+async def test_a_peak_of_zero_is_ignored(peaks: list[float], expected: str, tmp_path, monkeypatch) -> None:
+    stored_runs = [SimpleNamespace(id="r1", facts={"loads": [{"percent": None, "reached": peak}]}) for peak in peaks]
+    monkeypatch.setattr("console.storage.runs.list_runs", AsyncMock(return_value=stored_runs))
+    view = fakes.build_view()
+    async with open_database(tmp_path) as db:
+        request = AdviceRequest(parse_question("", view), replace(build_fact_sources(view), db=db), view)
+        (fact,) = await compare_with_peak(request)
+    assert expected in fact.text
 
 
 async def test_a_fault_for_the_pd_leader_is_not_proposed_for_a_random_target() -> None:
