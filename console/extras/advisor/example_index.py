@@ -213,6 +213,21 @@ class ExampleIndex:
         words = [word for word in split_words(text) if len(word) > 1 and word not in STOP_WORDS]
         return [word for word in words if not is_explained(self._correct_spelling(word))]
 
+    def find_shared_words(self, text: str, other_text: str) -> set[str]:
+        """Return the question's keywords that also appear in another text, literally or as a synonym.
+
+        Component names are ignored, because they do not indicate what is being asked.
+        """
+        other_features = self._list_features(other_text)
+        shared_words = set()
+        for word in split_words(_COMPONENT_PATTERN.sub("", text.lower())):
+            if len(word) > 1 and word not in STOP_WORDS:
+                spelling = self._correct_spelling(word)
+                features = [word, spelling, *map(_build_group_feature, self._groups.get(spelling, ()))]
+                if other_features.intersection(features):
+                    shared_words.add(word)
+        return shared_words
+
     def _list_features(self, text: str) -> set[str]:
         """Return a question's features: words, bigrams, synonym groups and pairs of groups.
 

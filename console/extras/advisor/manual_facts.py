@@ -8,6 +8,7 @@ from console.model.fault_catalogue import FAULTS
 
 from .fact import AdviceRequest, Fact
 from .fault_facts import propose_injection
+from .manual_pages import FENCE
 from .manual_search import FAULTS_PAGE, FoundSection, load_manual_index
 
 FIRST_EXCERPT_LENGTH = 1600  # characters shown from the best section, enough for most whole sections
@@ -31,12 +32,19 @@ def search_manual(request: AdviceRequest, *, for_model: bool = False) -> list[Fa
 def _build_fact(found: FoundSection, lines: list[str], request: AdviceRequest) -> Fact:
     section = found.section
     fault = FAULTS.get(section.heading) if section.page == FAULTS_PAGE else None
-    text = "\n".join([f"{_HEADING_MARK}{section.source}", *(f"- {line}" for line in lines)])
+    items = [line if line.startswith(FENCE) else f"- {line}" for line in lines]
+    text = "\n".join([f"{_HEADING_MARK}{section.source}", *items])
     return Fact(text, section.source, propose_injection(fault, request) if fault is not None else ())
 
 
 def wrap_sections(answer: str, columns: int) -> str:
-    """Wrap an answer's manual excerpts for the terminal, leaving any preceding text unchanged."""
+    """Wrap an answer's manual excerpts for the terminal, leaving code blocks and any preceding text unchanged."""
     before, mark, sections = answer.partition(_HEADING_MARK)
     wrapper = textwrap.TextWrapper(columns, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
-    return before + "\n".join(wrapper.fill(line.replace("**", "")) for line in (mark + sections).splitlines())
+    lines = []
+    is_code = False
+    for line in (mark + sections).splitlines():
+        if line == FENCE:
+            is_code = not is_code
+        lines.append(line if is_code else wrapper.fill(line.replace("**", "")))
+    return before + "\n".join(lines)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -11,9 +12,10 @@ from msgspec import Struct
 
 PACKAGE_ROOT = Path(__file__).resolve().parents[2]
 MAX_LINE_LENGTH = 230  # longer paragraphs are split at sentence boundaries
-_FENCE = "```"
+FENCE = "```"
 _HEADING_OR_CODE = re.compile(r"^```.*?^```|^#{1,4} +([^\n]+?) *$", re.MULTILINE | re.DOTALL)
 _BLOCK_BOUNDARY = re.compile(r"\n\s*\n|\n(?= *(?:[-*]|\d+\.) )")
+_INDENTED_CODE = re.compile(r"^ +[^#\s]", re.MULTILINE)  # a continued comment does not count
 _LIST_MARK = re.compile(r"^(?:[-*]|\d+\.) ")
 _SENTENCE_END = re.compile(r"(?<=[.?!]) (?=[A-Z`*])")
 _LINK_PATTERN = re.compile(r"!\[[^\]]*\]\([^)]*\)|\[([^\]]*)\]\([^)]*\)")  # images are removed entirely
@@ -73,9 +75,12 @@ def split_sections(page: str, text: str) -> list[ManualSection]:
 
 
 def split_lines(text: str) -> list[str]:
-    """Split a section into self-contained lines: short paragraphs, list items, table rows and lines of code."""
+    """Split a section into self-contained lines: short paragraphs, list items, table rows and lines of code.
+
+    A code block with indentation, such as YAML, is meaningful only as a whole. It stays one item, with its fences.
+    """
     lines: list[str] = []
-    for number, part in enumerate(text.split(_FENCE)):
+    for number, part in enumerate(text.split(FENCE)):
         is_code_block = number % 2 == 1
         if is_code_block:
             lines += _split_code(part)
@@ -86,9 +91,18 @@ def split_lines(text: str) -> list[str]:
 
 
 def _split_code(block: str) -> Iterator[str]:
-    """Yield each line as inline code followed by its comment. TOML settings are prefixed with their table."""
+    """Yield an indented block whole, or else each line as inline code followed by its comment.
+
+    TOML settings are prefixed with their table.
+    """
+    _language, _, body = block.partition("\n")
+    body = textwrap.dedent(body).strip("\n")  # a block in a list item is indented as a whole
+    if _INDENTED_CODE.search(body):
+        yield f"{FENCE}\n{body}\n{FENCE}"
+        return
+
     table = ""
-    for line in block.splitlines()[1:]:
+    for line in body.splitlines():
         code, _, comment = " ".join(line.split()).partition(" # ")
         is_table = re.fullmatch(r"\[+[\w.-]+\]+", code) is not None
         if is_table:

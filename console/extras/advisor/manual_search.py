@@ -3,6 +3,9 @@
 A question becomes a list of clauses, whose scores add up. A clause holds alternative phrases, such as a word and its
 synonyms, and only its best match counts.
 
+Users rarely ask in the manual's words, so each section is also indexed with the needs that it answers, from
+`manual_needs.toml` (document expansion). They are never shown.
+
 A term is what a list item or table row defines, such as a key or glossary entry. FTS5 ignores case and punctuation, so
 it cannot tell `k` from `K`. To match exactly, the index and the query both contain such names as a single token, made
 by `_encode_exact_name`.
@@ -31,6 +34,7 @@ from .manual_pages import ManualSection, load_pages, split_lines, split_sections
 from .wording import STOP_WORDS, Question, load_word_groups
 
 MANUAL_WORDS_FILE = Path(__file__).with_name("manual_words.toml")
+MANUAL_NEEDS_FILE = Path(__file__).with_name("manual_needs.toml")
 MAX_SECTIONS = 3
 MAX_WORDS = 40  # maximum question words to search for
 CONTENTS_PAGE = "docs/index.md"
@@ -38,9 +42,12 @@ FAULTS_PAGE = "docs/faults.md"
 GLOSSARY_PAGE = "docs/glossary.md"
 # Score multipliers for the page groups in the table of contents. The default is 1.
 GROUP_WEIGHTS = {"Tasks": 1.25, "Extras": 0.8, "Evidence": 0.75, "Develop": 0.75}
-COLUMN_WEIGHTS = {"page": 1.5, "heading": 4.0, "term": 3.0, "text": 1.0}  # `term` is what a list item or row defines
+# `term` is what a list item or row defines. Only whole sections have `needs`.
+COLUMN_WEIGHTS = {"page": 1.5, "heading": 4.0, "term": 3.0, "text": 1.0, "needs": 4.0}
 EXCERPT_WEIGHTS = {**COLUMN_WEIGHTS, "page": 0.0, "heading": 0.0}  # excerpts are ranked by their own text only
+MANUAL_ONLY_WEIGHTS = {**COLUMN_WEIGHTS, "needs": 0.0}
 LINE_WEIGHT = 1.5  # weight of a section's best line, relative to the whole section
+NEEDS_WEIGHT = 0.5  # weight of a section's needs alone, relative to the whole section
 HEADING_BONUS = 1.0  # bonus if the question contains every heading word; less for a partial match
 PLAIN_WEIGHT = 0.4  # for common English words, even if they are rare in the manual
 SYNONYM_WEIGHT = 0.9  # maximum weight; lower for large synonym groups
@@ -59,7 +66,7 @@ _TERM_PATTERN = re.compile(r"(?:\*\*(.+?)\*\*|`([^`]+)`|(\w[\w -]{0,30})):")
 _PAGE_LINK = re.compile(r"\[([^\]]+)\]\(([\w/-]+\.md)\)([^\[\n]*)")
 _COMPONENT_PATTERN = re.compile(r"\b(tikv|pd)-?\d+\b")
 _FILLER_WORDS = STOP_WORDS | {"between", "difference", "meaning", "define", "let", "tool", "exactly", "actually"}
-_PLAIN_WORDS = frozenset((
+PLAIN_WORDS = frozenset((
     "make", "run", "put", "find", "see", "use", "give", "take", "work", "look", "know", "keep", "come", "try", "call",
     "say", "ask", "new", "old", "own", "next", "good", "bad", "same", "other", "all", "each", "people", "someone",
     "right", "done", "day", "today", "team", "says", "said", "gives", "given", "looking", "looks", "getting", "keeps",
@@ -84,6 +91,7 @@ class FoundSection(Struct, frozen=True):
     section: ManualSection
     lines: tuple[str, ...]
     line_scores: tuple[float, ...]
+    needs: str  # search text, not for display
 
     def choose_lines(self, max_length: int, min_share: float = MIN_LINE_SHARE) -> list[str]:
         """Return the best line and other good lines that fit in `max_length` characters, in page order."""
@@ -105,12 +113,18 @@ class FoundSection(Struct, frozen=True):
 class ManualIndex:
     """An in-memory search index of the manual's sections and lines.
 
-    A section's score combines its full text with its best line, so that a single row in a long table can match.
+    A section's score combines its full text with its best line, so that a single row in a long table can match. Its
+    needs are also scored alone, because BM25 discounts every column of a long section.
+
+    Args:
+        pages: Markdown text by path.
+        needs: The needs that each section answers, by page and heading.
     """
 
-    def __init__(self, pages: Mapping[str, str]) -> None:
+    def __init__(self, pages: Mapping[str, str], needs: Mapping[str, Mapping[str, str]]) -> None:
         self._page_weights, descriptions = _read_contents(pages.get(CONTENTS_PAGE, ""))
         self._sections = _list_indexed_sections(pages)
+        self._needs = [needs.get(section.page, {}).get(section.heading, "") for section, _ in self._sections]
         self._section_of_line: list[int] = []  # the section index for each row of the `lines` table
         for number, (_, lines) in enumerate(self._sections):
             self._section_of_line += [number] * len(lines)
@@ -122,16 +136,17 @@ class ManualIndex:
         self._db = sqlite3.connect(":memory:", check_same_thread=False)
         section_rows = []
         line_rows = []
-        for section, lines in self._sections:
+        for (section, lines), section_needs in zip(self._sections, self._needs, strict=True):
             page = f"{section.page_title} {descriptions.get(section.page, '')}"
-            section_rows.append((page, section.heading, "", "\n".join(lines)))
+            section_rows.append((page, section.heading, "", "\n".join(lines), section_needs))
             line_rows += [
-                (section.page_title, section.heading, _build_term_column(section, line), line) for line in lines
+                (section.page_title, section.heading, _build_term_column(section, line), line, "") for line in lines
             ]
+        need_rows = [("", "", "", "", section_needs) for section_needs in self._needs]
 
-        for table, rows in (("sections", section_rows), ("lines", line_rows)):
+        for table, rows in (("sections", section_rows), ("lines", line_rows), ("section_needs", need_rows)):
             self._db.execute(f"CREATE VIRTUAL TABLE {table} USING fts5({', '.join(COLUMN_WEIGHTS)}, tokenize=porter)")
-            self._db.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", rows)  # noqa: S608 - the names are fixed
+            self._db.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?, ?)", rows)  # noqa: S608 - the names are fixed
 
     def search(self, question: Question, limit: int = MAX_SECTIONS) -> list[FoundSection]:
         """Return the matching sections, best first. The result is empty for an off-topic question."""
@@ -150,7 +165,7 @@ class ManualIndex:
             section, lines = self._sections[number]
             first_row = self._section_of_line.index(number)
             excerpt_scores = tuple(line_scores.get(first_row + offset, 0) for offset in range(len(lines)))
-            results.append(FoundSection(section, lines, excerpt_scores))
+            results.append(FoundSection(section, lines, excerpt_scores, self._needs[number]))
         return results
 
     def weigh_word(self, word: str) -> float:
@@ -160,6 +175,7 @@ class ManualIndex:
     def _score_sections(self, clauses: Sequence[Clause]) -> dict[int, float]:
         """Return the score of each matching section, by section index."""
         text_scores = self._score_rows("sections", clauses, COLUMN_WEIGHTS)
+        need_scores = self._score_rows("section_needs", clauses, COLUMN_WEIGHTS)
         best_line_scores = defaultdict[int, float](float)
         for row, score in self._score_rows("lines", clauses, COLUMN_WEIGHTS).items():
             number = self._section_of_line[row]
@@ -173,20 +189,29 @@ class ManualIndex:
         for number in sorted({*text_scores, *best_line_scores}):
             section = self._sections[number].section
             match_score = text_scores.get(number, 0.0) + LINE_WEIGHT * best_line_scores[number]
+            match_score += NEEDS_WEIGHT * need_scores.get(number, 0.0)
             page_weight = self._page_weights.get(section.page, 1.0)
             heading_factor = 1 + HEADING_BONUS * _measure_heading_overlap(section.heading, asked_words) ** 2
             scores[number] = match_score * page_weight * heading_factor
         return scores
 
     def _is_off_topic(self, question: Question) -> bool:
-        """Return whether most of the question's keywords are missing from the manual, ignoring typos."""
-        known = unknown = 0
-        for word in set(_split_question(question)) - _FILLER_WORDS - _PLAIN_WORDS:
-            if self._match_phrase("sections", word) or self._weigh_synonyms(word):
-                known += 1
+        """Return whether most of the question's keywords are missing from the manual, ignoring typos.
+
+        The needs contain many everyday words, so they count only if they supply every missing keyword.
+        """
+        known_count = 0
+        missing_words = []
+        for word in set(_split_question(question)) - _FILLER_WORDS - PLAIN_WORDS:
+            is_in_manual = any(score for _, score in self._match_phrase("sections", word, MANUAL_ONLY_WEIGHTS))
+            if is_in_manual or self._weigh_synonyms(word):
+                known_count += 1
             elif self._correct_spelling(word) == word and not word.isdecimal():
-                unknown += 1
-        return unknown > known
+                missing_words.append(word)
+
+        if all(self._match_phrase("section_needs", word) for word in missing_words):
+            return False
+        return len(missing_words) > known_count
 
     def _build_clauses(self, question: Question) -> list[Clause]:
         """Return the clauses: words with their synonyms, adjacent word pairs, and named faults and keys."""
@@ -195,7 +220,7 @@ class ManualIndex:
 
         clauses: list[Clause] = []
         for word in keywords:
-            if word in _PLAIN_WORDS:
+            if word in PLAIN_WORDS:
                 clauses.append({word: PLAIN_WEIGHT})
             else:
                 clauses.append({**self._weigh_synonyms(word), word: 1.0})
@@ -290,7 +315,7 @@ class ManualIndex:
 @cache
 def load_manual_index() -> ManualIndex:
     """Build the index of the bundled manual on first use."""
-    return ManualIndex(load_pages())
+    return ManualIndex(load_pages(), toml_text.decode_toml(MANUAL_NEEDS_FILE.read_bytes(), caps.SETTINGS_FILE))
 
 
 @cache

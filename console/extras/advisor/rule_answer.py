@@ -16,7 +16,7 @@ from .history_facts import search_records
 from .live_facts import describe_unknown_components
 from .manual_facts import search_manual
 from .prompts import AdviceMode, AnswerSection
-from .topic_choice import Choice, choose_topic, narrow_request
+from .topic_choice import Choice, choose_topic, is_manual_closer, narrow_request
 from .topics import SECTION_TOPICS, Topic, gather_topic
 
 MAX_TEXT_LENGTH = 12_000
@@ -57,10 +57,14 @@ async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> li
             return facts
 
     sections = await asyncio.to_thread(search_manual, request, for_model=for_model)
-    is_topic_doubtful = choice is not None and not choice.is_likely
-    if is_topic_doubtful:
+    if choice is not None and await asyncio.to_thread(_is_doubtful, choice, request):
         return [*sections, *facts]
     return [*facts, *sections]
+
+
+def _is_doubtful(choice: Choice, request: AdviceRequest) -> bool:
+    """Return whether the manual is more likely than the topic to answer the question."""
+    return not choice.is_likely or is_manual_closer(request.question, choice, request.cluster_view)
 
 
 def _is_conclusive(choice: Choice, request: AdviceRequest) -> bool:

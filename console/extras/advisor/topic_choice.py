@@ -13,6 +13,7 @@ from console.util.structs import replace
 
 from .example_index import MANUAL_TOPIC, Match, load_index, split_words
 from .fact import AdviceRequest
+from .manual_search import PLAIN_WORDS, load_manual_index
 from .prompts import DOCUMENT_QUESTION, RESOLVE_PREFIX, list_commands
 from .tension_facts import load_trade_offs
 from .topics import CODE_TOPIC, DOCUMENT_TOPIC, QUESTION_TOPICS, Topic
@@ -24,6 +25,7 @@ CERTAIN_SCORE = 3.0  # minimum score to skip the manual search or to leave a tic
 MIN_LEAD = 1.0  # margin above the manual's score that is needed to skip the manual search
 MIN_MANUAL_SHARE = 0.75  # a topic must reach this fraction of the manual's score
 MIN_UNRELATED_WORDS = 2  # reject a topic if this many question words appear in none of its examples
+MIN_MANUAL_WORDS = 2  # question keywords that a manual section must match to come before a likely topic
 LIKELY_FACTOR = 1.25  # score multiplier for topics suggested by the current state
 # Matches questions about how to use the console or what a term means.
 _ABOUT_USE = (
@@ -36,6 +38,8 @@ _ABOUT_USE = (
 _ABOUT_PRESENT = r"\b(?:now|currently)\b|\b(?:this|that|it)(?: \w+)?\W*$"
 # Matches direct questions. A request such as "stop a store" could be about either state or usage.
 _ASKS_FOR_STATE = r"^\W*(?:wh\w+|how|is|are|was|were|did|has|have)\b"
+# Matches questions about what is or was the case, which can share many words with the description of a fault.
+_ASKS_FOR_OBSERVATION = r"^\W*(?:wh\w+ )?(?:is|are|was|were|did|has|have)\b|\b(?:now|currently)\b"
 _ABOUT_CODE = r"\b(?:modules?|implemented|source code|in the code|which (?:class|function))\b"
 # These topics recommend an action for the current state, so they can also answer "how do I" questions.
 _ACTION_TOPICS = frozenset(("repair", "injected", "blocked", "next", "rivals", "health"))
@@ -115,6 +119,28 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
     is_known_question = asks_for_state and split_words(best.example) == split_words(question.text)
     is_likely = is_certain or is_suggested or is_known_question
     return Choice(QUESTION_TOPICS[best.topic], best.details[0], best.example, is_certain, is_likely)
+
+
+def is_manual_closer(question: Question, choice: Choice, view: View | None) -> bool:
+    """Return whether the best manual section matches more of a question's keywords than the topic's example does.
+
+    Only the section's heading and needs are compared, because a long text contains most words by chance. The topic
+    takes precedence if the current state suggests it, or if the question asks for an observation.
+    """
+    if not choice.understood_as or choice.topic.name in _list_likely_topics(view):
+        return False
+    if question.has_match(_ASKS_FOR_OBSERVATION):
+        return False
+    results = load_manual_index().search(question, limit=1)
+    if not results:
+        return False
+
+    index = load_index()
+    section_summary = f"{results[0].section.heading} {results[0].needs}"
+    manual_words = index.find_shared_words(question.text, section_summary) - PLAIN_WORDS
+    example_words = index.find_shared_words(question.text, choice.understood_as) - PLAIN_WORDS
+    topic_word_count = len(example_words) + len(question.components)  # only the topic can describe a named component
+    return len(manual_words) >= MIN_MANUAL_WORDS and len(manual_words) > topic_word_count
 
 
 def _find_best_match(question: Question, view: View | None) -> tuple[Match | None, float]:

@@ -37,6 +37,22 @@ async def test_in_doubt_the_likelier_of_state_and_manual_comes_first(question: s
     assert await list_origins(question) == origins
 
 
+@pytest.mark.parametrize(
+    ("question", "origins"),
+    [
+        ("can I add 200ms latency to tikv0?", ["manual", "state"]),
+        ("can I slow down the disk on tikv1 for a minute?", ["manual", "state"]),
+        ("how long does the cluster test take?", ["manual", "state"]),
+        ("can I take tikv2 down for maintenance?", ["state", "manual"]),
+        ("is tikv1 hung or unresponsive", ["state", "manual"]),
+        ("did the last experiment fail", ["state", "manual"]),
+        ("what is the error rate and latency", ["state", "manual"]),
+    ],
+)
+async def test_the_manual_comes_first_if_it_matches_more_than_the_example(question: str, origins: list[str]) -> None:
+    assert await list_origins(question) == origins
+
+
 async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
     answer = await ask_advisor(build_diagnosed_view(), "how do I undo the fault")
     assert answer.sources[0].startswith("live state")

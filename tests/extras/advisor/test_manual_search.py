@@ -5,10 +5,11 @@ from __future__ import annotations
 import tomllib
 
 import pytest
+import yaml
 
 from console.extras.advisor.manual_facts import wrap_sections
 from console.extras.advisor.manual_pages import load_pages, split_lines, split_sections
-from console.extras.advisor.manual_search import MANUAL_WORDS_FILE, ManualIndex
+from console.extras.advisor.manual_search import MANUAL_NEEDS_FILE, MANUAL_WORDS_FILE, ManualIndex
 from console.extras.advisor.wording import parse_question
 
 from .grounds import ask_advisor
@@ -25,7 +26,8 @@ PAGES = {
     ),
     "docs/keys.md": "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter",
 }
-INDEX = ManualIndex(PAGES)
+NEEDS = {f"{FOLDER}/garden.md": {"Pruning": "trim an overgrown hedge; shorten branches"}}
+INDEX = ManualIndex(PAGES, NEEDS)
 
 
 def find_sources(question: str) -> list[str]:
@@ -70,7 +72,45 @@ def test_nothing_is_found_if_most_keywords_are_unknown() -> None:
     assert not find_sources("zebra giraffe twigs okapi")
     assert not find_sources("with zebra")
     assert not find_sources("zebra ???")
-    assert not ManualIndex({}).search(parse_question("twigs", None))
+    assert not ManualIndex({}, {}).search(parse_question("twigs", None))
+
+
+def test_a_section_is_found_by_its_needs_which_are_not_shown() -> None:
+    question = parse_question("my hedge is overgrown", None)
+    (found,) = INDEX.search(question)
+    assert found.choose_lines(1000) == ["Cut in March.", "Burn the twigs."]
+    assert not ManualIndex(PAGES, {}).search(question)
+
+
+def test_needs_do_not_admit_an_off_topic_question() -> None:
+    assert not find_sources("hedge fund branches")
+
+
+def test_every_need_belongs_to_a_section_of_the_manual() -> None:
+    sections = set()
+    for page, text in load_pages().items():
+        sections.update((page, section.heading) for section in split_sections(page, text) if section.text)
+
+    for page, needs_by_heading in tomllib.loads(MANUAL_NEEDS_FILE.read_text()).items():
+        for heading, needs in needs_by_heading.items():
+            assert (page, heading) in sections, f"update {MANUAL_NEEDS_FILE.name}: {page} has no section {heading!r}"
+            assert 3 <= len(needs.split("; ")) <= 5, (page, heading)
+
+
+def test_an_indented_code_block_stays_whole() -> None:
+    text = "1. Write:\n\n   ```yaml\n   beds:\n     - rose  # red\n   ```\n2. Water."
+    assert split_lines(text) == ["Write:", "```\nbeds:\n  - rose  # red\n```", "Water."]
+
+
+def test_a_code_block_is_not_wrapped() -> None:
+    block = f"### a.md: A\n```\npaths:\n  - {'src/** ' * 20}\n```\n"
+    assert wrap_sections(f"{block}- **bold**", 80) == f"{block}- bold"
+
+
+async def test_printed_yaml_keeps_its_structure() -> None:
+    answer = await ask_advisor(None, "how do I run experiments in GitHub Actions")
+    _, workflow, *_ = wrap_sections(answer.text, 80).split("```")
+    assert yaml.safe_load(workflow)["jobs"]["chaos"]["steps"]
 
 
 def test_a_comment_in_code_is_no_heading_and_a_setting_names_its_table() -> None:
@@ -96,6 +136,7 @@ def test_only_the_sections_are_wrapped() -> None:
         ("what happens when I press q?", "keys"),
         ("how do I send alerts to PagerDuty?", "alerts"),
         ("can I use Chaos Mesh", "kubernetes"),
+        ("is there a chaos monkey mode", "experiments"),
         ("can I get JUnit output", "experiments"),
     ],
 )
