@@ -76,11 +76,11 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[SuggestedAct
     if request.cluster_view is None or request.cluster_view.read_only or request.sources.in_drill:
         return ()
 
-    command = f"inject {spec.kind} {_choose_target(spec, request)} {_parse_duration_s(request.question.text)}"
+    command = f"inject {spec.kind} {choose_target(spec, request)} {_parse_duration_s(request.question.text)}"
     return (SuggestedAction(command, "shows a preview first; reverts automatically"),)
 
 
-def _choose_target(spec: Fault, request: AdviceRequest) -> str:
+def choose_target(spec: Fault, request: AdviceRequest) -> str:
     """Return the component or PD role that the question names, or else the fault's default target."""
     question = request.question
     for name in question.components:

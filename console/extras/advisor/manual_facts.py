@@ -7,12 +7,12 @@ import textwrap
 from console.model.fault_catalogue import FAULTS
 
 from .fact import AdviceRequest, Fact
-from .fault_facts import propose_injection
+from .fault_facts import choose_target, propose_injection
 from .manual_pages import FENCE
 from .manual_search import FAULTS_PAGE, FoundSection, load_manual_index
 
 FIRST_EXCERPT_LENGTH = 1600  # characters shown from the best section, enough for most whole sections
-EXCERPT_LENGTH = 400  # characters shown from each other section
+EXCERPT_LENGTH = 400  # minimum for each other section
 MODEL_EXCERPT_LENGTH = 2400  # characters per section for a model, enough for most whole sections
 _HEADING_MARK = "### "
 
@@ -20,12 +20,12 @@ _HEADING_MARK = "### "
 def search_manual(request: AdviceRequest, *, for_model: bool = False) -> list[Fact]:
     """Return excerpts from the three best sections. A fault's section may include a suggestion to inject it."""
     facts = []
-    for rank, found in enumerate(load_manual_index().search(request.question)):
-        if for_model:
-            lines = found.choose_lines(MODEL_EXCERPT_LENGTH, min_share=0)
-        else:
-            lines = found.choose_lines(EXCERPT_LENGTH if rank else FIRST_EXCERPT_LENGTH)
+    max_length = FIRST_EXCERPT_LENGTH
+    for found in load_manual_index().search(request.question):
+        lines = found.choose_lines(MODEL_EXCERPT_LENGTH, min_share=0) if for_model else found.choose_lines(max_length)
         facts.append(_build_fact(found, lines, request))
+        # Space that a short section leaves unused goes to the next one.
+        max_length = max(EXCERPT_LENGTH, max_length - sum(map(len, lines)))
     return facts
 
 
@@ -33,6 +33,8 @@ def _build_fact(found: FoundSection, lines: list[str], request: AdviceRequest) -
     section = found.section
     fault = FAULTS.get(section.heading) if section.page == FAULTS_PAGE else None
     items = [line if line.startswith(FENCE) else f"- {line}" for line in lines]
+    if fault is not None:
+        items.append(f"- Preview it: `chaos-console inject {fault.kind} {choose_target(fault, request)} --dry-run`")
     text = "\n".join([f"{_HEADING_MARK}{section.source}", *items])
     return Fact(text, section.source, propose_injection(fault, request) if fault is not None else ())
 

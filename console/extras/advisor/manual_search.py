@@ -56,6 +56,7 @@ NAME_WEIGHT = 1.0  # for a fault, key or glossary term named in the question
 MAX_TERM_QUESTION_WORDS = 2  # longer questions are not treated as glossary lookups
 MIN_LINE_SHARE = 0.5  # other lines must reach this fraction of the best line's score
 MIN_SECTION_SHARE = 0.55  # other sections must reach this fraction of the best section's score
+MAX_INTRODUCTION_LENGTH = 400  # characters
 MIN_SPELLED_LENGTH = 5  # shorter words are not spell-corrected
 MIN_SPELLING_SIMILARITY = 0.85
 _WORD_PATTERN = re.compile(r"[^\W_]+")
@@ -158,10 +159,12 @@ class ManualIndex:
         line_scores = self._score_rows("lines", clauses, EXCERPT_WEIGHTS)
         min_score = MIN_SECTION_SHARE * max(scores.values(), default=0.0)
 
+        ranked = [number for number in sorted(scores, key=lambda n: -scores[n]) if scores[number] >= min_score]
+        if ranked and self._is_short_introduction(ranked[0]):  # the procedure is in the next section
+            ranked = list(dict.fromkeys([ranked[0], ranked[0] + 1, *ranked]))
+
         results = []
-        for number in sorted(scores, key=lambda n: -scores[n])[:limit]:
-            if scores[number] < min_score:
-                break
+        for number in ranked[:limit]:
             section, lines = self._sections[number]
             first_row = self._section_of_line.index(number)
             excerpt_scores = tuple(line_scores.get(first_row + offset, 0) for offset in range(len(lines)))
@@ -171,6 +174,13 @@ class ManualIndex:
     def weigh_word(self, word: str) -> float:
         """Return a word's inverse document frequency, treating each line as a document."""
         return self._measure_rarity(len(self._match_phrase("lines", word)))
+
+    def _is_short_introduction(self, number: int) -> bool:
+        """Return whether a section is only the opening sentences of a page that has more sections."""
+        section, lines = self._sections[number]
+        if section.heading != section.page_title or sum(map(len, lines)) > MAX_INTRODUCTION_LENGTH:
+            return False
+        return number + 1 < len(self._sections) and self._sections[number + 1].section.page == section.page
 
     def _score_sections(self, clauses: Sequence[Clause]) -> dict[int, float]:
         """Return the score of each matching section, by section index."""

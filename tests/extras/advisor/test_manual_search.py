@@ -149,3 +149,14 @@ def test_every_synonym_leads_to_a_term_of_the_manual() -> None:
     manual = " ".join(load_pages().values()).lower().replace("-", " ")
     terms = tomllib.loads(MANUAL_WORDS_FILE.read_text())
     assert [term for term in terms if term not in manual] == []
+
+
+async def test_short_introduction_is_followed_by_the_procedure() -> None:
+    answer = await ask_advisor(None, "how do I test my app")
+    assert answer.sources[:2] == ("docs/app-test.md: Test your app", "docs/app-test.md: Run it")
+    assert "chaos-console app test --only" in answer.text
+
+
+async def test_fault_section_has_a_command_for_the_named_target() -> None:
+    answer = await ask_advisor(None, "what does disk-slow do to a pd follower")
+    assert "chaos-console inject disk-slow pd-follower --dry-run" in answer.text
