@@ -100,6 +100,8 @@ def _add_detection_times(record: FaultRecord, own: Sequence[DiagnosedIncident]) 
     for diagnosed in own:
         incident = diagnosed.incident
         earliest = max(record.began, incident.opened)  # a symptom counts once it has opened an incident
+        if earliest > end:
+            continue
         for source, t in incident.find_detection_times(start, end).items():
             detected_at_by_source[source] = min(detected_at_by_source.get(source, math.inf), max(t, earliest))
         if (notice := incident.find_pd_notice(start, end)) is not None:
