@@ -323,6 +323,16 @@ def test_a_milestone_that_differs_between_views_is_caught(milestone: str) -> Non
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize(("seed", "gap_s"), [(18, 24), (20, 26)])
+def test_a_later_fault_does_not_take_over_the_incident_of_another_store(seed: int, gap_s: int) -> None:
+    view = play("kill tikv1", gap_s, "disk-slow tikv4", 24, seed=seed, stores=6, zones=3)[-1]
+    kill, slow_disk = view.fault_records
+    assert any(finding.component == "tikv4" for finding in kill.incidents[0].incident.findings)
+    assert [each.incident.components for each in slow_disk.incidents] == [("tikv4",)]
+    assert "Clients stalled for" in view.verdicts[kill.incident].narrative
+
+
+@pytest.mark.thorough
 def test_a_fault_with_an_unknown_cause_does_not_take_over_the_next_one() -> None:
     views = play("isolate-clients tikv0", 18, "revert", 8, "crash-loop tikv1", 20, seed=5)
     first, second = views[-1].fault_records

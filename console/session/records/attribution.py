@@ -59,6 +59,9 @@ def _is_caused_by(diagnosed: DiagnosedIncident, injection: Injection, fault: Inj
     if fault.is_momentary:
         end += ONSET_TOLERANCE_S
     components = list_affected_components(injection)
+    # Another server's incident can include symptoms on the target, because they may be effects of its cause.
+    if components and incident.components and components.isdisjoint(incident.components):
+        return False
     is_correct = is_correct_diagnosis(diagnosed.diagnosis.fault, injection.kind)
 
     # An inferred onset can be several seconds early.
@@ -67,8 +70,6 @@ def _is_caused_by(diagnosed: DiagnosedIncident, injection: Injection, fault: Inj
         return _has_new_finding(incident, components or (), injection.called, end)
 
     if incident.began > end:
-        return False
-    if components and incident.components and components.isdisjoint(incident.components):
         return False
 
     # An injection with no effect must not claim a later failure whose cause the platform reported.
