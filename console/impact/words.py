@@ -296,8 +296,6 @@ def _format_stalls(stalls: list[ImpactPeriod]) -> str:
         stall = max(stalls, key=lambda period: period.seconds)
     length = format_duration(stall.seconds)
     details = list[str]()
-    if len(stall.gaps) > 1 and not stall.is_ongoing and stall.seconds - stall.longest_gap_s > MIN_MISSED_S:
-        details.append(f"longest gap {format_duration(stall.longest_gap_s)}")
     if stall.baseline_ops and stall.mean_ops >= MIN_TRICKLE_SHARE * stall.baseline_ops:
         details.append(f"{stall.mean_ops / stall.baseline_ops:.0%} of baseline throughput")
     if len(stalls) > 1:

@@ -6,10 +6,13 @@ import pytest
 from textual.css.query import NoMatches
 
 from console.model.cluster import Cluster
+from console.model.incident import Finding, Vantage
 from console.model.view import ComponentDetails
+from console.model.vocabulary import Symptom
 from console.ui.formatting import format_seconds
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen
+from console.ui.screens.findings import describe_timing
 from console.ui.screens.incidents import IncidentsScreen, build_incident_cells
 from console.ui.screens.timeline import TimelineScreen
 from console.util.structs import replace
@@ -113,6 +116,21 @@ async def test_incidents_on_kubernetes_are_seen_by_the_pods() -> None:
         assert "PODS" in d.read_text("#incidents")
         assert "pods" in d.read_text("#findings")
         assert "docker" not in d.read_text("#findings")
+
+
+@pytest.mark.parametrize(
+    ("cleared", "text"),
+    [
+        (None, "open"),
+        (7.0, "at 00:07, reported late"),
+        (10.4, "momentary"),
+        (30.5, "until 00:30"),
+        (41.0, "until 00:41; PD reports this with a delay"),
+    ],
+)
+def test_finding_explains_an_end_that_differs_from_the_incident(cleared: float | None, text: str) -> None:
+    finding = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", onset=5, seen=10.2, text="", cleared=cleared)
+    assert describe_timing(finding, incident_ended=30.0) == text
 
 
 @pytest.mark.thorough

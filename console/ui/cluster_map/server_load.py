@@ -29,7 +29,7 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
     """Return the total request rate and mean latency, such as `1.0k req/s · 0.8ms`.
 
     The result is empty unless every store was measured, because a partial sum would understate the load. If a
-    measurement is old, `stale` replaces the latency, so that the rate is not taken for the current load.
+    measurement is old, its age replaces the latency, so that the rate is not taken for the current load.
     """
     requests = 0.0
     seconds = 0.0
@@ -45,7 +45,7 @@ def describe_store_load(cluster: Cluster, stores: Iterable[str]) -> str:
             age_s = max(age_s, cluster.t - metrics.at + metrics.seconds / 2)  # A rate is a mean between two scrapes.
     text = f"{shorten_number(round_to_two_digits(requests))} req/s"
     if age_s > MAX_CURRENT_AGE_S:
-        return f"{text} · stale"
+        return f"{text} ({age_s:.0f}s old)"
     if not requests or not seconds:
         return text
     latency_ms = round_to_two_digits(1000 * seconds / requests)

@@ -300,7 +300,7 @@ class Throughput(Pane):
             if cluster.t - burst.at <= PRESENT_ERRORS_S:
                 counts[ERROR_CLASSES[burst.kind]] += burst.count
         words = ", ".join(f"{count} {_ERROR_WORDS[name]}" for name, count in counts.most_common())
-        return [line(("client errors: ", "dim"), (words, "warn"))] if counts else []
+        return [line(("errors in the client log: ", "dim"), (words, "warn"))] if counts else []
 
     def _build_server_rate(self) -> Line:
         """Return the request rate that the servers report, or the workload hint if they report none."""

@@ -16,6 +16,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_a
 from console.ui.widgets.listing import Listing, Row
 from console.util.formatting import format_utc_second
 
+MAX_SAME_END_S = 1.0  # a finding that outlasts its incident by less ended with it
 _LABEL_WIDTH = 12
 
 
@@ -90,9 +91,10 @@ class Findings(Listing):
         if not self.incidents and self.ticket is None:
             return [Row(EMPTY_LINE), Row(line(("Select an incident to see its findings.", "dim")))]
         findings: list[Finding] = []
+        rows = []
         for incident in self.incidents:
             findings += incident.findings
-        rows = [_describe_finding(finding) for finding in findings]
+            rows += [_describe_finding(finding, incident.ended) for finding in incident.findings]
         if self._record is not None:
             rows += _describe_first_impact(self._record, findings)
         lines = []
@@ -113,16 +115,26 @@ class _FindingRow(NamedTuple):
     text: str
 
 
-def _describe_finding(finding: Finding) -> _FindingRow:
+def _describe_finding(finding: Finding, incident_ended: float | None) -> _FindingRow:
+    timing = describe_timing(finding, incident_ended)
+    return _FindingRow(finding.seen, finding.vantage, finding.symptom.value, f"{finding.text} ({timing})")
+
+
+def describe_timing(finding: Finding, incident_ended: float | None) -> str:
+    """Describe when a finding ended, relative to its report and to the end of its incident."""
     if finding.is_aftermath:
-        end = "during recovery"
-    elif finding.cleared is None:
-        end = "open"
-    elif finding.cleared < finding.seen:  # A late report describes something that has already happened.
-        end = f"at {format_clock(finding.cleared)}"
-    else:
-        end = f"until {format_clock(finding.cleared)}"
-    return _FindingRow(finding.seen, finding.vantage, finding.symptom.value, f"{finding.text} ({end})")
+        return "during recovery"
+    if finding.cleared is None:
+        return "open"
+    cleared = format_clock(finding.cleared)
+    if cleared == format_clock(finding.seen):
+        return "momentary"
+    if finding.cleared < finding.seen:
+        return f"at {cleared}, reported late"
+    has_outlasted_incident = incident_ended is not None and finding.cleared > incident_ended + MAX_SAME_END_S
+    if has_outlasted_incident and finding.vantage is Vantage.PD:  # PD learns about stores from their heartbeats.
+        return f"until {cleared}; PD reports this with a delay"
+    return f"until {cleared}"
 
 
 def _describe_first_impact(record: FaultRecord, findings: Sequence[Finding]) -> list[_FindingRow]:
