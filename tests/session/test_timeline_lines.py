@@ -15,7 +15,7 @@ def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> N
     assert view.active
     assert reported[0] == "tikv1 exited with code 137"
     assert sorted(reported[1:3]) == ["clients stalled", "diagnosed: kill on tikv1"]
-    assert {text.split()[0] for text in reported[3:]} == {"PD", "clients", "tikv1's"}, reported
+    assert {text.split()[0] for text in reported[3:]} == {"PD", "PD:", "clients"}, reported
     assert max(map(len, reported)) <= 46, "the room beside pane 3 at 120 columns"
 
 

@@ -108,7 +108,7 @@ def _list_detection_events(record: FaultRecord, platform_events: Sequence[Timeli
     for finding in findings:
         if finding.symptom is Symptom.LEADERS_LEFT and finding.seen >= record.began:
             # PD learns of an election from heartbeats, often after clients have resumed.
-            yield TimelineEvent(finding.seen, FINDING_SOURCE, f"PD reports that {finding.text}", "warn")
+            yield TimelineEvent(finding.seen, FINDING_SOURCE, f"PD: {finding.text}", "warn")
 
 
 def _find_nearest(findings: Sequence[Finding], t: float) -> Finding:
