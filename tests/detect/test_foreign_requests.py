@@ -8,6 +8,7 @@ from console.detect.detectors.load import ForeignLoadDetector
 from console.detect.fusion import Fusion
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, Interval, Store, StoreMetrics, Workload
+from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
 
@@ -61,6 +62,24 @@ def test_a_store_with_most_leaders_is_hot_only_if_the_others_get_no_more(
     requests: tuple[int, ...], expected: str
 ) -> None:
     assert find_load(*[(120, requests)] * 2, baseline=(120, (150, 35, 0))) == expected
+
+
+@pytest.mark.parametrize(("check_ops", "is_foreign"), [(50, False), (20, True)])
+def test_a_sql_check_that_speeds_up_is_not_another_client(check_ops: int, is_foreign: bool) -> None:
+    detector, ledger = ForeignLoadDetector(), Ledger()
+    intervals, ticks = [], []
+    for number, (ops, requests) in enumerate([(20, 110)] * 12 + [(check_ops, 230)] * 3, 1):
+        t = 5.0 * number
+        intervals += [Interval(t - ago, 1.0, 14, 14, None, 0, None) for ago in (4, 3, 2, 1, 0)]
+        ticks.append(CheckTick(t - 5, t, sent={"10.0.1.5:3390": 5 * ops}))
+        cluster = Cluster(
+            t=t,
+            stores={"tikv0": Store("tikv0", metrics=StoreMetrics(t, {}, {"grpc_n": requests}, 5.0))},
+            workload=Workload(intervals=tuple(intervals)),
+            consistency=CheckState("a", phase=CheckPhase.RECORDING, ticks=tuple(ticks)),
+        )
+        run_detector(detector, ledger, cluster)
+    assert (ledger.find(Symptom.FOREIGN_LOAD, None) is not None) == is_foreign
 
 
 def test_a_store_that_always_serves_everything_is_not_hot() -> None:

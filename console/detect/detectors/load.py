@@ -12,7 +12,7 @@ from msgspec import Struct
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import MOMENT_S, Signal
-from console.model.cluster import Cluster, InstanceStats
+from console.model.cluster import Cluster, InstanceStats, StoreMetrics
 from console.model.component import Role
 from console.model.consistency import CheckPhase
 from console.model.incident import Finding
@@ -214,19 +214,26 @@ def _read_request_round(cluster: Cluster, after_time: float) -> _Round | None:
         return None
     # Bias toward the peak rate, because the scrapes may cover only the client's busiest seconds.
     client_load = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
-    served_ops = {name: max(0.0, m.rates["grpc_n"] - _measure_check_rate(cluster, name)) for name, m in scrapes.items()}
+    served_ops = {}
+    for name, metrics in scrapes.items():
+        served_ops[name] = max(0.0, metrics.rates["grpc_n"] - _measure_check_rates(cluster, metrics).get(name, 0.0))
     busiest = max(served_ops, key=served_ops.__getitem__)
+    # A check over SQL does not know which stores serve it, so its operations count as the monitored client's.
+    for server, rate in _measure_check_rates(cluster, scrapes[busiest]).items():
+        if server not in cluster.stores:
+            client_load += rate
     return _Round(find_middle(scrapes[busiest]), ended_at, client_load, served_ops)
 
 
-def _measure_check_rate(cluster: Cluster, store: str) -> float:
-    """Return the consistency check's request rate to a store between its last two scrapes."""
-    metrics = cluster.stores[store].metrics
-    ticks = cluster.consistency.ticks if cluster.consistency else ()
-    if metrics is None or not metrics.seconds:
-        return 0.0
-    recent = takewhile(lambda tick: tick.ended > metrics.at - metrics.seconds, reversed(ticks))
-    return sum(tick.sent.get(store, 0) for tick in recent if tick.ended <= metrics.at) / metrics.seconds
+def _measure_check_rates(cluster: Cluster, metrics: StoreMetrics) -> dict[str, float]:
+    """Return the consistency check's request rate to each store or SQL endpoint, over the period of a scrape."""
+    if cluster.consistency is None or not metrics.seconds:
+        return {}
+    sent = Counter[str]()
+    for tick in takewhile(lambda tick: tick.ended > metrics.at - metrics.seconds, reversed(cluster.consistency.ticks)):
+        if tick.ended <= metrics.at:
+            sent.update(tick.sent)
+    return {server: count / metrics.seconds for server, count in sent.items()}
 
 
 def _read_byte_round(cluster: Cluster, after_time: float) -> _Round | None:
