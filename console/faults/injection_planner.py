@@ -126,7 +126,7 @@ class InjectionPlanner:
                     for target in targets
                 ]
             except PlatformError as error:
-                refusal = Refusal(RefusalCode.NOT_HERE, str(error))
+                refusal = _refuse_failed_plan(error)
 
         revert_steps = _describe_revert_steps(kind, undos, targets)
         target_names = [target.service for target in targets]
@@ -217,7 +217,7 @@ class InjectionPlanner:
                 await self._plan_target(kind, guard_input, target, settings_undo) for target in guard_input.targets
             ]
         except PlatformError as error:
-            return Refusal(RefusalCode.NOT_HERE, str(error))
+            return _refuse_failed_plan(error)
         # Planning can take seconds per remote target. Timestamp the injections afterward so they group as one fault.
         injections = [self._build_injection(guard_input, planned) for planned in planned_targets]
         exceeded_limit = guard_input.limit if guard.is_over_limit(guard_input) else None
@@ -396,6 +396,12 @@ class InjectionPlanner:
             expires_boot=read_boot_clock() + lifetime_s,
             undo=planned.undo,
         )
+
+
+def _refuse_failed_plan(error: PlatformError) -> Refusal:
+    """Return the refusal for a planning error. A target that did not respond may still support the fault."""
+    code = RefusalCode.CANNOT_CHECK if error.retryable else RefusalCode.NOT_HERE
+    return Refusal(code, str(error))
 
 
 def build_refused_preview(kind: str, refusal: Refusal) -> Preview:

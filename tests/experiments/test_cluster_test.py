@@ -12,10 +12,13 @@ from console.experiments.cluster_test.plan import plan_test
 from console.experiments.cluster_test.scenarios import SCENARIOS
 from console.experiments.cluster_test.steps import run_scenarios
 from console.experiments.runs.harness import RunHarness
+from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
 from console.model.cluster_test import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict
 from console.model.election_settings import RaftSettings
 from console.model.fault import InjectionRequest, Outcome
+from console.model.platform import PlatformError
+from console.model.session_api import RefusedError
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 
 pytestmark = pytest.mark.thorough
@@ -103,3 +106,22 @@ def test_kill_switch_during_an_eviction_removes_it() -> None:
             assert session.cluster.instances["tikv1"].started_at == started_at
 
     run_in_virtual_time(interrupt())
+
+
+def fail_planning(monkeypatch: pytest.MonkeyPatch, error: PlatformError) -> None:
+    async def fail(*_: object) -> None:
+        raise error
+
+    monkeypatch.setattr(InjectionPlanner, "_plan_settings_undo", fail)
+
+
+def test_unsupported_fault_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    fail_planning(monkeypatch, PlatformError("the host lacks nft"))
+    (result,) = run_test("store-partition").scenarios
+    assert (result.verdict, result.explanation) == (ScenarioVerdict.SKIP, "Not run: the host lacks nft.")
+
+
+def test_unresponsive_host_stops_the_test_instead_of_being_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    fail_planning(monkeypatch, PlatformError("the host did not respond within 10s", retryable=True))
+    with pytest.raises(RefusedError, match="CANNOT_CHECK: the host did not respond"):
+        run_test("store-partition")
