@@ -464,6 +464,8 @@ class GuidedDemo:
         if self._app_trial is not None:
             summary = f"{describe_verdict(self._app_trial)} {describe_advice(self._app_trial)}".strip()
             self._stage.print_line(summary)
+            if self._app_trial.verdict.is_blame:
+                self._stage.mark_failed()
         self._stage.show_caption(summary)
 
     def _print_milestones(self, record: FaultRecord) -> None:

@@ -53,6 +53,7 @@ class DemoStage:
         self.tuned_settings = ""
         self._next_step = ""  # What `space` does, if it does not open the next chapter.
         self._caption = ""
+        self._failed_index: int | None = None
         # `_is_waiting` is set while waiting for the presenter, and `_skip` asks to end a wait for the cluster.
         self._is_aborted = self._going_back = self._skip = self._is_waiting = False
         self._continue = asyncio.Event()
@@ -92,6 +93,10 @@ class DemoStage:
         self._caption = caption
         self._session.set_chapter(self._build_chapter())
 
+    def mark_failed(self) -> None:
+        """Highlight the current chapter as a failed test, from its next caption on."""
+        self._failed_index = self.index
+
     def print_line(self, text: str) -> None:
         """Output a line, together with the current chapter."""
         self._options.print_line(self._build_chapter(), text)
@@ -111,6 +116,7 @@ class DemoStage:
             until=self._wait_deadline,
             focus=DEFAULTS_BY_ACT[chapter.does].focus,
             fault_labels=tuple(self.fault_labels.items()),
+            has_failed=self._failed_index == self.index,
             tuned_settings=self.tuned_settings,
         )
 

@@ -132,6 +132,7 @@ class Chapter(Struct, frozen=True):
     until: float | None = None  # the session time at which the demo stops waiting for the cluster
     focus: ChapterFocus | None = None  # the UI highlights or opens it
     fault_labels: tuple[tuple[str, str], ...] = ()  # (injection ID, label) for the result, such as "before tuning"
+    has_failed: bool = False  # the caption reports a failed test
     tuned_settings: str = ""  # the settings that the demo changed, with their old and new values
 
 

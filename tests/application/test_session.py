@@ -86,3 +86,4 @@ def test_the_demo_shows_the_application_on_the_map_in_the_state_and_on_the_card(
     caption = [view.chapter.caption for view in played.frames if view.chapter][-1]
     assert caption.startswith("FAIL: the app stayed down until the revert")
     assert "timeout" in caption
+    assert {view.chapter.title for view in played.frames if view.chapter and view.chapter.has_failed} == {"Result"}

@@ -219,3 +219,11 @@ def test_the_data_line_leaves_out_the_warm_up(lanes: str, drawn: str) -> None:
     check = CheckState("a", ticks=ticks, not_done=4, recorded=(0.0, 3.0))
     assert get_plain_text(draw_check_line(check, TimeAxis(0.0, 3.0, 3)))[AXIS_WIDTH:] == drawn
     assert bool(draw_check_legend(check)) == ("x" in drawn)
+
+
+@pytest.mark.parametrize(
+    ("cells", "legend"), [("rw", ""), ("r?", "? outcome unknown"), ("x?", "x request failed · ? outcome unknown")]
+)
+def test_the_legend_explains_each_unsuccessful_mark(cells: str, legend: str) -> None:
+    check = CheckState("a", ticks=(CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells)),))
+    assert get_plain_text(draw_check_legend(check)) == legend

@@ -119,17 +119,19 @@ async def test_incidents_on_kubernetes_are_seen_by_the_pods() -> None:
 
 
 @pytest.mark.parametrize(
-    ("cleared", "text"),
+    ("symptom", "onset", "cleared", "text"),
     [
-        (None, "open"),
-        (7.0, "at 00:07, reported late"),
-        (10.4, "momentary"),
-        (30.5, "until 00:30"),
-        (41.0, "until 00:41; PD reports this with a delay"),
+        (Symptom.DISCONNECTED, 5, None, "open"),
+        (Symptom.DISCONNECTED, 5, 7.0, "at 00:07, reported late"),
+        (Symptom.DISCONNECTED, 10, 10.4, "momentary"),
+        (Symptom.DISCONNECTED, 5, 10.4, "until 00:10"),
+        (Symptom.DISCONNECTED, 5, 30.5, "until 00:30"),
+        (Symptom.DISCONNECTED, 5, 41.0, "until 00:41, when PD got the next heartbeat"),
+        (Symptom.PEERS_PENDING, 5, 41.0, "until 00:41"),
     ],
 )
-def test_finding_explains_an_end_that_differs_from_the_incident(cleared: float | None, text: str) -> None:
-    finding = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", onset=5, seen=10.2, text="", cleared=cleared)
+def test_finding_explains_an_end_that_differs_from_the_incident(symptom, onset, cleared, text) -> None:
+    finding = Finding(Vantage.PD, symptom, "tikv1", onset=onset, seen=10.2, text="", cleared=cleared)
     assert describe_timing(finding, incident_ended=30.0) == text
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from itertools import dropwhile
 
 from console.model import consistency
 from console.model.consistency import CheckState, Verdict, format_counts
-from console.ui.styled_text import EMPTY_LINE, Line, Span, line, merge_spans
+from console.ui.styled_text import Line, Span, join_parts, line, merge_spans
 from console.ui.widgets.chart import AXIS_WIDTH
 from console.ui.widgets.time_axis import TimeAxis
 from console.util.structs import replace
@@ -21,6 +22,7 @@ LOOK_BY_CELL = {
     consistency.IDLE_CELL: (" ", "t", ""),
 }
 DONE_LOOK = ("▪", "area", "done")
+_MEANING_BY_CELL = {consistency.FAILED_CELL: "request failed", consistency.UNKNOWN_CELL: "outcome unknown"}
 # The check splits its own regions, so its first requests fail on stale routes even in a healthy cluster.
 WARM_UP_S = 1.0
 
@@ -72,14 +74,14 @@ def describe_check(check: CheckState) -> list[Line]:
 
 
 def draw_check_legend(check: CheckState) -> Line:
-    """Return a legend for the failed-request glyph, or an empty line if no failure is shown.
+    """Return a legend for the glyphs of unsuccessful requests, or an empty line if none is shown.
 
-    Without a legend, the glyph could be mistaken for data loss.
+    Without a legend, they could be mistaken for data loss.
     """
-    if not check.not_done:
-        return EMPTY_LINE
-    for tick in _skip_warm_up(check).ticks:
-        if any(consistency.FAILED_CELL in lane for lane in tick.lanes):
-            glyph, style, label = LOOK_BY_CELL[consistency.FAILED_CELL]
-            return line((glyph, style), (f" request {label}", "dim"))
-    return EMPTY_LINE
+    cells = "".join(lane for tick in _skip_warm_up(check).ticks for lane in tick.lanes)
+    entries = []
+    for cell, meaning in _MEANING_BY_CELL.items():
+        if cell in cells:
+            glyph, style, _ = LOOK_BY_CELL[cell]
+            entries.append(line((glyph, style), (f" {meaning}", "dim")))
+    return join_parts(entries, sys.maxsize)

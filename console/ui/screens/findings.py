@@ -11,12 +11,16 @@ from console.model.fault_record import FaultRecord
 from console.model.incident import Finding, Incident, Vantage
 from console.model.ticket import Ticket, TicketEntry
 from console.model.view import View
+from console.model.vocabulary import Symptom
 from console.ui.formatting import format_clock, format_clock_tenths
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.widgets.listing import Listing, Row
 from console.util.formatting import format_utc_second
 
 MAX_SAME_END_S = 1.0  # a finding that outlasts its incident by less ended with it
+MAX_MOMENTARY_S = 1.0
+# These last until the next store heartbeat, which can be 10s after the store has recovered.
+_HEARTBEAT_SYMPTOMS = (Symptom.HEARTBEAT_LATE, Symptom.DISCONNECTED)
 _LABEL_WIDTH = 12
 
 
@@ -127,13 +131,13 @@ def describe_timing(finding: Finding, incident_ended: float | None) -> str:
     if finding.cleared is None:
         return "open"
     cleared = format_clock(finding.cleared)
-    if cleared == format_clock(finding.seen):
-        return "momentary"
-    if finding.cleared < finding.seen:
+    if finding.cleared < finding.seen and cleared != format_clock(finding.seen):
         return f"at {cleared}, reported late"
+    if finding.cleared - finding.onset < MAX_MOMENTARY_S:
+        return "momentary"
     has_outlasted_incident = incident_ended is not None and finding.cleared > incident_ended + MAX_SAME_END_S
-    if has_outlasted_incident and finding.vantage is Vantage.PD:  # PD learns about stores from their heartbeats.
-        return f"until {cleared}; PD reports this with a delay"
+    if has_outlasted_incident and finding.symptom in _HEARTBEAT_SYMPTOMS:
+        return f"until {cleared}, when PD got the next heartbeat"
     return f"until {cleared}"
 
 

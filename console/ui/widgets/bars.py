@@ -180,7 +180,8 @@ def build_chapter_bar(chapter: Chapter, columns: int) -> list[Line]:
     The caption is placed beside the title if it fits in two lines, and below the title otherwise.
     """
     tail = _build_chapter_hint(chapter, columns)
-    head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
+    chip_style = "chip-bad" if chapter.has_failed else "chip-act"
+    head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", chip_style), " ")
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
     if len(beside) <= 2:
         first_line = join_ends(line(*head, (beside[0], "strong")), tail, columns)
