@@ -297,7 +297,7 @@ def _format_stalls(stalls: list[ImpactPeriod]) -> str:
     length = format_duration(stall.seconds)
     details = list[str]()
     if stall.baseline_ops and stall.mean_ops >= MIN_TRICKLE_SHARE * stall.baseline_ops:
-        details.append(f"{stall.mean_ops / stall.baseline_ops:.0%} of baseline throughput")
+        details.append(f"averaging {stall.mean_ops / stall.baseline_ops:.0%} of baseline")
     if len(stalls) > 1:
         total_s = sum(period.seconds for period in stalls)
         details.append(f"{format_duration(total_s)} total")

@@ -66,6 +66,7 @@ class _WrittenState(Struct, frozen=True):
     fault: str
     has_incident_ended: bool  # the cluster and its clients had recovered
     has_cause_ended: bool
+    is_impact_ongoing: bool  # high latency can outlast the incident
 
 
 class _EndedRun(NamedTuple):
@@ -145,7 +146,7 @@ class TicketWriter:
         diagnosed_incidents = self._diagnosed()
         if any(each.incident.ended is None for each in diagnosed_incidents):
             return True
-        if any(not written.has_incident_ended for written in self._written.values()):
+        if any(written.is_impact_ongoing or not written.has_incident_ended for written in self._written.values()):
             return True
         if self._write_error or self._now() < MIN_HEALTHY_S:
             return True
@@ -249,6 +250,7 @@ class TicketWriter:
             fault=diagnosis.fault,
             has_incident_ended=incident.ended is not None,
             has_cause_ended=diagnosis.is_over,
+            is_impact_ongoing=any(period.is_ongoing for period in diagnosed.impact.periods),
         )
 
     async def _write_ticket(self, diagnosed: DiagnosedIncident) -> None:

@@ -19,7 +19,7 @@ from .fake_world import FakeWorld, run_experiment
         ([90, 80, 100], 0, ""),
         ([0, 0, 0, 100, 100], 3, "Clients stalled for 3s"),
         ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Clients stalled for 3s (5s total)"),
-        ([0, 0, 100, 0, 0, 0, 100], 6, "Clients stalled for 6s (17% of baseline throughput)"),
+        ([0, 0, 100, 0, 0, 0, 100], 6, "Clients stalled for 6s (averaging 17% of baseline)"),
         ([45, 35, 40, 100, 100, 100, 100], 3, "Clients dropped to 40 ops/s (baseline 100) for 3s"),
         ([*[40] * 20, 100, 100, 100, 100], 0, "Clients dropped to 40 ops/s (baseline 100) for 20s"),
     ],

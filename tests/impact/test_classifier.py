@@ -57,10 +57,10 @@ def test_probes_locate_a_stall_that_is_shorter_than_two_samples() -> None:
 
 def test_a_stall_continues_across_a_short_return() -> None:
     summary = summarize(build_cluster([0] * 9 + [40, 135, 60, 0]))
-    assert describe_impact(summary, is_open=True) == "Clients have been stalled for 13s (18% of baseline throughput)."
+    assert describe_impact(summary, is_open=True) == "Clients have been stalled for 13s (averaging 18% of baseline)."
     assert summarize_impact(summary, is_final=False) == "clients stalled 13s or more"
     ended = summarize(build_cluster([0] * 9 + [40, 135, 60, 0, *NORMAL]))
-    assert describe_impact(ended, is_open=False) == "Clients stalled for 13s (18% of baseline throughput)."
+    assert describe_impact(ended, is_open=False) == "Clients stalled for 13s (averaging 18% of baseline)."
 
 
 @pytest.mark.parametrize(("after", "stalled_s"), [([10], 4), ([10, 0], 5), ([50], None), ([10] * 6, None)])

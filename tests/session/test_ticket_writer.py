@@ -14,6 +14,7 @@ import pytest
 
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosedIncident
+from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
@@ -212,6 +213,16 @@ async def test_ticket_follows_its_incident_until_it_ends(world: TicketSession) -
     world.seen = [build_diagnosed_incident(over=105.0)]
     (kept,) = await world.update_tickets()
     assert (kept.state, kept.over_wall) == (TicketState.RESOLVED, WALL_OFFSET + 105.0)
+
+
+async def test_resolved_ticket_is_updated_when_the_client_impact_ends(world: TicketSession) -> None:
+    ended = build_diagnosed_incident(over=105.0)
+    for is_ongoing, narrative in ((True, "Clients are seeing high latency."), (False, "Clients saw high latency.")):
+        period = ImpactPeriod(ImpactType.HIGH_LATENCY, Source.CLIENT, 104.0, 109.0, is_ongoing=is_ongoing)
+        diagnosis = replace(ended.diagnosis, narrative=narrative)
+        world.seen = [replace(ended, diagnosis=diagnosis, impact=replace(ended.impact, periods=(period,)))]
+        (ticket,) = await world.update_tickets()
+        assert (ticket.narrative, ticket.state, ticket.count) == (narrative, TicketState.RESOLVED, 1)
 
 
 async def test_ticket_names_the_injection_only_after_the_reveal(world: TicketSession) -> None:

@@ -240,6 +240,15 @@ def test_stars_of_large_stores_keep_their_proportions() -> None:
     assert [count_stars(leaders) for leaders in (0, 4, 31, 72)] == [0, 1, 5, 10]
 
 
+@pytest.mark.parametrize("regions", [12, 25, 30, 31, 72])
+def test_more_leaders_never_show_as_fewer_stars(regions: int) -> None:
+    stars = []
+    for leaders in range(regions + 1):
+        cells = (LEADER_CELL,) * leaders + (FOLLOWER_CELL,) * (regions - leaders)
+        stars.append(Node.fit_cells(SimpleNamespace(cells=cells), 10).count(LEADER_CELL))
+    assert stars == sorted(stars)
+
+
 @pytest.mark.parametrize(("age_s", "text"), [(2, "100 req/s · 2.0ms"), (30, "100 req/s (32s old)")])
 def test_old_store_load_shows_its_age(age_s: int, text: str) -> None:
     metrics = StoreMetrics(100 - age_s, {}, {"grpc_n": 100.0, "grpc_s": 0.2}, seconds=4)

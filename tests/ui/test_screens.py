@@ -6,10 +6,12 @@ import pytest
 from textual.css.query import NoMatches
 
 from console.model.cluster import Cluster
+from console.model.health.cluster_status import build_cluster_status
 from console.model.incident import Finding, Vantage
 from console.model.view import ComponentDetails
 from console.model.vocabulary import Symptom
 from console.ui.formatting import format_seconds
+from console.ui.panes.timer import list_shown_records
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen
 from console.ui.screens.findings import describe_timing
@@ -248,3 +250,18 @@ async def test_a_response_that_arrives_while_its_screen_closes_is_dropped() -> N
             await screen.load_unless_closed(show_missing_widget)
         await driver.press("escape")
         await screen.load_unless_closed(show_missing_widget)
+
+
+@pytest.mark.thorough
+def test_timer_and_diagnosis_show_the_same_fault_after_an_overlap() -> None:
+    view = play("pause tikv0", 24, "latency tikv3", 24, "revert", 30, stores=6, zones=3)[-1]
+    assert not any(record.running for record in view.fault_records)
+    for record in view.fault_records:
+        diagnosed = replace(view, diagnosis=replace(view.diagnosis, incident=record.incident))
+        assert list_shown_records(diagnosed) == [record]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "summary"), [("kill", "1 store down"), ("isolate-peers", "1 store isolated")])
+def test_running_store_is_not_called_down(kind: str, summary: str) -> None:
+    assert build_cluster_status(play(f"{kind} tikv1", 35)[-1]).state.summary == summary

@@ -81,15 +81,17 @@ class Node(Struct, frozen=True):
     def fit_cells(self, room: int) -> list[Span]:
         """Return at most `room` of the cells that represent this node's regions.
 
-        If all leader cells fit, and would also fit on a store that leads a third of its regions, only followers are
-        dropped. Otherwise the cells are sampled evenly, so that stores can still be compared by their share of leaders.
+        If the leader cells of a balanced store would fit, followers are dropped first. Otherwise the cells are sampled
+        evenly. The choice ignores this store's own leader count, so that stores of the same size share one scale.
         """
         if len(self.cells) <= room:
             return list(self.cells)
         prominent_cells = [cell for cell in self.cells if cell != EMPTY_CELL and not _is_dim(cell)]
         ranked_cells = prominent_cells + [cell for cell in self.cells if _is_dim(cell)]
-        if len(prominent_cells) <= room and len(ranked_cells) <= CELLS_PER_LEADER * room:
-            return ranked_cells[:room]
+        if len(ranked_cells) <= CELLS_PER_LEADER * room:
+            if len(prominent_cells) <= room:
+                return ranked_cells[:room]
+            ranked_cells = prominent_cells
         return [ranked_cells[n * len(ranked_cells) // room] for n in range(room)]
 
 

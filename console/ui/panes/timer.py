@@ -32,6 +32,7 @@ from console.ui.widgets.listing import Row
 from console.util.formatting import format_duration
 
 from .base import Pane
+from .shown_diagnosis import find_shown_run
 
 FIGURE_WIDTH = 20  # Fits `123.4 s` in large digits.
 MIN_TIMINGS_WIDTH = 28
@@ -72,13 +73,18 @@ class Figure(NamedTuple):
 
 
 def list_shown_records(view: View) -> list[FaultRecord]:
-    """Return the records of ongoing faults and incidents, or the latest record if none is ongoing.
+    """Return the records of ongoing faults and incidents.
 
-    While the cluster state is unknown, only injected faults are included.
+    If none is ongoing, return the one that the Diagnosis pane shows, or else the latest. While the cluster state is
+    unknown, only injected faults are included.
     """
     records = [record for record in view.fault_records if record.injection or not build_cluster_status(view).is_unknown]
     ongoing = [record for record in records if record.running]
-    return ongoing or records[-1:]
+    if ongoing:
+        return ongoing
+    run = find_shown_run(view)
+    diagnosed = [record for record in records if run is not None and record.has_incident(run.incident)]
+    return (diagnosed or records)[-1:]
 
 
 def format_detection_time(record: FaultRecord, now: float) -> str:
