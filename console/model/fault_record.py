@@ -12,12 +12,15 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from console.impact.attribution import ImpactSummary
+from console.impact.periods import ImpactPeriod
 
 from .application import Period
 from .diagnosis import Diagnosis
 from .fault import Injection
 from .fault_catalogue import FAULTS
 from .incident import Incident
+
+MAX_ONSET_ERROR_S = 2.0
 
 
 class RecordedIncident(Struct, frozen=True):
@@ -107,6 +110,23 @@ class FaultRecord(Struct, frozen=True):
     def has_incident(self, incident: str) -> bool:
         """Return whether an incident belongs to this fault. Side effects do not count."""
         return any(each.incident.id == incident for each in self.incidents)
+
+
+def align_periods(periods: Iterable[ImpactPeriod], records: Iterable[FaultRecord]) -> list[ImpactPeriod]:
+    """Return the periods with the onsets that the records give them, so that both round to the same duration.
+
+    A measured onset is interpolated and can precede the injection slightly. A record starts such a period at the
+    injection.
+    """
+    recorded_by_end = {}
+    for record in records:
+        for period in record.impact.periods:
+            recorded_by_end[period.type, period.source, period.ended] = period
+    aligned = []
+    for period in periods:
+        recorded = recorded_by_end.get((period.type, period.source, period.ended), period)
+        aligned.append(recorded if abs(recorded.began - period.began) <= MAX_ONSET_ERROR_S else period)
+    return aligned
 
 
 def list_injected_spans(records: Iterable[FaultRecord]) -> list[Period]:

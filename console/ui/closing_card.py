@@ -25,7 +25,7 @@ from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, format_analysis
 from console.model.crash import EndReason
 from console.model.fault_outcome import OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
-from console.model.fault_record import FaultRecord
+from console.model.fault_record import FaultRecord, align_periods
 from console.model.health.cluster_status import build_cluster_status
 from console.model.health.membership import list_components
 from console.model.view import Mode, View
@@ -307,7 +307,8 @@ class ClosingCard:
         subject = _CHART_TITLE_BY_SOURCE.get(series.source, "throughput (ops/s)")
         numbered_marks = [(record.began, str(number)) for number, record in self._faults.items()]
         marks = numbered_marks if self._fault_count > 1 else view.marks
-        lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, impact.periods, marks, axis, rows)]
+        periods = align_periods(impact.periods, view.fault_records)
+        lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, periods, marks, axis, rows)]
         if (check := view.cluster.consistency) is not None:
             lines.append(draw_check_line(check, axis, view.cluster.earlier_checks))
             lines.append(line(" " * AXIS_WIDTH, *draw_check_legend(check)))

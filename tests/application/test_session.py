@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from console.demo.tape.virtual_session import open_virtual_session, play_demo, r
 from console.experiments.application_verdict import Survival
 from console.model.application import ProbeResult
 from console.model.fault import InjectionRequest
+from console.model.fault_record import align_periods
 from console.model.health.cluster_status import build_cluster_status
 from console.session.application_controller import NotReadyError
 from console.settings import ApplicationSettings
@@ -80,7 +82,9 @@ def test_the_demo_shows_the_application_on_the_map_in_the_state_and_on_the_card(
         assert "stuck for " in text
     last = played.frames[-1]
     assert "app stalled" in ClosingCard(last).format_text()
-    lines = [event.text.partition(" after ")[0] for event in last.timeline if "app" in event.text.split()]
+    charted = align_periods(build_cluster_status(last).client_impact.periods, last.fault_records)
+    assert charted == list(last.fault_records[0].impact.periods)
+    lines = [re.split(r" after | \(", event.text)[0] for event in last.timeline if "app" in event.text.split()]
     expected = ["app ready", "app stalled", "cluster recovered; app still down", "app resumed"]
     assert [line for line in lines if line in expected] == expected
     caption = [view.chapter.caption for view in played.frames if view.chapter][-1]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from console.model.health.cluster_status import build_cluster_status
@@ -40,3 +42,9 @@ def test_losing_the_pd_leader_is_one_event_and_explains_why_rawkv_continues() ->
     assert not [event.text for view in views for event in view.timeline if event.text.startswith("source ")]
     assert "RawKV requests do not need TSO. RawKV clients are unaffected" in views[18].diagnosis.text
     assert not any("is the current PD leader" in view.diagnosis.text for view in views[:22] if view.diagnosis)
+
+
+@pytest.mark.thorough
+def test_late_detection_of_client_impact_is_noted_at_its_onset() -> None:
+    texts = [event.text for event in play("loss tikv0", 20)[-1].timeline if event.text.startswith("clients")]
+    assert re.fullmatch(r"clients \w+ \(detected \ds later\)", texts[0])

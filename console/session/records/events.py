@@ -23,6 +23,7 @@ from .attribution import find_latest_end, list_components
 from .injected_fault import MAX_NAMED_TARGETS
 
 FINDING_SOURCE = "detected"
+MIN_NOTED_DELAY_S = 2.5
 SAME_EVENT_S = 1.0  # a platform event this close to the detection is the same event
 
 
@@ -139,9 +140,19 @@ def _list_impact_events(period: ImpactPeriod, record: FaultRecord) -> Iterator[T
         # The onset is interpolated, and must not list the effect just before its cause.
         if record.detected is not None and 0 < record.detected - began <= SAME_EVENT_S:
             began = min(record.detected, period.ended)
-        yield TimelineEvent(began, source, f"{subject} {wording.start_text}", wording.start_tone)
+        start_text = f"{subject} {wording.start_text}{_describe_detection_delay(period, record)}"
+        yield TimelineEvent(began, source, start_text, wording.start_tone)
     if not period.is_ongoing and not _turns_into_throughput_loss(period, record):
         yield TimelineEvent(period.ended, source, f"{subject} {end_text}", "good")
+
+
+def _describe_detection_delay(period: ImpactPeriod, record: FaultRecord) -> str:
+    """Return a suffix for the first impact if it was detected well after its onset, which the timeline shows."""
+    detected_at = dict(record.lanes).get(Vantage.WORKLOAD)
+    if detected_at is None or period is not record.impact.periods[0]:
+        return ""
+    delay_s = detected_at - period.began
+    return f" (detected {format_duration(delay_s)} later)" if delay_s >= MIN_NOTED_DELAY_S else ""
 
 
 def _turns_into_throughput_loss(period: ImpactPeriod, record: FaultRecord) -> bool:

@@ -11,6 +11,7 @@ from console.impact.thresholds import CATCH_UP_S
 from console.impact.words import round_rate
 from console.model.cluster import Cluster, Interval
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
+from console.model.fault_record import align_periods
 from console.model.health.cluster_status import build_cluster_status
 from console.model.measures import measure_stores_p99_ms
 from console.model.reads import ReadRound
@@ -139,7 +140,8 @@ class Throughput(Pane):
         window_s = max(MIN_WINDOW_S, history_s) if latency_rows else MIN_WINDOW_S  # Full screen shows all history.
         axis = scroll_time_axis(measurement.samples, view.marks, view.now, columns - AXIS_WIDTH, window_s)
 
-        lines = draw_chart(measurement, impact.periods, view.marks, axis, rows - latency_rows)
+        periods = align_periods(impact.periods, view.fault_records)
+        lines = draw_chart(measurement, periods, view.marks, axis, rows - latency_rows)
         if check is not None:
             lines.append(draw_check_line(check, axis))
         if latency_rows:
