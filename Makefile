@@ -66,9 +66,8 @@ eval-quick: .venv/run.stamp ## Evaluate diagnosis accuracy on the simulator
 
 # Failing inputs are saved in tests/fuzz/corpus.
 MINUTES := 10
-SEED := 1
 fuzz: .venv/dev.stamp ## Fuzz the parsers and detectors (MINUTES=10 SEED=1)
-	@nice -n 19 $(BIN)/python -m tests.fuzz --minutes $(MINUTES) --seed $(SEED) $(ARGS)
+	@nice -n 19 $(BIN)/python -m tests.fuzz --minutes $(MINUTES) --seed $(or $(SEED),1) $(ARGS)
 
 library: .venv/dev.stamp ## Run every library experiment on the simulator
 	@CHAOS_LIBRARY=all $(BIN)/python -m pytest -q -n 2 -m "not engine" tests/experiments/test_running.py $(ARGS)
