@@ -330,9 +330,9 @@ def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, Compo
     present = {name: status for name, status in unhealthy_components.items() if not status.is_over}
     confirmed_names = {name for name, status in present.items() if status.is_sure}
     lost_names = {name for name in confirmed_names if present[name].is_lost}
-    are_all_running = all(present[name].link_state is LinkState.CUT for name in lost_names)
+    are_partitioned = all(present[name].link_state is LinkState.CUT for name in lost_names)
     return (
-        _summarize_servers(cluster, lost_names, StateValue.SERVERS_LOST, "isolated" if are_all_running else "down")
+        _summarize_servers(cluster, lost_names, StateValue.SERVERS_LOST, "isolated" if are_partitioned else "down")
         or _summarize_servers(cluster, confirmed_names, StateValue.SERVERS_IMPAIRED, "impaired")
         or _summarize_servers(cluster, set(present), StateValue.SERVERS_SUSPECT, "suspect")
     )
