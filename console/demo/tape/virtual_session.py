@@ -6,6 +6,7 @@ import asyncio
 import selectors
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
+from contextvars import Context
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -45,6 +46,9 @@ from .world_lab import WorldLab
 T = TypeVar("T")
 ReadyKeys = list[tuple[selectors.SelectorKey, int]]
 
+# asyncio runs a timer within its clock resolution of 1ns immediately, without advancing the clock.
+MIN_DELAY_S = 1e-8
+
 
 class _InstantSelector(selectors.DefaultSelector):
     """A selector that advances virtual time instead of blocking."""
@@ -71,6 +75,14 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     def _advance(self, seconds: float) -> None:
         self._time_s += seconds
+
+    def call_later(  # type: ignore[override]
+        self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
+    ) -> asyncio.TimerHandle:
+        """Schedule a callback. Any positive delay advances the clock, so that a wait for a deadline always ends."""
+        if delay > 0:
+            delay = max(delay, MIN_DELAY_S)
+        return super().call_later(delay, callback, *args, context=context)
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Run the function on the loop instead of in a thread, so that virtual time does not advance meanwhile."""
