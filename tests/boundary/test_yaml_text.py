@@ -15,7 +15,6 @@ ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}
     [
         pytest.param(ALIAS_BOMB, "more than 100,000 items", id="aliases"),
         pytest.param("- " * 250_000, "nested deeper", id="block"),
-        pytest.param("[" * 250_000, "nested deeper", id="flow"),
         pytest.param("{a: " * 250_000, "nested deeper", id="mappings"),
         pytest.param("a: &a [*a]", "a recursive structure", id="cycle"),
         pytest.param("[" + "a: b, " * 100_000 + "]", "more than 100,000 items", id="many"),
@@ -26,6 +25,12 @@ ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}
 def test_yaml_beyond_the_limits_is_a_one_line_error(text: str, said: str) -> None:
     with pytest.raises(ExcessError, match=said):
         decode_yaml(text, EXPERIMENT_FILE)
+
+
+def test_deeply_nested_flow_sequence_is_a_one_line_error() -> None:
+    # The scanner of newer PyYAML versions refuses this input before the first event.
+    with pytest.raises((ExcessError, YamlError), match=r"^[^\n]*(nested deeper|nesting depth)[^\n]*\Z"):
+        decode_yaml("[" * 250_000, EXPERIMENT_FILE)
 
 
 @pytest.mark.parametrize(
