@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar, TypeVarTuple, cast
 
 from console.consistency.config import CheckConfig, RunningClient
 from console.demo.guided_demo import GuidedDemo
@@ -44,6 +44,7 @@ from console.storage import Database
 from .world_lab import WorldLab
 
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 ReadyKeys = list[tuple[selectors.SelectorKey, int]]
 
 # asyncio runs a timer within its clock resolution of 1ns immediately, without advancing the clock.
@@ -76,8 +77,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def _advance(self, seconds: float) -> None:
         self._time_s += seconds
 
-    def call_later(  # type: ignore[override]
-        self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
+    def call_later(
+        self, delay: float, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None
     ) -> asyncio.TimerHandle:
         """Schedule a callback. Any positive delay advances the clock, so that a wait for a deadline always ends."""
         if delay > 0:
