@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import shlex
 from collections.abc import Callable, Collection, Sequence
 from itertools import pairwise, takewhile
 
@@ -47,12 +48,11 @@ def describe_misplaced(arguments: Sequence[str], commands: Collection[str]) -> s
     """Return a hint if a command name was parsed as an option value, as in `--local status`."""
     if arguments[:1] != ["run"]:
         return None
-    for option, value in pairwise(arguments[1:]):
+    for index, (option, value) in enumerate(pairwise(arguments)):
         if option in ("--local", "--kube") and value in commands:
-            return (
-                f"{value!r} was parsed as the value of {option}; to run the command, use `chaos-console {value} "
-                f"{option}`"
-            )
+            corrected = _insert_options(arguments[index + 1 :], arguments[1 : index + 1])
+            remedy = f"use `chaos-console {shlex.join(corrected)}`"
+            return f"{value!r} was parsed as the value of {option}; to run the command, {remedy}"
     return None
 
 

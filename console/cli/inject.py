@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
@@ -24,6 +25,7 @@ from console.model.fault import (
     Refusal,
     Revert,
     suggest_parameter,
+    suggest_target_list,
 )
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import OpenError, PlatformError
@@ -60,6 +62,7 @@ RATES_TIMEOUT_S = 8.0
 DURATION_PREFIX = "duration="  # Accepted for compatibility with `:inject`.
 REVERT_RESULT_S = 2.0  # The revert result arrives just after the injection ends, if there is one.
 _REVERT_GRACE_S = 90  # How long a watch waits for the revert after the fault expires.
+_SERVER_NAME = re.compile(r"[A-Za-z][\w.:-]*\d")  # such as tikv1 or tikv-10.0.1.5:20160
 _USAGE_REFUSALS = (
     RefusalCode.UNKNOWN_KIND,
     RefusalCode.BAD_PARAMETER,
@@ -170,6 +173,7 @@ def inject(
     """
     arguments = _realign_arguments(_Arguments(kind, target, words, cluster_args))
     fault = _find_fault(arguments.kind, arguments.target)
+    _reject_extra_targets(arguments, fault)
     duration_s = _read_duration(arguments.words, duration, fault)
     param_pairs = (*params, *_list_param_words(arguments.words))
     request = InjectionRequest(
@@ -284,6 +288,13 @@ def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
     return None
 
 
+def _reject_extra_targets(arguments: _Arguments, fault: Fault) -> None:
+    """Raise CommandError if server names follow the target, as in `kill tikv0 tikv1`."""
+    names = [word for word in arguments.words if _SERVER_NAME.fullmatch(word)]
+    if names:
+        raise CommandError(suggest_target_list(fault, [arguments.target, *names]), ExitCode.USAGE)
+
+
 def _read_duration(words: Sequence[str], option_value: float | None, fault: Fault) -> float | None:
     """Return the duration from the arguments after the target, or from `--for`. Raises CommandError."""
     unprefixed_words = [word.removeprefix(DURATION_PREFIX) for word in words]
@@ -312,7 +323,8 @@ def _find_fault(kind: str, target: str) -> Fault:
     if kind in known_kinds:
         return known_kinds[kind]
     if target in known_kinds:
-        remedy = f"use `chaos-console inject {target} {kind}`"
+        # This is not a complete command, because one without the user's --sim or --dry-run would inject a real fault.
+        remedy = f"replace `{kind} {target}` with `{target} {kind}`"
         raise CommandError(f"UNKNOWN_KIND: the fault type must precede the target; {remedy}", ExitCode.USAGE)
     problem = describe_not_found("fault type", kind, sorted(known_kinds))
     raise CommandError(f"UNKNOWN_KIND: {problem}", ExitCode.USAGE)

@@ -57,7 +57,7 @@ def describe_unknown_command(
     if name in COMMAND_BY_SYNONYM:
         return f"{error}; did you mean {COMMAND_BY_SYNONYM[name]!r}?"
     if name in FAULTS:
-        return f"{error}; to inject this fault, use `chaos-console inject {name} TARGET`"
+        return f"{error}; to inject this fault, use `chaos-console inject {shlex.join([name, 'TARGET', *arguments])}`"
 
     subcommands = []
     for group_name in SEARCHED_GROUPS:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum, StrEnum
 from typing import Any, Final
@@ -394,6 +394,13 @@ class Preview(Struct, frozen=True):
             return ""
         domain_type = self.domain.partition(":")[0]
         return f"{format_names(self.unlocated)}: {domain_type} unknown"
+
+
+def suggest_target_list(fault: Fault, targets: Sequence[str]) -> str:
+    """Return a hint for targets that were given as separate arguments."""
+    if fault.kind == FaultWord.CUT_BETWEEN:
+        return f"{fault.kind} takes both sides as one argument: {'~'.join(targets)}"
+    return f"separate targets with commas: {','.join(targets)}"
 
 
 def suggest_parameter(fault: Fault, word: str) -> str:

@@ -8,12 +8,11 @@ from msgspec import Struct, field
 
 from console.extras import load_extra
 from console.model.component import natural_sort_key
-from console.model.fault import Fault, suggest_parameter
+from console.model.fault import Fault, suggest_parameter, suggest_target_list
 from console.model.health.membership import list_plain_servers
 from console.model.own_load import parse_load_request
 from console.model.theme_names import THEME_NAMES
 from console.model.view import View
-from console.model.vocabulary import FaultWord
 from console.tikv.names import is_open_selector
 from console.ui.overlays.inject import list_targets
 from console.util.finite_number import parse_decimal
@@ -229,8 +228,8 @@ def _parse_injection_options(
         if not equals:
             name = "duration"
             value = option
-        if fault.kind == FaultWord.CUT_BETWEEN and option in valid_targets:
-            return Problem(f"{fault.kind} takes both sides as one argument: {target}~{option}")
+        if option in valid_targets:
+            return Problem(suggest_target_list(fault, [target, option]))
         if hint := suggest_parameter(fault, option):
             return Problem(hint)
         if name not in units:

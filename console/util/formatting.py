@@ -13,7 +13,10 @@ def find_nearest(word: str, choices: Iterable[str]) -> str:
     """Return the choice that is most similar to the word, or an empty string if none is close."""
     from difflib import get_close_matches
 
-    matches = get_close_matches(word, list(choices), n=1)
+    names = list(choices)
+    matches = get_close_matches(word, names, n=1)
+    if not matches:  # A compound word can contain the name, as `packet-loss` does.
+        matches = [part for part in word.split("-") if part in names]
     return str(matches[0]) if matches else ""  # `str` converts enum members
 
 

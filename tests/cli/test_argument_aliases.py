@@ -53,6 +53,8 @@ def test_the_command_comes_first(typed: str, meant: str) -> None:
 
 def test_a_command_that_was_taken_for_a_name_gets_a_hint() -> None:
     assert "`chaos-console status --local`" in describe_misplaced(["run", "--local", "status"], COMMANDS)
+    hint = describe_misplaced(["run", "--sim", "--kube", "demo", "--seed", "3"], COMMANDS)
+    assert "`chaos-console demo --sim --kube --seed 3`" in hint
     assert describe_misplaced(["run", "--local", "mine"], COMMANDS) is None
 
 
@@ -79,7 +81,7 @@ def test_the_help_fits_one_screen_and_says_where_the_rest_is(
 @pytest.mark.parametrize(
     ("typed", "words"),
     [
-        ("inject tikv1 kill", "use `chaos-console inject kill tikv1`"),
+        ("inject tikv1 kill", "replace `tikv1 kill` with `kill tikv1`"),
         ("inject latency tikv1 soon", "expected a duration or NAME=VALUE after the target"),
         ("inject latency tikv1 30s --for 1m", "specified twice"),
         ("inject latency tikv1 deley=200", "no parameter 'deley'"),

@@ -22,6 +22,9 @@ from console.model.exit_codes import ExitCode
         ("fill", "see `chaos-console help --all`"),
         ("inject latency tikv1 --delay 200", "as delay=VALUE"),
         ("inject latency tikv1 200ms", "use delay=200ms"),
+        ("inject kill tikv0 tikv1 pd2 30s", "separate targets with commas: tikv0,tikv1,pd2"),
+        ("inject cut-between tikv0 tikv1", "one argument: tikv0~tikv1"),
+        ("inject packet-loss tikv1", "did you mean 'loss'?"),
         ("inject loss tikv1 10%", "=10%"),
         ("inject kill tikv1 200ms", "duration must be 1s to 600s"),
         ("inject pause tikv1 --seconds 5", "did you mean '--for'?"),
@@ -36,6 +39,14 @@ from console.model.exit_codes import ExitCode
 def test_a_mistake_gets_a_hint(arguments: str, hint: str, capfd: pytest.CaptureFixture[str]) -> None:
     assert run(arguments.split()) == ExitCode.USAGE
     assert hint in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("option", ["--sim", "--dry-run", "--project staging"])
+@pytest.mark.parametrize("mistake", ["kill tikv1", "kill", "inject tikv1 kill"])
+def test_a_suggested_command_keeps_the_options(mistake: str, option: str, capfd: pytest.CaptureFixture[str]) -> None:
+    assert run(f"{mistake} {option}".split()) == ExitCode.USAGE
+    hint = capfd.readouterr().err
+    assert option in hint or "`chaos-console inject" not in hint
 
 
 def list_help_pages(command: click.Command, ctx: click.Context) -> list[str]:
