@@ -15,7 +15,8 @@ MAX_LINE_LENGTH = 230  # longer paragraphs are split at sentence boundaries
 FENCE = "```"
 _HEADING_OR_CODE = re.compile(r"^```.*?^```|^#{1,4} +([^\n]+?) *$", re.MULTILINE | re.DOTALL)
 _BLOCK_BOUNDARY = re.compile(r"\n\s*\n|\n(?= *(?:[-*]|\d+\.) )")
-_INDENTED_CODE = re.compile(r"^ +[^#\s]", re.MULTILINE)  # a continued comment does not count
+# Matches indentation (except a continued comment), a heredoc, or a block that starts with a TOML array of tables.
+_INDIVISIBLE_CODE = re.compile(r"^ +[^#\s]|<<|\A\[\[", re.MULTILINE)
 _LIST_MARK = re.compile(r"^(?:[-*]|\d+\.) ")
 _SENTENCE_END = re.compile(r"(?<=[.?!]) (?=[A-Z`*])")
 _LINK_PATTERN = re.compile(r"!\[[^\]]*\]\([^)]*\)|\[([^\]]*)\]\([^)]*\)")  # images are removed entirely
@@ -77,7 +78,7 @@ def split_sections(page: str, text: str) -> list[ManualSection]:
 def split_lines(text: str) -> list[str]:
     """Split a section into self-contained lines: short paragraphs, list items, table rows and lines of code.
 
-    A code block with indentation, such as YAML, is meaningful only as a whole. It stays one item, with its fences.
+    A code block that is meaningful only as a whole, such as YAML or a heredoc, stays one item, with its fences.
     """
     lines: list[str] = []
     for number, part in enumerate(text.split(FENCE)):
@@ -91,13 +92,13 @@ def split_lines(text: str) -> list[str]:
 
 
 def _split_code(block: str) -> Iterator[str]:
-    """Yield an indented block whole, or else each line as inline code followed by its comment.
+    """Yield an indivisible block whole, or else each line as inline code followed by its comment.
 
     TOML settings are prefixed with their table.
     """
     _language, _, body = block.partition("\n")
     body = textwrap.dedent(body).strip("\n")  # a block in a list item is indented as a whole
-    if _INDENTED_CODE.search(body):
+    if _INDIVISIBLE_CODE.search(body):
         yield f"{FENCE}\n{body}\n{FENCE}"
         return
 

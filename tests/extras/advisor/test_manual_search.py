@@ -102,6 +102,12 @@ def test_an_indented_code_block_stays_whole() -> None:
     assert split_lines(text) == ["Write:", "```\nbeds:\n  - rose  # red\n```", "Water."]
 
 
+@pytest.mark.parametrize("code", ["cat <<'EOF'\nrose\nEOF", '[[beds]]\nplant = "rose"'])
+def test_a_heredoc_or_an_array_of_tables_stays_whole(code: str) -> None:
+    block = f"```\n{code}\n```"
+    assert split_lines(block) == [block]
+
+
 def test_a_code_block_is_not_wrapped() -> None:
     block = f"### a.md: A\n```\npaths:\n  - {'src/** ' * 20}\n```\n"
     assert wrap_sections(f"{block}- **bold**", 80) == f"{block}- bold"
