@@ -67,6 +67,7 @@ class _WrittenState(Struct, frozen=True):
     has_incident_ended: bool  # the cluster and its clients had recovered
     has_cause_ended: bool
     is_impact_ongoing: bool  # high latency can outlast the incident
+    final_narrative: str  # empty while the incident is open, when its durations change every second
 
 
 class _EndedRun(NamedTuple):
@@ -251,6 +252,7 @@ class TicketWriter:
             has_incident_ended=incident.ended is not None,
             has_cause_ended=diagnosis.is_over,
             is_impact_ongoing=any(period.is_ongoing for period in diagnosed.impact.periods),
+            final_narrative="" if incident.ended is None else diagnosis.narrative,
         )
 
     async def _write_ticket(self, diagnosed: DiagnosedIncident) -> None:

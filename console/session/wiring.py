@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.component import Role
 from console.model.diagnosis import DiagnosisRun
 from console.model.observation import Observation
@@ -23,6 +24,7 @@ from .load_tool_controller import LoadToolController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
+from .records.impact import align_ended_incidents
 from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import LogSink, RecordSink, Sinks
@@ -42,11 +44,15 @@ def build_session(resources: SessionResources) -> Session:
     tasks = Tasks()
 
     # Events
+    def list_ticket_incidents() -> list[DiagnosedIncident]:
+        session.update_records()
+        return align_ended_incidents(pipeline.diagnosed, tracker.records)
+
     timeline = Timeline()
     tracker = FaultTracker()
     sinks = Sinks(tracker, timeline, LogSink(), changed=changes.note_change)
     tickets = Tickets.create(resources)
-    ticket_writer = TicketWriter(resources, tickets, lambda: pipeline.diagnosed, tracker.find_record, sinks.emit)
+    ticket_writer = TicketWriter(resources, tickets, list_ticket_incidents, tracker.find_record, sinks.emit)
     sinks.add_sink(ticket_writer)
     _connect_recording(resources, sinks)
 

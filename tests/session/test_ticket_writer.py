@@ -18,7 +18,7 @@ from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
-from console.model.fault_record import FaultRecord
+from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.incident import Finding, Incident, Vantage
 from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
 from console.model.ticket import Ticket, TicketState, identify_cause
@@ -26,6 +26,7 @@ from console.model.view import Mode
 from console.model.vocabulary import FaultWord, Symptom
 from console.reports.kpi import DOWN_SYMPTOMS
 from console.session import ticket_writer
+from console.session.records.impact import align_ended_incidents
 from console.session.records.tracker import FaultTracker
 from console.session.resources import SessionResources
 from console.session.ticket_writer import MIN_HEALTHY_S, TicketWriter
@@ -223,6 +224,24 @@ async def test_resolved_ticket_is_updated_when_the_client_impact_ends(world: Tic
         world.seen = [replace(ended, diagnosis=diagnosis, impact=replace(ended.impact, periods=(period,)))]
         (ticket,) = await world.update_tickets()
         assert (ticket.narrative, ticket.state, ticket.count) == (narrative, TicketState.RESOLVED, 1)
+
+
+async def test_ticket_of_an_injected_fault_has_the_times_of_its_record(world: TicketSession) -> None:
+    estimated = build_diagnosed_incident(over=105.0)
+    for narrative in ("It was down for 7s.", "It was down for 8s."):
+        shown = RecordedIncident(estimated.incident, replace(estimated.diagnosis, narrative=narrative))
+        record = FaultRecord("kill tikv1", 99.5, (KILL_INJECTION,), (shown,), reverted=107.0)
+        world.seen = align_ended_incidents([estimated], [record])
+        (ticket,) = await world.update_tickets()
+        assert (ticket.narrative, ticket.count) == (narrative, 1)
+        assert ticket.over_wall - ticket.began_wall == 7.5
+
+
+def test_incidents_that_share_a_fault_keep_their_own_times() -> None:
+    diagnosed = [build_diagnosed_incident("i1", over=105.0), build_diagnosed_incident("i2", over=109.0)]
+    shown = tuple(RecordedIncident(each.incident, each.diagnosis) for each in diagnosed)
+    record = FaultRecord("kill tikv1", 99.5, (KILL_INJECTION,), shown, reverted=120.0)
+    assert align_ended_incidents(diagnosed, [record]) == diagnosed
 
 
 async def test_ticket_names_the_injection_only_after_the_reveal(world: TicketSession) -> None:

@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from console.diagnose.narrative import diagnose
-from console.diagnose.pipeline import affects_clients
+from console.diagnose.pipeline import DiagnosedIncident, affects_clients
 from console.impact.attribution import FaultSpan, ImpactSummary
 from console.impact.lag import (
     find_cluster_return,
@@ -119,6 +119,29 @@ def reword_diagnoses(record: FaultRecord, cluster: Cluster) -> FaultRecord:
         for each in record.side_effects
     )
     return replace(record, incidents=incidents, side_effects=side_effects)
+
+
+def align_ended_incidents(
+    diagnosed: Sequence[DiagnosedIncident], records: Sequence[FaultRecord]
+) -> list[DiagnosedIncident]:
+    """Give each ended incident of an injected fault the times, diagnosis and client impact that the dashboard shows.
+
+    If a fault caused several incidents, they keep their own estimates, because the record describes them together.
+    """
+    record_by_incident = {}
+    for record in records:
+        if record.injections and len(record.incidents) == 1:
+            record_by_incident[record.incident] = record
+
+    aligned = []
+    for each in diagnosed:
+        own_record = record_by_incident.get(each.incident.id)
+        if own_record is None or each.incident.ended is None:
+            aligned.append(each)
+            continue
+        incident = _apply_times(each.incident, own_record)
+        aligned.append(DiagnosedIncident(incident, own_record.incidents[0].diagnosis, own_record.impact))
+    return aligned
 
 
 def _reword_diagnosis(

@@ -33,7 +33,8 @@ def build_ticket_lines(ticket: Ticket, entries: Sequence[TicketEntry], columns: 
     rows += _build_labelled_lines("injected", ticket.injection, columns)
     rows += _build_labelled_lines("run", ticket.run, columns)
     rows += _build_labelled_lines("record", ticket.record, columns)
-    for entry in entries:
+    # An end is stored after it is confirmed, so it can follow a newer entry.
+    for entry in sorted(entries, key=lambda entry: entry.at_wall):
         text = f"{entry.text or '—'}  ({entry.who})"
         head = line((f"{format_utc_second(entry.at_wall)} ", "dim"), (f"{entry.label:<13}", "info"))
         rows += _build_hanging_lines(head, text, columns)
