@@ -233,11 +233,11 @@ class PdMemberProbe:
         await self._request_all(LOCAL_POLLS)
 
     async def _request_stores(self) -> None:
-        self._health.period_s = self._get_poll_period()
         lists_all = self._store_list.take_turn(
             self._clock.now(), has_answered=self._has_answered, is_idle=self._pace.poll_rate is PollRate.IDLE
         )
         self._has_answered = await self._request_all(STORE_POLLS if lists_all else SHORT_STORE_POLLS)
+        self._health.period_s = self._get_poll_period()
         if self._has_answered:
             self._health.report_ok()
 

@@ -48,6 +48,7 @@ class HealthReporter:
         self._emit = emit
         self._clock = clock
         self._reported: tuple[bool, str] | None = None
+        self._reported_period_s = period_s
         self._at = -HEALTH_REPEAT_S
 
     def report_ok(self) -> None:
@@ -60,8 +61,11 @@ class HealthReporter:
 
     def _report(self, ok: bool, error: str) -> None:
         now = self._clock.now()
-        if (ok, error) == self._reported and now - self._at < HEALTH_REPEAT_S:
+        # Staleness is judged by the reported period, so a longer one must be reported before it starts.
+        has_changed = (ok, error) != self._reported or self.period_s > self._reported_period_s
+        if not has_changed and now - self._at < HEALTH_REPEAT_S:
             return
+        self._reported_period_s = self.period_s
         self._reported = (ok, error)
         self._at = now
         data: dict[str, Any] = {"ok": ok, "period_s": self.period_s}

@@ -1,12 +1,13 @@
-"""Test the set of tasks that sources and sessions run."""
+"""Test the tasks that sources and sessions run, and their health reports."""
 
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
-from console.observe.supervised_source import Tasks
+from console.observe.supervised_source import HealthReporter, Tasks
 
 
 async def test_a_caller_that_is_cancelled_while_it_stops_a_task_ends() -> None:
@@ -28,3 +29,12 @@ async def test_a_closed_set_starts_no_task() -> None:
     await tasks.close()
     tasks.start("late", asyncio.Event().wait())
     assert "late" not in tasks
+
+
+def test_a_longer_polling_period_is_reported_immediately() -> None:
+    reports = []
+    health = HealthReporter("pd0", reports.append, SimpleNamespace(now=lambda: 5.0), period_s=2.0)
+    for period_s in (2.0, 2.0, 8.0, 2.0, 8.0):
+        health.period_s = period_s
+        health.report_ok()
+    assert [report.data["period_s"] for report in reports] == [2.0, 8.0]
