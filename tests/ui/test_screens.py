@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import re
+
 import pytest
 from textual.css.query import NoMatches
 
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, SourceHealth
 from console.model.health.cluster_status import build_cluster_status
 from console.model.incident import Finding, Vantage
 from console.model.view import ComponentDetails
@@ -265,3 +268,21 @@ def test_timer_and_diagnosis_show_the_same_fault_after_an_overlap() -> None:
 @pytest.mark.parametrize(("kind", "summary"), [("kill", "1 store down"), ("isolate-peers", "1 store isolated")])
 def test_running_store_is_not_called_down(kind: str, summary: str) -> None:
     assert build_cluster_status(play(f"{kind} tikv1", 35)[-1]).state.summary == summary
+
+
+@pytest.mark.thorough
+async def test_timer_bars_share_a_scale_that_includes_the_revert() -> None:
+    *_, view = await asyncio.to_thread(play, "partition zone:c", 50, "revert", 20, stores=6, zones=3)
+    async with open_app(view=view, size=(160, 48)) as driver:
+        bars = dict(re.findall(r"(clients back|reverted) +(━+)●", driver.read_text("DetectionTimer")))
+    assert len(bars["reverted"]) >= 2 * len(bars["clients back"])
+
+
+@pytest.mark.thorough
+async def test_healthy_pd_member_is_not_blamed_after_a_failover() -> None:
+    *_, view = await asyncio.to_thread(play, "kill pd-leader", 20)
+    member = view.cluster.leader
+    failing = SourceHealth(member, ok=False, since=view.now - 9, last_ok=view.now - 9)
+    cluster = replace(view.cluster, sources={member: failing})
+    async with open_app(view=replace(view, cluster=cluster), size=(160, 48)) as driver:
+        assert "PD data stale" in driver.read_text("#topology")

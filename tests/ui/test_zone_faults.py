@@ -27,7 +27,8 @@ def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool) -> None:
     assert [injection.place for injection, _ in list_shown_injections(during)] == [f"zone:{zone}"]
     assert during.fault_records[0].diagnosis.headline.startswith(f"zone {zone} ")
     if kind != "latency":
-        assert build_cluster_status(during).state.summary == f"zone {zone} down"
+        condition = "isolated" if kind == "partition" else "down"
+        assert build_cluster_status(during).state.summary == f"zone {zone} {condition}"
 
     (record,) = after.fault_records
     (incident,) = [each for each in after.incidents if not each.flicker]

@@ -5,7 +5,7 @@ The header and all panes render from this status, so they never contradict each 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum, auto
 
 from msgspec import Struct
@@ -320,9 +320,13 @@ def _name_domain(state: State, causes: Sequence[OpenCause], unhealthy: Mapping[s
             continue
         if domain.servers >= present.keys():
             is_down = all(name in present and present[name].is_lost for name in domain.servers)
-            condition = "down" if is_down else "impaired"
+            condition = _name_loss(present.values()) if is_down else "impaired"
             return replace(state, summary=f"{domain.title} {condition}")
     return state
+
+
+def _name_loss(statuses: Iterable[ComponentStatus]) -> str:
+    return "isolated" if all(status.link_state is LinkState.CUT for status in statuses) else "down"
 
 
 def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> State | None:
@@ -330,9 +334,9 @@ def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, Compo
     present = {name: status for name, status in unhealthy_components.items() if not status.is_over}
     confirmed_names = {name for name, status in present.items() if status.is_sure}
     lost_names = {name for name in confirmed_names if present[name].is_lost}
-    are_partitioned = all(present[name].link_state is LinkState.CUT for name in lost_names)
+    loss = _name_loss(present[name] for name in lost_names)
     return (
-        _summarize_servers(cluster, lost_names, StateValue.SERVERS_LOST, "isolated" if are_partitioned else "down")
+        _summarize_servers(cluster, lost_names, StateValue.SERVERS_LOST, loss)
         or _summarize_servers(cluster, confirmed_names, StateValue.SERVERS_IMPAIRED, "impaired")
         or _summarize_servers(cluster, set(present), StateValue.SERVERS_SUSPECT, "suspect")
     )

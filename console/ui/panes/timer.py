@@ -268,13 +268,17 @@ class DetectionTimer(Pane):
         left_width = 2 * FIGURE_WIDTH
         left_lines = [*self._draw_both_figures(record, FIGURE_WIDTH), EMPTY_LINE, line(compare_with_pd(record))]
 
-        timings = list_timings(record, self.view)
-        if self._has_room_for_later_timings(record):
-            timings += _sort_timings(list_later_timings(record))
+        timings = self._list_bar_timings(record)
         right_lines = [self._draw_timing(timing, record, columns - left_width) for timing in timings]
 
         pairs = zip_longest(left_lines, right_lines, fillvalue=EMPTY_LINE)
         return [(*pad(left, left_width), *right) for left, right in pairs]
+
+    def _list_bar_timings(self, record: FaultRecord) -> list[Timing]:
+        timings = list_timings(record, self.view)
+        if self._has_room_for_later_timings(record):
+            timings += _sort_timings(list_later_timings(record))
+        return timings
 
     def _rank_known_timings(self, record: FaultRecord) -> list[Timing]:
         """Return the known timings by importance: the earliest, then diagnosis and PD, then the other sources."""
@@ -329,7 +333,7 @@ class DetectionTimer(Pane):
         """
         is_waiting = record.running and record.ended is None
         waited_s = max(0.0, self.view.now - record.began) if is_waiting else 0.0
-        longest_s = max(waited_s, *(each.seconds or 0.0 for each in list_timings(record, self.view)))
+        longest_s = max(waited_s, *(each.seconds or 0.0 for each in self._list_bar_timings(record)))
         scale_s = _choose_bar_scale(longest_s)
         full_length = width - 1  # Leave a cell for the end marker.
         if timing.seconds is None:

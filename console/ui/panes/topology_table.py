@@ -468,8 +468,9 @@ class TopologyTable(Pane):
             return EMPTY_LINE
         source, seconds = stale_source
         cluster = self.view.cluster
-        if source.name in cluster.members and cluster.leader in lost:
-            return line(("PD data stale", "warn"))  # No member can respond without a leader.
+        if source.name in cluster.members and any(name in lost for name in cluster.members):
+            # Healthy members cannot respond during a failover, and stay stale until their next poll.
+            return line(("PD data stale", "warn"))
         reason = ""
         if source.error:
             reason = " " + describe_failure(source.error).removeprefix(f"{source.name}: ")
