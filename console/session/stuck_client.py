@@ -13,7 +13,7 @@ from console.cluster.workload import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS
 from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary, limit_to_average
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
-from console.model.health.component_health import evaluate_components
+from console.model.health.component_health import evaluate_components, is_load_running
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import ClientErrorKind
 
@@ -90,7 +90,9 @@ def lacks_connection(cluster: Cluster) -> bool:
 
 
 def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
-    """Return whether throughput is still near zero after a fault although all components are healthy."""
+    """Return whether a running load generator is still stalled after a fault although all components are healthy."""
+    if not is_load_running(cluster):  # A restart would start a workload that nobody requested.
+        return False
     if cluster.workload.by_application:  # app probe counts say nothing about the load generator
         return False
 

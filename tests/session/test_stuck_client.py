@@ -9,17 +9,20 @@ from console.model.observation import Reach
 from console.model.vocabulary import ClientErrorKind
 from console.session.stuck_client import is_client_stuck, lacks_connection
 from console.util.structs import replace
+from tests.ui.parts import build_container
 
 BEGAN, ENDED = 30.0, 60.0
 
 
-def build_cluster(ops_after: float, *, state: str = "Up") -> Cluster:
+def build_cluster(ops_after: float, *, state: str = "Up", generator: str = "running") -> Cluster:
     """Return a cluster whose clients did 1,000 ops/s before a fault, nothing during it, and this much afterwards."""
     rates = [1000.0 if t < BEGAN else 0.0 if t <= ENDED else ops_after for t in range(1, 100)]
     intervals = tuple(Interval(float(t), 1.0, int(ops), ops, None, 0, None) for t, ops in enumerate(rates, 1))
     probes = {"tikv0": {"status": Probe(Reach.OK, at=99.0, last_ok=99.0)}}
     store = Store("tikv0", PdStore(1, "tikv0:20160", state, None, 1, 1, 1))
-    return Cluster(t=100.0, stores={"tikv0": store}, probes=probes, workload=Workload(intervals=intervals))
+    instances = {"ycsb": build_container("ycsb", generator)} if generator else {}
+    workload = Workload(intervals=intervals)
+    return Cluster(t=100.0, stores={"tikv0": store}, probes=probes, workload=workload, instances=instances)
 
 
 @pytest.mark.parametrize(
@@ -35,6 +38,11 @@ def build_cluster(ops_after: float, *, state: str = "Up") -> Cluster:
 )
 def test_only_an_idle_client_of_a_healthy_cluster_is_stuck(cluster: Cluster, stuck: bool) -> None:
     assert is_client_stuck(cluster, BEGAN, ENDED) is stuck
+
+
+@pytest.mark.parametrize("generator", ["exited", ""], ids=["stopped by the user", "external traffic"])
+def test_a_workload_that_is_not_running_is_never_restarted(generator: str) -> None:
+    assert not is_client_stuck(build_cluster(0, generator=generator), BEGAN, ENDED)
 
 
 def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
