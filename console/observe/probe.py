@@ -17,6 +17,7 @@ from console.boundary.http_connection import HttpConnection, open_connection
 from console.boundary.http_parser import DisconnectedError
 from console.boundary.http_request import encode_request, parse_url
 from console.boundary.http_transport import EagerTransport
+from console.tikv.address import get_health_headers
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TLS_ALERT, TlsAccess, is_name_mismatch
 
 BAD_ANSWER = "BadAnswer"
@@ -155,7 +156,9 @@ def _describe_os_error(error: OSError, is_connected: bool, url: str) -> dict[str
 @lru_cache(maxsize=4096)
 def _build_request(url: str, path: str, keep_alive: bool) -> bytes:
     parts = parse_url(url.rstrip("/") + path)  # a proxy may serve the API under a path prefix
-    headers = [] if keep_alive else [("Connection", "close")]
+    headers = list(get_health_headers(path).items())
+    if not keep_alive:
+        headers.append(("Connection", "close"))
     if parts.authorization:
         headers.append(("Authorization", parts.authorization))
     return encode_request("GET", parts.target, parts.authority, headers)

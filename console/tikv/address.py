@@ -8,7 +8,7 @@ entry with a port matches only that port, and an entry without one matches any p
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
 from console.model.component import Role
@@ -19,6 +19,9 @@ PD_PORT = Role.PD.health_port
 STORE_PORT = Role.STORE.traits.client_port
 PD_API = "/pd/api/v1"
 PD_PING = Role.PD.traits.path
+# With this header, a member responds locally instead of forwarding to the leader (docs/facts/tikv.md 1.1).
+LOCAL_HEADERS = {"PD-Allow-follower-handle": "true"}
+_PD_HEALTH_PATHS = (PD_PING, f"{PD_API}/health")
 
 _MAX_PORT_DIGITS = 5
 _LOCAL_HOSTS = ("127.0.0.1", "localhost", "0.0.0.0", "::1", "::")  # noqa: S104 - names, not binds
@@ -134,3 +137,11 @@ def resolve_component(address: str, reachable: Iterable[Reachable] = ()) -> str:
 def is_ip_address(host: str) -> bool:
     """Return whether a host, given without a port, looks like an IP address."""
     return ":" in host or host.replace(".", "").isdecimal()
+
+
+def get_health_headers(path: str) -> Mapping[str, str]:
+    """Return the headers that keep a health check on the server that receives it. Other paths need none.
+
+    Before PD 8.5.5, a follower forwards these requests, so a hung leader would make every member look unresponsive.
+    """
+    return LOCAL_HEADERS if path in _PD_HEALTH_PATHS else {}

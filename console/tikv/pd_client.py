@@ -23,7 +23,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.util.safe_output import clean_line
 from console.util.secrets import register_credentials
 
-from .address import PD_API, PD_PING
+from .address import PD_API, PD_PING, get_health_headers
 from .http_connections import HttpConnections
 from .tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TlsAccess
 
@@ -36,8 +36,6 @@ OTHER_CLUSTER = "OtherCluster"  # the request was not sent; the message holds th
 NO_CLUSTER_ID = "NoClusterId"  # the request was not sent, because the member reported no cluster ID
 MAX_ID_LENGTH = 40
 _MAX_TEXT_BYTES = 300  # the part of a body that is kept as text
-# With this header, a member responds locally instead of forwarding to the leader (docs/facts/tikv.md 1.1).
-LOCAL_HEADERS = {"PD-Allow-follower-handle": "true"}
 Members = Callable[[], Awaitable[Mapping[str, str]]]
 
 
@@ -171,6 +169,7 @@ class PdClient:
         """
         started_at = time.perf_counter()
         deadline = deadline_s or self.deadline_s
+        headers = {**get_health_headers(path), **(headers or {})}
         try:
             # The deadline applies to each phase, so that a lost SYN and a hung server give different errors. The whole
             # request is limited to twice the deadline.

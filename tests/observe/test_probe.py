@@ -10,6 +10,7 @@ import pytest
 
 from console.model.observation import HttpResponse, Reach
 from console.observe import probe
+from console.tikv.pd_client import PdClient, use_fixed_members
 from tests.ports import reserve_port
 
 from .servers import Handler, answer_ok, run_server, send_and_close
@@ -54,6 +55,25 @@ async def test_request_outcome_maps_to_its_reach(handler: Handler, reach: Reach)
         data = await probe.get(url, "/status", 0.3)
     assert HttpResponse.parse(data).reach is reach
     assert data["rtt_ms"] >= 0
+
+
+async def answer_as_old_pd_follower(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Respond like a PD 8.5.4 follower that cannot reach its leader."""
+    request = await reader.readuntil(b"\r\n\r\n")
+    status = b"200 OK" if b"pd-allow-follower-handle" in request.lower() else b"500 Internal Server Error"
+    writer.write(b"HTTP/1.1 %s\r\nContent-Length: 2\r\n\r\n[]" % status)
+    writer.close()
+
+
+@pytest.mark.parametrize(("endpoint", "status"), [("ping", 200), ("health", 200), ("stores", 500)])
+async def test_only_health_checks_stay_on_a_pd_follower(endpoint: str, status: int) -> None:
+    path = f"/pd/api/v1/{endpoint}"
+    client = PdClient(use_fixed_members({}))
+    async with run_server(answer_as_old_pd_follower) as url:
+        probed = await probe.get(url, path, 5.0)
+        requested = await client.request_member("pd0", url, "GET", path)
+        await client.close()
+    assert (probed["status"], requested.status) == (status, status)
 
 
 async def test_closed_port_is_refused() -> None:

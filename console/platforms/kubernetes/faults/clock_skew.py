@@ -21,6 +21,7 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
+from console.tikv.address import get_health_headers
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
 
@@ -104,6 +105,7 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
     role = Role(undo["role"])
     port = role.health_port
     path = role.traits.path
+    headers = get_health_headers(path)
     pod = await lab.pods.find_pod(undo["name"])
     connections = HttpConnections(NO_TLS)
     async with _explain_failure(undo["name"]):
@@ -111,7 +113,9 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
             raise ValueError("the pod has no reachable port")
         try:
             while True:
-                async with connections.stream("GET", url + path, deadline_s=CLOCK_TIMEOUT_S) as response:
+                async with connections.stream(
+                    "GET", url + path, headers=headers, deadline_s=CLOCK_TIMEOUT_S
+                ) as response:
                     if response.status_code != PROXY_UNREACHABLE:  # retry while the tunnel is opening
                         return _parse_date(response.status_code, response.headers)
                 await asyncio.sleep(TICK_S)
