@@ -111,7 +111,7 @@ def _evaluate_stall(load: Workload, baseline_ops: float, t: float, ledger: Ledge
     low_intervals = list(takewhile(lambda each: each.ops < STALL_SHARE * baseline_ops, newest_first))
     stalled_count = sum(each.ops <= NO_THROUGHPUT_SHARE * baseline_ops for each in low_intervals)
     if stalled_count:
-        subject = "the servers" if load.by_stores else "the clients"
+        subject = "requests to the servers" if load.by_stores else "the clients"
         onset = _estimate_onset(low_intervals[-1], baseline_ops)
         is_strong = not load.by_stores and stalled_count > 1
         ledger.report(Symptom.STALLED, None, onset, detail=subject, is_strong=is_strong)

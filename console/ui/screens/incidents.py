@@ -118,7 +118,7 @@ def _list_columns(cluster: Cluster) -> tuple[Column, ...]:
         Column("state", "", width=9, keep=100),
         Column("id", "INCIDENT", width=10, keep=90),
         Column("component", "COMPONENT", width=16, keep=95),
-        Column("ticket", "TICKET", width=13, keep=88),
+        Column("ticket", "TICKET", width=15, keep=88),
         Column("diagnosis", "DIAGNOSIS", width=20, keep=85),
         Column("began", "BEGAN", width=7, keep=80, right=True),
         Column("ended", "ENDED", width=7, keep=60, right=True),
