@@ -112,9 +112,23 @@ def list_findings(incident: Incident, component: str) -> list[Finding]:
     return findings
 
 
+def _find_failure_end(incident: Incident, component: str, now: float) -> float:
+    """Return when the cause ended for one component, or `now` while it lasts.
+
+    Servers that fail together can return at different times. A server's health after its return is no evidence about
+    the failure.
+    """
+    end = now if incident.cause_ended is None else incident.cause_ended
+    if len(incident.components) < 2:
+        return end
+    outages = [finding for finding in list_findings(incident, component) if finding.symptom in _OUTAGE_SYMPTOMS]
+    returned_at = max((outage.cleared or end for outage in outages), default=end)
+    return min(end, returned_at)
+
+
 def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evidence:
     """Return the clues for one component from an incident's findings alone."""
-    end = incident.cause_ended if incident.cause_ended is not None else cluster.t
+    end = _find_failure_end(incident, component, cluster.t)
     role = find_role(cluster, component)
     platform = name_vantage(DOCKER, cluster)
     evidence = Evidence(component, role, max(0.0, end - incident.began), platform=platform)

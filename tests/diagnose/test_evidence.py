@@ -91,3 +91,13 @@ def test_a_queue_outranks_the_delay_that_it_causes() -> None:
 def test_a_clue_is_missed_only_where_it_could_be_seen() -> None:
     assert not collect_evidence(build_finding(Symptom.SILENT)).is_missing(Symptom.PAUSED), "no engine is asked"
     assert collect_evidence(cluster=build_running_cluster()).is_missing(Symptom.PAUSED)
+
+
+def test_store_that_returns_before_its_zone_is_judged_by_its_own_outage() -> None:
+    findings = (build_finding(Symptom.UNREACHABLE, cleared=INCIDENT_START + 31), build_finding(Symptom.SILENT, "pd1"))
+    incident = Incident("i1", INCIDENT_START, INCIDENT_START + 0.5, findings, ("pd1", "tikv1"))
+    cluster = build_store_cluster(leader_changed=INCIDENT_START + 14)
+    evidence = gather_evidence(incident, cluster, "tikv1", blind=False)
+    assert evidence.elapsed == 31
+    assert Clue.HEARTBEATS_FRESH not in evidence.clues
+    assert gather_evidence(incident, cluster, "pd1", blind=False).elapsed == NOW - INCIDENT_START
