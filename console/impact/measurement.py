@@ -288,9 +288,9 @@ def _measure_intervals(
     else:
         periods = classify_samples(runs, source, probe_stalls)
     if source.is_server_side:
-        interpreted = []
+        interpreted = list[ImpactPeriod]()
         for period in periods:
-            interpreted += _interpret_server_period(period, faults, probe_stalls)
+            interpreted += _interpret_server_period(period, interpreted, faults, probe_stalls)
         periods = interpreted
 
     latest = runs[-1][-1]
@@ -318,16 +318,21 @@ def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[Interval]) ->
 
 
 def _interpret_server_period(
-    period: ImpactPeriod, faults: FaultTimes, probe_stalls: Sequence[Period]
+    period: ImpactPeriod, earlier: Sequence[ImpactPeriod], faults: FaultTimes, probe_stalls: Sequence[Period]
 ) -> list[ImpactPeriod]:
     """Convert a drop in server-side counters into client impact.
 
     The drop may also mean that clients reduced their load or finished. It is therefore discarded unless a fault
-    explains it, and split if a stall lasts well beyond that fault.
+    explains it, and split if a stall lasts well beyond that fault. A stall that directly follows an `earlier`
+    slowdown has the same cause, even if that fault has just ended.
     """
     if period.type not in _LOSS_TYPES:
         return [period]
-    causes = [fault for fault in faults if measure_overlap(fault, period.span)]
+    drop = period.span
+    for other in earlier:
+        if other.type is ImpactType.DEGRADED and other.ended == period.began:
+            drop = Period(other.began, period.ended)
+    causes = [fault for fault in faults if measure_overlap(fault, drop)]
     if not causes or period.began < causes[0].began - MAX_DETECTION_LAG_S:
         return []
 

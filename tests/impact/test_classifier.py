@@ -11,8 +11,10 @@ from console.impact.periods import ImpactType
 from console.impact.words import describe_impact, summarize_impact
 from console.model.application import Period
 from console.model.cluster import SqlServer
+from console.model.fault_record import FaultRecord
 from console.model.health.cluster_status import build_cluster_status
 from console.model.incident import Incident
+from console.session.records.events import list_record_events
 from console.ui.host import BLANK_VIEW
 from console.util.structs import replace
 
@@ -151,6 +153,15 @@ def test_traffic_that_does_not_return_stays_visible() -> None:
         assert (summary.stalled_s, summary.recovered) == (None, None)
         assert summarize_impact(summary) == "clients stopped and did not return"
         assert read_state(cluster, incident) == "clients silent for 90s"
+
+
+@pytest.mark.parametrize(("percent_after", "has_recovered"), [(100, True), (0, False)])
+def test_traffic_that_stops_at_the_revert_has_not_recovered(percent_after: int, has_recovered: bool) -> None:
+    cluster = build_cluster([60] * 10 + [percent_after] * 30, **BY_TIDB)
+    summary = summarize(cluster, ended=FAULT_AT + 9)
+    events = list_record_events(FaultRecord("pause tidb0", FAULT_AT, impact=summary), ())
+    assert (summary.recovered is not None) is has_recovered
+    assert any("back above" in event.text for event in events) is has_recovered
 
 
 def test_a_client_that_finishes_is_not_blamed() -> None:

@@ -156,18 +156,20 @@ def _describe_detection_delay(period: ImpactPeriod, record: FaultRecord) -> str:
 
 
 def _turns_into_throughput_loss(period: ImpactPeriod, record: FaultRecord) -> bool:
-    """Return whether a period of errors, high latency or low throughput ended during another stall or slowdown.
+    """Return whether a period of errors, high latency or low throughput ended during another loss of throughput.
 
     The end of such a period must not be reported as a recovery.
     """
     if period.type not in (ImpactType.FAILING, ImpactType.HIGH_LATENCY, ImpactType.DEGRADED):
         return False
     for other in record.impact.periods:
-        if other.type not in (ImpactType.STALLED, ImpactType.DEGRADED):
+        if other.type not in (ImpactType.STALLED, ImpactType.DEGRADED, ImpactType.NO_TRAFFIC):
             continue
         if other.began <= period.ended and (other.is_ongoing or period.ended < other.ended):
             return True
-    return False
+    # The loss that follows a fault's last slowdown can belong to another fault, or to none.
+    is_last = all(other.ended <= period.ended for other in record.impact.periods)
+    return period.type is ImpactType.DEGRADED and is_last and record.clients_recovered != period.ended
 
 
 def _list_end_events(record: FaultRecord) -> Iterator[TimelineEvent]:
