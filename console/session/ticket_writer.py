@@ -103,6 +103,7 @@ class TicketWriter:
         self.who = ticket_book.who
         self.lab = ticket_book.lab
         self._written: dict[str, _WrittenState] = {}  # by incident
+        self._answered_incidents: set[str] = set()  # their tickets hold a requested diagnosis
         self._wake = asyncio.Event()
         self._answers: deque[DiagnosisRun] = deque(maxlen=MAX_WAITING_EVENTS)
         self._active_injections: dict[str, Injection] = {}  # hidden until they are reverted
@@ -224,7 +225,10 @@ class TicketWriter:
             return is_confirmed and diagnosis.severity != "info"
         if before.has_incident_ended and self._ticket_book.incidents[before.ticket_id][-1] != incident.id:
             return False  # a later occurrence has taken over its ticket
-        return before != self._build_written_state(before.ticket_id, diagnosed)
+        current = self._build_written_state(before.ticket_id, diagnosed)
+        if incident.id in self._answered_incidents:  # new wording alone must not replace that diagnosis
+            current = replace(current, final_narrative=before.final_narrative)
+        return current != before
 
     def _has_settled(self, diagnosed: DiagnosedIncident) -> bool:
         """Return whether an incident's cause is stable enough to record.
@@ -332,6 +336,7 @@ class TicketWriter:
             if answer.incident in self._written and answer.diagnosis is not None and not is_automatic:
                 data = _build_diagnosis_data(answer.author, answer.diagnosis)
                 await tickets.record_diagnosis(db, self._written[answer.incident].ticket_id, answer.author, data)
+                self._answered_incidents.add(answer.incident)
             self._answers.remove(answer)
 
     async def _link_injections(self, db: Database, awaiting_ticket: set[str]) -> None:

@@ -244,6 +244,24 @@ def test_incidents_that_share_a_fault_keep_their_own_times() -> None:
     assert align_ended_incidents(diagnosed, [record]) == diagnosed
 
 
+@pytest.mark.parametrize("fault_starts", [(99.5, 103.0), (103.0,)], ids=["two faults", "an older incident"])
+def test_incident_with_another_cause_keeps_its_own_times(fault_starts: tuple[float, ...]) -> None:
+    diagnosed = build_diagnosed_incident(over=105.0)
+    shown = (RecordedIncident(diagnosed.incident, diagnosed.diagnosis),)
+    records = [FaultRecord("kill tikv1", began, (KILL_INJECTION,), shown, reverted=120.0) for began in fault_starts]
+    assert align_ended_incidents([diagnosed], records) == [diagnosed]
+
+
+async def test_reworded_narrative_keeps_a_model_diagnosis(world: TicketSession) -> None:
+    ended = build_diagnosed_incident(over=105.0)
+    world.seen = [ended]
+    run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 106.0, diagnosis=ended.diagnosis)
+    await world.update_tickets(DiagnosisDone(107.0, run))
+    world.seen = [replace(ended, diagnosis=replace(ended.diagnosis, narrative="It was down for 8s."))]
+    (ticket,) = await world.update_tickets()
+    assert ticket.diagnosis["author"] == "model-x"
+
+
 async def test_ticket_names_the_injection_only_after_the_reveal(world: TicketSession) -> None:
     world.seen = [build_diagnosed_incident()]
     (kept,) = await world.update_tickets(Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Sequence
 
 from console.diagnose.narrative import diagnose
@@ -126,22 +127,23 @@ def align_ended_incidents(
 ) -> list[DiagnosedIncident]:
     """Give each ended incident of an injected fault the times, diagnosis and client impact that the dashboard shows.
 
-    If a fault caused several incidents, they keep their own estimates, because the record describes them together.
+    An incident keeps its own estimates unless one record describes exactly that incident.
     """
-    record_by_incident = {}
+    records_by_incident = defaultdict[str, list[FaultRecord]](list)
     for record in records:
-        if record.injections and len(record.incidents) == 1:
-            record_by_incident[record.incident] = record
+        for recorded in record.incidents:
+            records_by_incident[recorded.incident.id].append(record)
+    return [_align_incident(each, records_by_incident[each.incident.id]) for each in diagnosed]
 
-    aligned = []
-    for each in diagnosed:
-        own_record = record_by_incident.get(each.incident.id)
-        if own_record is None or each.incident.ended is None:
-            aligned.append(each)
-            continue
-        incident = _apply_times(each.incident, own_record)
-        aligned.append(DiagnosedIncident(incident, own_record.incidents[0].diagnosis, own_record.impact))
-    return aligned
+
+def _align_incident(diagnosed: DiagnosedIncident, records: Sequence[FaultRecord]) -> DiagnosedIncident:
+    incident = diagnosed.incident
+    if incident.ended is None or len(records) != 1:
+        return diagnosed
+    (record,) = records
+    if not record.injections or len(record.incidents) != 1 or incident.opened < record.began:
+        return diagnosed
+    return DiagnosedIncident(_apply_times(incident, record), record.incidents[0].diagnosis, record.impact)
 
 
 def _reword_diagnosis(
