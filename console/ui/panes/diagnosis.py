@@ -376,7 +376,7 @@ def describe_action(diagnosis: Diagnosis, injection: Injection | None, view: Vie
         return (("Revert this fault from where it was injected.", "t"),)
     if len(list_shown_injections(view)) == 1:
         return (("Press x to revert the fault.", "t"),)
-    return ((f"Type :revert {injection.place} to revert it.", "t"),)
+    return ((f"Type :revert {injection.place} to revert it, or press ctrl+r to revert all faults.", "t"),)
 
 
 def build_commands(diagnosis: Diagnosis, columns: int) -> list[Line]:
