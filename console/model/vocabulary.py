@@ -36,7 +36,7 @@ class Trait(Flag):
     PROCESS_END = auto()  # the process has exited
     MISSES_RAFT_LOG = auto()  # the store falls behind, so it may need snapshots afterwards
     DELAY = auto()  # CPU contention on the console's host can also cause it
-    INFERRED_FROM_PD = auto()  # derived from PD's metrics while PD still reports the store as Up
+    INFERRED_FROM_PD = auto()  # if the source is PD: derived from its metrics or a failed request, not its report
     CLIENT_IMPACT = auto()
     STALL = auto()  # requests do not complete at all
     SIDE_EFFECT = auto()  # the cluster's reaction to an earlier fault
@@ -77,8 +77,8 @@ class Symptom(StrEnum):
     CAPPED = "capped"  # outbound traffic is constant
     FOREIGN_LOAD = "foreign-load"  # the stores receive more requests than the monitored client sends
     # Probes of status ports and PD members
-    REFUSED = "refused", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG
-    SILENT = "silent", Trait.DOWNTIME  # accepts connections but does not respond
+    REFUSED = "refused", Trait.DOWNTIME | Trait.MISSES_RAFT_LOG | Trait.INFERRED_FROM_PD
+    SILENT = "silent", Trait.DOWNTIME | Trait.INFERRED_FROM_PD  # accepts connections but does not respond
     UNREACHABLE = "unreachable", Trait.DOWNTIME  # no connection can be made
     CLOSED = "closed"  # the idle connection was closed
     HANGS = "hangs", Trait.DOWNTIME  # also unresponsive at its instance address

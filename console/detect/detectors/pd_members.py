@@ -82,7 +82,9 @@ def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
 
 
 def _evaluate_health(name: str, cluster: Cluster, ledger: Ledger) -> None:
-    doubting_members = [m for m in cluster.members.values() if m.name != name and m.health.get(name) is False]
+    # Before PD 8.5.5, a member without a leader reports every member as unhealthy, including itself.
+    reliable_members = [m for m in cluster.members.values() if m.health.get(m.name) is not False]
+    doubting_members = [m for m in reliable_members if m.health.get(name) is False]
     if not doubting_members:
         ledger.clear(Symptom.UNHEALTHY, name, cluster.t)
         return

@@ -12,7 +12,7 @@ from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.reports.finding_archive import Evidence
-from console.tikv.address import PD_API
+from console.tikv.address import LOCAL_HEADERS, PD_API
 from console.tikv.names import find_role
 from console.util.safe_output import clean_line
 
@@ -90,7 +90,7 @@ async def _read_settings(lab: Lab, instance: InstanceFacts) -> object:
     url = lab.build_url(instance, instance.role.health_port) if instance.running else None
     if path is None or url is None:
         raise PlatformError(f"the server is {instance.state_text} and cannot be queried")
-    answer = await lab.pd.request_member(instance.service, url, "GET", path)
+    answer = await lab.pd.request_member(instance.service, url, "GET", path, headers=LOCAL_HEADERS)
     if not answer.ok:
         raise PlatformError(answer.failure)
     return answer.body

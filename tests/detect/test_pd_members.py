@@ -1,0 +1,32 @@
+"""Test which PD responses count as a report about a member."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.incident import Finding, Incident, Vantage
+from console.model.observation import Observation
+from console.model.vocabulary import Symptom
+
+from .builders import Stream
+
+
+@pytest.mark.parametrize(("is_reporter_healthy", "expected"), [(True, {"pd0", "pd2"}), (False, set())])
+def test_health_report_counts_only_if_the_reporter_passes_it(is_reporter_healthy: bool, expected: set[str]) -> None:
+    pipeline = DiagnosisPipeline()
+    for observation in Stream().run(0, 3):
+        pipeline.feed(observation)
+    health = {"pd0": False, "pd1": is_reporter_healthy, "pd2": False}
+    for t in (4.0, 5.0, 6.0):
+        pipeline.feed(Observation(t, "pd1", "health", {"status": 200, "body": health}))
+    findings = pipeline.detection.active_findings
+    assert {finding.component for finding in findings if finding.symptom is Symptom.UNHEALTHY} == expected
+
+
+@pytest.mark.parametrize("symptom", [Symptom.REFUSED, Symptom.SILENT])
+def test_failed_request_to_a_member_is_not_a_pd_report(symptom: Symptom) -> None:
+    failed_request = Finding(Vantage.PD, symptom, "pd0", 10.0, 10.2, "")
+    report = Finding(Vantage.PD, Symptom.UNHEALTHY, "pd0", 11.0, 11.0, "")
+    incident = Incident("i1", 10.0, 10.2, (failed_request, report), ("pd0",))
+    assert incident.filter_to_pd_reports().findings == (report,)
