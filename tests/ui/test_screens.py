@@ -274,6 +274,7 @@ def test_running_store_is_not_called_down(kind: str, summary: str) -> None:
 async def test_timer_bars_share_a_scale_that_includes_the_revert() -> None:
     *_, view = await asyncio.to_thread(play, "partition zone:c", 50, "revert", 20, stores=6, zones=3)
     async with open_app(view=view, size=(160, 48)) as driver:
+        await driver.press("4", "z")  # Full screen has room for every bar.
         bars = dict(re.findall(r"(clients back|reverted) +(━+)●", driver.read_text("DetectionTimer")))
     assert len(bars["reverted"]) >= 2 * len(bars["clients back"])
 
