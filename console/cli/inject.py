@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 import click
 
@@ -24,17 +23,12 @@ from console.model.fault import (
     Preview,
     Refusal,
     Revert,
-    suggest_parameter,
-    suggest_target_list,
 )
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import OpenError, PlatformError
 from console.model.refusal_code import RefusalCode
 from console.session.options import Options
-from console.util.formatting import describe_not_found
 from console.util.own_process import pause_garbage_collection
-from console.util.quantity import parse_quantity
-from console.util.structs import replace
 
 from .argument_aliases import RenamedOption
 from .common import (
@@ -43,13 +37,21 @@ from .common import (
     Seconds,
     build_options,
     cluster_options,
-    list_platform_options,
     read_only_option,
     run_async,
     run_session,
     start_session,
 )
 from .completion import KIND, TARGET
+from .inject_arguments import (
+    InjectArguments,
+    find_fault,
+    list_param_words,
+    parse_params,
+    read_duration,
+    realign_arguments,
+    reject_extra_targets,
+)
 from .inject_result import print_injections, print_outcome, print_preview, print_reverts
 from .observation import Observer, build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
@@ -59,10 +61,8 @@ if TYPE_CHECKING:
 
 BASELINE_TIMEOUT_S = 30.0  # A client may report only every 10s, and a rate needs two reports.
 RATES_TIMEOUT_S = 8.0
-DURATION_PREFIX = "duration="  # Accepted for compatibility with `:inject`.
 REVERT_RESULT_S = 2.0  # The revert result arrives just after the injection ends, if there is one.
 _REVERT_GRACE_S = 90  # How long a watch waits for the revert after the fault expires.
-_SERVER_NAME = re.compile(r"[A-Za-z][\w.:-]*\d")  # such as tikv1 or tikv-10.0.1.5:20160
 _USAGE_REFUSALS = (
     RefusalCode.UNKNOWN_KIND,
     RefusalCode.BAD_PARAMETER,
@@ -72,36 +72,6 @@ _USAGE_REFUSALS = (
     RefusalCode.NO_TARGET,
 )
 _Outcome = tuple[Injection, ...] | Refusal | Preview  # A dry run always yields a preview, and only a dry run does.
-
-
-class _Arguments(NamedTuple):
-    """The positional arguments, and the cluster options that may have consumed one of them."""
-
-    kind: str
-    target: str
-    words: tuple[str, ...]  # Everything after the target: a duration and NAME=VALUE parameters.
-    cluster_args: ClusterArgs
-
-
-def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
-    """Parse `name=value` pairs, where a value may include the parameter's unit.
-
-    Raises CommandError for the first invalid pair.
-    """
-    units = {param.name: param.unit for param in fault.params}
-    params = {}
-    for pair in pairs:
-        raw_name, _, value = pair.partition("=")
-        name = raw_name.strip()
-        try:
-            params[name] = parse_quantity(value, units.get(name, ""))
-        except ValueError as error:
-            usage = f"{fault.kind} takes {', '.join(units) or 'no parameter'}"
-            reason = error if name in units else usage
-            raise CommandError(f"--param {pair!r}: expected name=number; {reason}", ExitCode.USAGE) from error
-        if not name:
-            raise CommandError(f"--param {pair!r}: expected name=number", ExitCode.USAGE)
-    return params
 
 
 @click.command(cls=ClusterCommand)
@@ -171,11 +141,11 @@ def inject(
       chaos-console inject latency pd-leader 30s delay=200
       chaos-console inject partition zone:b 60s --exceed-limit
     """
-    arguments = _realign_arguments(_Arguments(kind, target, words, cluster_args))
-    fault = _find_fault(arguments.kind, arguments.target)
-    _reject_extra_targets(arguments, fault)
-    duration_s = _read_duration(arguments.words, duration, fault)
-    param_pairs = (*params, *_list_param_words(arguments.words))
+    arguments = realign_arguments(InjectArguments(kind, target, words, cluster_args))
+    fault = find_fault(arguments.kind, arguments.target)
+    reject_extra_targets(arguments, fault)
+    duration_s = read_duration(arguments.words, duration, fault)
+    param_pairs = (*params, *list_param_words(arguments.words))
     request = InjectionRequest(
         kind=arguments.kind,
         selector=arguments.target,
@@ -214,29 +184,6 @@ def inject(
         return _report_preview(outcome, as_json)
     print_injections(_require_injected(outcome), as_json)
     return ExitCode.OK
-
-
-def _realign_arguments(parsed: _Arguments) -> _Arguments:
-    """Correct the arguments if an option consumed the fault type, so that click assigned each one position too early.
-
-    For example, click parses `--local kill tikv1 30s` as `--local=kill`, with kind `tikv1` and target `30s`.
-    """
-    if parsed.kind in FAULTS or not parsed.words:
-        return parsed
-    option = _find_option_with_kind(parsed.cluster_args)
-    if option is None:
-        return parsed
-    platform_values = parsed.cluster_args.platform
-    return _Arguments(
-        kind=str(platform_values[option]),
-        target=parsed.kind,
-        words=(parsed.target, *parsed.words),
-        cluster_args=replace(parsed.cluster_args, platform={**platform_values, option: ""}),
-    )
-
-
-def _list_param_words(words: Sequence[str]) -> list[str]:
-    return [word for word in words if "=" in word and not word.startswith(DURATION_PREFIX)]
 
 
 def _needs_session(options: Options, request: InjectionRequest) -> bool:
@@ -278,56 +225,6 @@ def _keep_watchdog_ready(options: Options) -> AbstractContextManager[None]:
         with suppress(PlatformError):  # The lab lookup reports this error later.
             find_platform(options.wanted_address)
     return keep_watchdog_ready(watchdog.main)
-
-
-def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
-    """Return the option that consumed the fault type as its value, or None."""
-    for option in list_platform_options():
-        if option.is_value_optional and cluster_args.platform[option.name] in FAULTS:
-            return option.name
-    return None
-
-
-def _reject_extra_targets(arguments: _Arguments, fault: Fault) -> None:
-    """Raise CommandError if server names follow the target, as in `kill tikv0 tikv1`."""
-    names = [word for word in arguments.words if _SERVER_NAME.fullmatch(word)]
-    if names:
-        raise CommandError(suggest_target_list(fault, [arguments.target, *names]), ExitCode.USAGE)
-
-
-def _read_duration(words: Sequence[str], option_value: float | None, fault: Fault) -> float | None:
-    """Return the duration from the arguments after the target, or from `--for`. Raises CommandError."""
-    unprefixed_words = [word.removeprefix(DURATION_PREFIX) for word in words]
-    texts = [word for word in unprefixed_words if "=" not in word]
-    for word in words:
-        if hint := suggest_parameter(fault, word):
-            raise CommandError(f"{RefusalCode.BAD_DURATION}: {hint}", ExitCode.USAGE)
-    try:
-        times = [parse_quantity(text, "s") for text in texts]
-    except ValueError as error:
-        raise CommandError(f"expected a duration or NAME=VALUE after the target: {error}", ExitCode.USAGE) from error
-    if option_value is not None:
-        times.append(option_value)
-    if len(times) > 1:
-        raise CommandError("the fault duration is specified twice", ExitCode.USAGE)
-    return times[0] if times else None
-
-
-def _find_fault(kind: str, target: str) -> Fault:
-    """Look up a fault type by name. Raises CommandError if it is unknown."""
-    if kind in FAULTS:
-        return FAULTS[kind]
-    from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
-
-    known_kinds = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
-    if kind in known_kinds:
-        return known_kinds[kind]
-    if target in known_kinds:
-        # This is not a complete command, because one without the user's --sim or --dry-run would inject a real fault.
-        remedy = f"replace `{kind} {target}` with `{target} {kind}`"
-        raise CommandError(f"UNKNOWN_KIND: the fault type must precede the target; {remedy}", ExitCode.USAGE)
-    problem = describe_not_found("fault type", kind, sorted(known_kinds))
-    raise CommandError(f"UNKNOWN_KIND: {problem}", ExitCode.USAGE)
 
 
 def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
