@@ -1,0 +1,70 @@
+"""Named checks that pass, fail or are unknown, the rule that merges them, and the checks that every run shares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from .crash import Crash
+from .exit_codes import ExitCode
+from .fault import Outcome
+
+
+class CheckStatus(StrEnum):
+    """The outcome of a check, best first."""
+
+    PASS = "pass"  # noqa: S105
+    UNKNOWN = "unknown"
+    FAIL = "fail"
+
+
+class CheckResult(Struct, frozen=True):
+    """The result of one named check.
+
+    A check passes only on evidence. Without evidence, it is unknown. A check that does not apply is not run.
+    """
+
+    name: str
+    status: CheckStatus
+    explanation: str = ""  # One sentence. May be empty for a pass.
+    next_step: str = ""
+
+
+def merge_results(results: Iterable[CheckResult]) -> CheckResult:
+    """Return the result that decides the verdict: the first failure, or else the first unknown, or else a pass.
+
+    An empty list is unknown, because nothing was checked.
+    """
+    nothing_checked = CheckResult("checks", CheckStatus.UNKNOWN, "Nothing was checked.")
+    return max(results, key=lambda result: list(CheckStatus).index(result.status), default=nothing_checked)
+
+
+def choose_exit_code(status: CheckStatus, rollbacks: Iterable[Outcome] = ()) -> ExitCode:
+    """Return the exit code for a merged status. An incomplete revert takes precedence, because it needs action."""
+    if any(rollback is not Outcome.COMPLETE for rollback in rollbacks):
+        return ExitCode.ROLLBACK
+    if status is CheckStatus.FAIL:
+        return ExitCode.CHECK_FAILED
+    return ExitCode.NOT_RUN if status is CheckStatus.UNKNOWN else ExitCode.OK
+
+
+def check_rollback(rollback: Outcome, detail: str = "") -> CheckResult:
+    """Check that every fault was reverted, and that each revert was verified."""
+    name = "revert-completed"
+    if rollback is Outcome.COMPLETE:
+        return CheckResult(name, CheckStatus.PASS)
+    explanation = f"The revert is {rollback.value}: {detail}." if detail else f"The revert is {rollback.value}."
+    return CheckResult(name, CheckStatus.FAIL, explanation, "The fault may be active. Run `chaos-console revert`.")
+
+
+def check_crashes(crashes: Sequence[Crash] | None) -> CheckResult:
+    """Check that no server exited unexpectedly. `crashes` is None if they were not collected."""
+    name = "no-crashes"
+    if crashes is None:
+        return CheckResult(name, CheckStatus.UNKNOWN, "The servers were not checked for crashes.")
+    if crashes:
+        next_step = "Save that server's log, and report the crash."
+        return CheckResult(name, CheckStatus.FAIL, f"{crashes[0].summary}.", next_step)
+    return CheckResult(name, CheckStatus.PASS)

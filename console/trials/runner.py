@@ -1,0 +1,163 @@
+"""The lifecycle of a trial: steady state, inject, hold, revert, recover and collect evidence."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+
+from console.detect.crashes import list_ordered_ends
+from console.experiments.runs.harness import RunHarness
+from console.model.application import Period
+from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
+
+from .evidence import Evidence
+from .progress import Phase, Progress
+
+
+class InconclusiveError(Exception):
+    """The trial cannot measure what it set out to measure. The message gives the reason."""
+
+
+class Trial(ABC):
+    """One test of a fault. A subclass says what to inject and what to wait for, and `run` does the rest.
+
+    `run` always reverts, and records what it finds in `evidence` as it goes. Judge in a `finally` block, so that an
+    interrupted trial keeps its findings::
+
+        try:
+            await trial.run()
+        finally:
+            results.append(merge_results(check_lifecycle(trial.evidence)))
+
+    An instance runs once.
+    """
+
+    revert_reason = "test finished"  # Recorded in the journal and the audit log.
+
+    def __init__(self, name: str, harness: RunHarness, progress: Progress) -> None:
+        self.name = name
+        self.harness = harness
+        self.session = harness.session
+        self.progress = progress
+        self.evidence = Evidence()
+
+    @abstractmethod
+    async def prepare(self) -> Sequence[InjectionRequest]:
+        """Wait for the steady state, and return the faults to run, one after another. Raises InconclusiveError."""
+
+    @abstractmethod
+    async def hold(self, injections: Sequence[Injection]) -> None:
+        """Return when the active fault should be reverted. Raises InconclusiveError."""
+
+    async def recover(self) -> str:
+        """Wait for the recovery after a complete revert. Return what is still unhealthy, or an empty string."""
+        return ""
+
+    async def collect(self) -> None:  # noqa: B027 - optional
+        """Gather the remaining evidence, and stop what `prepare` started. Also called after an interrupt."""
+
+    def has_fault_ended(self) -> bool:
+        """Return whether something else, such as the kill switch, has reverted the fault that is being held."""
+        active_ids = {injection.id for injection in self.harness.actor.live if not injection.state.undone}
+        return any(injection.id not in active_ids for injection in self.evidence.unreverted)
+
+    async def run(self) -> None:
+        """Run the trial. A cancellation is re-raised once the fault is reverted and the evidence is collected."""
+        try:
+            await self._run_faults()
+        except InconclusiveError as error:
+            self.evidence.gap = str(error)
+        except asyncio.CancelledError:
+            self.evidence.is_interrupted = True
+            raise
+        finally:
+            await self._finish()
+
+    async def _run_faults(self) -> None:
+        evidence = self.evidence
+        self._enter(Phase.PREPARE)
+        for request in await self.prepare():
+            if evidence.unrecovered:
+                raise InconclusiveError(f"the cluster did not recover: {evidence.unrecovered}")
+            try:
+                await self._inject_and_hold(request)
+            except InconclusiveError:
+                await self._revert_and_recover()
+                raise
+            await self._revert_and_recover()
+        evidence.is_complete = bool(evidence.injections)
+
+    async def _inject_and_hold(self, request: InjectionRequest) -> None:
+        self._enter(Phase.INJECT)
+        actor = self.harness.actor
+        earlier_ids = {injection.id for injection in actor.injections}
+        try:
+            result = await self.session.operations.inject(request)
+        finally:  # A failed or canceled request returns no injections, but may have changed the cluster.
+            for injection in actor.injections:
+                if injection.id not in earlier_ids and injection.owner == actor.policy.owner:
+                    self.evidence.injections.append(injection)
+            self._extend_fault_period()
+        if isinstance(result, Refusal):
+            self.evidence.refusal = result
+            raise InconclusiveError(result.reason)
+
+        self._enter(Phase.HOLD)
+        try:
+            await self.hold(result)
+        finally:
+            self._extend_fault_period()
+
+    def _extend_fault_period(self) -> None:
+        now = self.session.now()
+        if self.evidence.injections:
+            began = min(now if each.called is None else each.called for each in self.evidence.injections)
+            self.evidence.fault = Period(began, now)
+
+    async def _revert_and_recover(self) -> None:
+        if not self.evidence.unreverted:
+            return
+        self._enter(Phase.REVERT)
+        await self._revert()
+        if self.evidence.rollback is not Outcome.COMPLETE:
+            raise InconclusiveError(f"the revert is {self.evidence.rollback.value}")
+        self._enter(Phase.RECOVER)
+        self.evidence.unrecovered = await self.recover()
+
+    async def _revert(self) -> None:
+        ids = [injection.id for injection in self.evidence.unreverted]
+        if ids:
+            self.evidence.reverts += await self.session.operations.revert_injections(ids, self.revert_reason)
+
+    async def _finish(self) -> None:
+        """Revert what is still active, and collect the evidence. Only a second interrupt cuts this short."""
+        finishing = asyncio.create_task(self._revert_and_collect(), name=f"finish {self.name}")
+        if not self.evidence.is_interrupted:
+            try:
+                await asyncio.shield(finishing)
+            except asyncio.CancelledError:
+                self.evidence.is_interrupted = True
+                await finishing
+                raise
+        await finishing
+
+    async def _revert_and_collect(self) -> None:
+        await self._revert()  # Before any event, so that a failing listener cannot prevent it.
+        self._enter(Phase.CHECK)
+        try:
+            await self.collect()
+        finally:
+            await self._collect_crashes()
+
+    async def _collect_crashes(self) -> None:
+        fault = self.evidence.fault
+        if fault is None:
+            return
+        expected_exits = []
+        for injection in self.evidence.injections:
+            expected_exits += list_ordered_ends(injection, fault.began, self.session.now())
+        self.evidence.crashes = await self.session.list_crashes(fault.began, expected_exits, allows_kills=False)
+
+    def _enter(self, phase: Phase) -> None:
+        self.progress.enter_phase(self.name, phase)
