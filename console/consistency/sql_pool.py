@@ -29,6 +29,7 @@ from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
 from console.util.secrets import SQL_PASSWORD_VARIABLE, register_secret
 
+from .sql_connection import open_connection
 from .sql_errors import CANNOT_CONNECT_CODE, SqlSetupError
 
 MAX_LIFETIME_S = 10.0  # so that a server gets connections again soon after it returns
@@ -131,7 +132,7 @@ class SqlPool:
         session.host = host
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             address, port = await self._resolve(host)
-            session.connection = await aiomysql.connect(host=address, port=port, autocommit=True, **self._login)
+            session.connection = await open_connection(address, port, self._login)
             for statement in _SESSION_SETUP:
                 await session.execute(statement)
         session.expires_at = read_loop_time() + self._random.uniform(MIN_LIFETIME_S, MAX_LIFETIME_S)
