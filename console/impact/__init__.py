@@ -9,5 +9,6 @@ Data flows through four steps::
 
 `tool_downtime.py` adds the periods in which the user's load tool was down, which do not count as outages. `periods.py`
 defines the result types, and `thresholds.py` lists every threshold with its rationale. `words.py` formats a summary as
-text, and `lag.py` compares the outages of an app with those of the cluster.
+text, and `lag.py` compares the outages of an app with those of the cluster. `splitting.py` divides a period that
+began before an injection.
 """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -14,6 +14,7 @@ from console.util.structs import replace
 
 from .measurement import ClientImpact, Measurement
 from .periods import ImpactPeriod, ImpactType, Source, measure_overlap
+from .splitting import split_period
 from .thresholds import (
     DEGRADED_SHARE,
     HOLD_S,
@@ -34,6 +35,7 @@ class FaultSpan(Struct, frozen=True):
     ended: float = math.inf  # when recovery finished
     rank: tuple[bool, ...] = ()  # a higher rank wins regardless of timing; for example, injected outranks observed
     is_exact: bool = False  # `began` is the injection time, so the impact cannot start earlier
+    affects_pd: bool = False  # a PD member is among its targets or failing components
 
     @property
     def span(self) -> Period:
@@ -110,6 +112,7 @@ class ImpactSummary(Struct, frozen=True):
 class _OwnerScore(NamedTuple):
     """How well a fault explains a period. Scores are compared field by field, and the highest wins."""
 
+    explains_pd_outage: bool
     began_before: bool
     rank: tuple[bool, ...]
     is_immediate: bool  # the period began right after the fault
@@ -139,15 +142,18 @@ def summarize_faults(
     for period in periods:
         if period.type is ImpactType.UNKNOWN or period.ended <= earliest:
             continue
-        owner = find_owner(period, rivals)
-        if owner is not None:
-            owned.append((period, owner))
+        for part in _split_at_injections(period, rivals, impact):
+            owner = _find_owner(part, rivals, impact)
+            if owner is not None:
+                owned.append((part, owner))
     return {fault.key: _summarize_fault(fault, rivals, impact, owned) for fault in faults}
 
 
-def summarize_span(impact: ClientImpact, began: float, ended: float | None = None) -> ImpactSummary:
-    """Return the summary of a single fault, ignoring all others."""
-    fault = FaultSpan(key="", began=began, ended=math.inf if ended is None else ended)
+def summarize_span(
+    impact: ClientImpact, began: float, ended: float | None = None, *, is_exact: bool = False
+) -> ImpactSummary:
+    """Return the summary of a single fault, ignoring all others. See `FaultSpan` for `is_exact`."""
+    fault = FaultSpan(key="", began=began, ended=math.inf if ended is None else ended, is_exact=is_exact)
     return summarize_faults(impact, [fault])[fault.key]
 
 
@@ -167,19 +173,48 @@ def is_settled(summary: ImpactSummary, fault: FaultSpan, impact: ClientImpact) -
     return is_old or has_lost_samples
 
 
-def find_owner(period: ImpactPeriod, faults: Iterable[FaultSpan]) -> FaultSpan | None:
+def _split_at_injections(
+    period: ImpactPeriod, faults: Sequence[FaultSpan], impact: ClientImpact
+) -> Iterator[ImpactPeriod]:
+    """Split a period at each injection within it, unless another fault explains it.
+
+    Otherwise, one error shortly before an injection would hide all the errors that follow it.
+    """
+    injected = sorted(fault.began for fault in faults if fault.is_exact and period.began < fault.began < period.ended)
+    for t in injected:
+        owner = _find_owner(period, faults, impact)
+        is_explained = owner is not None and (owner.ended > t or period.ended <= owner.ended + HOLD_S)
+        if period.began < t and not is_explained:
+            earlier, period = split_period(period, t, impact)
+            yield earlier
+    yield period
+
+
+def _is_pd_outage(period: ImpactPeriod, impact: ClientImpact) -> bool:
+    """Return whether a period is a TSO outage, or a stall of SQL clients that began together with one."""
+    if period.type is ImpactType.BLOCKED:
+        return True
+    if not impact.has_tidb or period.type is not ImpactType.STALLED or period.source is Source.PROBES:
+        return False
+    onsets = (other.began for other in impact.periods if other.type is ImpactType.BLOCKED)
+    return any(abs(period.began - onset) <= ONSET_TOLERANCE_S for onset in onsets)
+
+
+def _find_owner(period: ImpactPeriod, faults: Iterable[FaultSpan], impact: ClientImpact) -> FaultSpan | None:
     """Return the fault that best explains a period, or None if no fault overlaps it.
 
-    Faults that began before the period are preferred, and among those the highest `rank` wins. Ties go to a fault that
-    began just before the period, and then to the fault with the largest overlap.
+    A PD outage goes to a fault that affects PD, if there is one. Next, faults that began before the period are
+    preferred, and among those the highest `rank` wins. Ties go to a fault that began just before the period, and then
+    to the fault with the largest overlap.
     """
+    is_pd_outage = _is_pd_outage(period, impact)
 
     def score(fault: FaultSpan) -> _OwnerScore:
         delay_s = period.began - fault.began
         began_before = delay_s >= -ONSET_TOLERANCE_S
         is_immediate = began_before and delay_s <= IMMEDIATE_ONSET_S
         fit = -abs(delay_s) if is_immediate else round(measure_overlap(period.span, fault.span))
-        return _OwnerScore(began_before, fault.rank, is_immediate, fit, fault.began)
+        return _OwnerScore(is_pd_outage and fault.affects_pd, began_before, fault.rank, is_immediate, fit, fault.began)
 
     candidates = list[FaultSpan]()
     for fault in faults:

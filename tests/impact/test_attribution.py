@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from console.impact.attribution import FaultSpan, summarize_faults
-from console.impact.measurement import measure_impact
+import pytest
+
+from console.impact.attribution import FaultSpan, summarize_faults, summarize_span
+from console.impact.measurement import ClientImpact, measure_impact
+from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.impact.words import summarize_impact
 from console.model.fault import Injection, InjectionState, Target
 from console.model.session_events import FaultRemoved
@@ -40,3 +43,41 @@ def test_a_stall_stays_with_its_fault_after_that_record_has_closed() -> None:
         cluster = build_cluster([100] * 50 + [0] * 12 + [100] * (seconds - 62))
         tracker.update([latency, replace(kill, state=InjectionState.REVERTED)], [], None, cluster)
         assert [record.impact.stalled_s for record in tracker.records] == [0, 12]
+
+
+@pytest.mark.parametrize("errors_per_s", [0, 15])
+def test_error_before_injection_does_not_change_error_count(errors_per_s: int) -> None:
+    cluster = build_cluster([100] * 64, errors=[1, 0, 0, 0] + [errors_per_s] * 60)
+    summary = summarize_span(measure_impact(cluster, DURING_FAULT), FAULT_AT + 4, is_exact=True)
+    assert summary.errors == 60 * errors_per_s
+
+
+@pytest.mark.parametrize("impact_type", [each for each in ImpactType if each is not ImpactType.UNKNOWN])
+def test_period_is_split_at_injection(impact_type: ImpactType) -> None:
+    impact = ClientImpact(90, (ImpactPeriod(impact_type, Source.CLIENT, 10, 90, is_ongoing=True),))
+    (period,) = summarize_span(impact, 30, is_exact=True).periods
+    assert (period.began, period.ended, period.is_ongoing) == (30, 90, True)
+
+
+def test_split_slowdown_has_throughput_after_injection() -> None:
+    impact = measure_impact(build_cluster([70] * 20 + [40] * 20), DURING_FAULT)
+    (period,) = summarize_span(impact, FAULT_AT + 20, is_exact=True).periods
+    assert period.mean_ops == 40
+
+
+def test_ended_fault_does_not_take_errors_of_next_fault() -> None:
+    impact = measure_impact(build_cluster([100] * 30, errors=[1] * 10 + [20] * 20), DURING_FAULT)
+    first = FaultSpan("first", FAULT_AT, FAULT_AT + 10, is_exact=True)
+    summaries = summarize_faults(impact, [first, FaultSpan("second", first.ended, is_exact=True)])
+    assert [summary.errors for summary in summaries.values()] == [10, 400]
+
+
+@pytest.mark.parametrize(("has_tidb", "stall_owner"), [(True, "pd"), (False, "store")])
+def test_pd_outage_is_assigned_to_pd_fault(has_tidb: bool, stall_owner: str) -> None:
+    blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 35, 45)
+    stalled = ImpactPeriod(ImpactType.STALLED, Source.CLIENT, 35, 45)
+    store = FaultSpan("store", 30, rank=(True,), is_exact=True)
+    pd = FaultSpan("pd", 35, rank=(False,), is_exact=True, affects_pd=True)
+    summaries = summarize_faults(ClientImpact(60, (blocked, stalled), has_tidb=has_tidb), [store, pd])
+    assert summaries["pd"].blocked_s == 10
+    assert summaries[stall_owner].stalled_s == 10
