@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from console.demo.tape.camera import draw_frames
-from console.model.health.cluster_status import build_cluster_status
+from console.impact.cluster_status import build_cluster_status
 from console.model.view import View
 
 SIZE = (120, 40)

@@ -11,12 +11,12 @@ import click
 from msgspec import to_builtins
 
 from console.experiments.criteria import take_sample
+from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Store
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionState
 from console.model.health.cluster_level import Level, describe_console_delay, list_open, list_reasons
-from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import (
     ComponentHealth,
     Condition,

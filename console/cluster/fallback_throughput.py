@@ -17,7 +17,7 @@ from __future__ import annotations
 import math
 from statistics import fmean
 
-from console.impact.sources import has_tidb, is_steady_traffic
+from console.impact.sources import is_steady_traffic
 from console.model.cluster import (
     MAX_UNREAD_LINES,
     Cluster,
@@ -28,6 +28,7 @@ from console.model.component import Role
 from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.error_codes import read_error_codes
 from console.model.health.component_health import Condition, evaluate_components, is_load_running
+from console.model.traffic_source import has_tidb
 from console.util.structs import replace
 
 from . import sql_traffic

@@ -9,12 +9,13 @@ import math
 
 import msgspec
 
-from console.impact.sources import find_traffic_source, is_steady_traffic
+from console.impact.sources import is_steady_traffic
 from console.model.cluster import Cluster, Instance, Interval, SummaryCounters, Workload
 from console.model.component import Role
 from console.model.error_codes import read_error_codes
 from console.model.observation import Observation
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
+from console.model.traffic_source import find_traffic_source
 from console.util.structs import replace
 
 from .workload import MAX_INTERVALS, ThroughputSource, switch_source

@@ -26,11 +26,11 @@ from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id
 from console.experiments.runs.run_files import write_run_files
 from console.faults.revert_procedure import find_worst_outcome
-from console.impact.attribution import ImpactSummary
 from console.model.election_advice import ElectionSettings
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
 from console.model.fault_record import FaultRecord
+from console.model.impact_summary import ImpactSummary
 from console.model.listed_rows import DEMO_TITLE_PREFIX
 from console.model.run_values import RunEvent
 from console.model.view import View

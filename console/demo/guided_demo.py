@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 from console.cluster.own_load import has_client, is_serving_load
 from console.experiments.application_verdict import FaultTrial
 from console.faults.write_consent import suggest_config_remedy
+from console.impact.cluster_status import build_cluster_status
+from console.impact.fault_outcome import build_outcome
 from console.impact.lag import (
     describe_lag,
     find_cluster_return,
@@ -21,10 +23,8 @@ from console.model.cluster import name_vantage
 from console.model.component import SERVER_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
-from console.model.fault_outcome import build_outcome
 from console.model.fault_record import FaultRecord
 from console.model.health.cluster_level import Level, count_well
-from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_health import evaluate_components
 from console.model.session_events import Noted
 from console.observe.supervised_source import run_meanwhile

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import ImpactPeriod, ImpactType
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.election_advice import format_range
@@ -17,6 +15,8 @@ from console.model.election_settings import (
     read_raft_settings,
 )
 from console.model.health.cluster_level import find_lost_majority
+from console.model.impact_periods import ImpactPeriod, ImpactType
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.names import find_role

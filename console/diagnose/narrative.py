@@ -10,13 +10,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
-from console.impact.attribution import ImpactSummary, summarize_span
+from console.impact.attribution import summarize_span
 from console.impact.measurement import list_fault_times, measure_impact
-from console.impact.periods import ImpactType
 from console.impact.words import list_impact_sentences
 from console.model.cluster import Cluster
 from console.model.component import ROLE_BY_FAMILY, SERVER_ROLES, Role, format_names, natural_sort_key
 from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, format_confidence
+from console.model.impact_periods import ImpactType
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 from console.tikv.names import find_role

@@ -7,11 +7,12 @@ import math
 from msgspec import Struct
 
 from console.detect import Detection
-from console.impact.attribution import FaultSpan, ImpactSummary, is_settled, summarize_faults
+from console.impact.attribution import FaultSpan, is_settled, summarize_faults
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
-from console.impact.periods import ImpactPeriod
 from console.model.cluster import Cluster
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
+from console.model.impact_periods import ImpactPeriod
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import FaultWord, Trait

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import Source
 from console.model.cluster import Cluster
 from console.model.diagnosis import Hypothesis
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.health.cluster_level import is_host_busy
+from console.model.impact_periods import Source
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Trait
 

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.impact.attribution import ImpactSummary
 from console.model.application import NOT_VERIFIED
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
 from console.model.election_advice import ElectionSettings
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
+from console.model.impact_summary import ImpactSummary
 from console.model.refusal_code import RefusalCode
 from console.util.formatting import compact_units
 

@@ -21,12 +21,12 @@ from console.impact.lag import (
     list_stalls,
     measure_lag,
 )
-from console.impact.periods import clip_periods
 from console.impact.thresholds import MAX_APP_SILENCE_S
 from console.model.application import NOT_VERIFIED, ApplicationState, DataStatus, Period, ProbeErrorKind, Verification
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
+from console.model.impact_periods import clip_periods
 from console.model.labeled_enum import LabeledEnum
 from console.model.probe_errors import ProbeCounts, count_probes, discount_baseline_errors, has_sustained_errors
 from console.model.sql_activity import SqlDriver

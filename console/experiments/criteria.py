@@ -10,12 +10,12 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from console.impact.periods import ImpactType, Source
 from console.model.application import Verification
 from console.model.cluster import Cluster
 from console.model.election_settings import RaftSettings
 from console.model.experiment import CriterionVerdict, Sample, SteadyStateLimits
 from console.model.health.region_health import hash_placement
+from console.model.impact_periods import ImpactType, Source
 from console.model.incident import Incident
 from console.model.measures import SAMPLED_MEASURES, measure_cluster, measure_outdated_coverage
 from console.model.oracles import Oracle

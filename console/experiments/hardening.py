@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import ImpactPeriod, ImpactType
 from console.model.election_advice import (
     ElectionSettings,
     advise_on_leases,
@@ -14,6 +12,8 @@ from console.model.election_advice import (
     recommend_for_stores,
 )
 from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
+from console.model.impact_periods import ImpactPeriod, ImpactType
+from console.model.impact_summary import ImpactSummary
 
 from .application_advice import advise_on_data
 from .outage import find_outage

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.impact.thresholds import MAX_TRICKLE_S, UNEXPLAINED_SHARE
 from console.impact.words import describe_impact
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.impact_summary import ImpactSummary
 from console.model.run_behaviour import format_number
 
 

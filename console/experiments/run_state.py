@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from console.detect.crashes import OrderedEnd, list_ordered_ends
-from console.impact.attribution import ImpactSummary
 from console.model.application import DataStatus, Verification
 from console.model.cluster import Cluster
 from console.model.consistency import CheckState
@@ -27,6 +26,7 @@ from console.model.experiment import (
 )
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent

@@ -7,8 +7,10 @@ Data flows through four steps::
     measurement.py   `measure_impact` combines the periods of the best source with those of the probes.
     attribution.py   Each period is assigned to one fault, which gets an `ImpactSummary`.
 
-`tool_downtime.py` adds the periods in which the user's load tool was down, which do not count as outages. `periods.py`
-defines the result types, and `thresholds.py` lists every threshold with its rationale. `words.py` formats a summary as
-text, and `lag.py` compares the outages of an app with those of the cluster. `splitting.py` divides a period that
-began before an injection.
+`tool_downtime.py` adds the periods in which the user's load tool was down, which do not count as outages.
+`splitting.py` divides a period that began before an injection. `thresholds.py` lists every threshold with its
+rationale. `words.py` formats a summary as text, and `lag.py` compares the outages of an app with those of the cluster.
+`cluster_status.py` and `fault_outcome.py` combine impact with health and diagnoses for display.
+
+The result types are in `model/impact_periods.py` and `model/impact_summary.py`, because fault records contain them.
 """

@@ -9,11 +9,11 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.error_codes import ErrorCodes, sum_error_codes
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
+from console.model.impact_summary import ImpactSummary
 from console.util.structs import replace
 
 from .measurement import ClientImpact, Measurement
-from .periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from .splitting import split_period
 from .thresholds import (
     DEGRADED_SHARE,
@@ -40,73 +40,6 @@ class FaultSpan(Struct, frozen=True):
     @property
     def span(self) -> Period:
         return Period(self.began, self.ended)
-
-
-class ImpactSummary(Struct, frozen=True):
-    """The client impact of one fault."""
-
-    source: Source | None = None  # the best source that covers the fault; None if nothing was measured
-    periods: tuple[ImpactPeriod, ...] = ()  # the periods assigned to this fault, oldest first
-    is_complete: bool = False  # the source covers the whole fault, so having no periods means no impact
-    is_shared: bool = False  # a period overlaps another injected fault, which may have contributed
-    is_elsewhere: bool = False  # the fault has no periods but overlaps those of another fault
-    is_stalled_elsewhere: bool = False  # the fault is active during an ongoing stall assigned to another fault
-    recovered: float | None = None  # when clients returned to normal, even if delayed by another fault
-    latest_ops: float | None = None  # the current throughput, while the fault is active
-    baseline_ops: float | None = None
-    has_tidb: bool = False
-
-    def select(self, impact_type: ImpactType) -> list[ImpactPeriod]:
-        """Return the periods of the given type."""
-        return [period for period in self.periods if period.type is impact_type]
-
-    def find_longest(self, impact_type: ImpactType) -> ImpactPeriod | None:
-        """Return the longest period of the given type."""
-        return max(self.select(impact_type), key=lambda period: period.seconds, default=None)
-
-    @property
-    def is_ongoing(self) -> bool:
-        """Whether clients were affected and have not recovered yet."""
-        return bool(self.periods) and self.recovered is None
-
-    @property
-    def stalled_s(self) -> float | None:
-        """The duration of the longest stall, 0 if there was none, or None if unknown."""
-        stall = self.find_longest(ImpactType.STALLED)
-        if stall is not None:
-            return stall.seconds
-        is_known = self.is_complete and not self.select(ImpactType.NO_TRAFFIC)
-        return 0.0 if is_known else None
-
-    @property
-    def blocked_s(self) -> float:
-        """The duration of the longest period in which transactions were blocked."""
-        return max((period.seconds for period in self.select(ImpactType.BLOCKED)), default=0.0)
-
-    @property
-    def errors(self) -> int:
-        """The number of requests that failed."""
-        return sum(period.errors for period in self._list_failing())
-
-    @property
-    def error_codes(self) -> ErrorCodes:
-        """The failed requests by MySQL error code, most frequent first. Empty if no error had a code."""
-        return sum_error_codes((period.error_codes for period in self._list_failing()), total=self.errors)
-
-    def _list_failing(self) -> list[ImpactPeriod]:
-        return [*self.select(ImpactType.FAILING), *self.tool_downtimes]
-
-    @property
-    def tool_downtimes(self) -> list[ImpactPeriod]:
-        """The periods in which the user's load tool was down. These do not count as cluster outages."""
-        return [period for period in self.periods if period.tool_failure is not None]
-
-    @property
-    def missed_operations(self) -> float | None:
-        """The number of operations that clients could not run, or None if the source does not count operations."""
-        if self.source in (None, Source.PROBES, Source.APPLICATION):
-            return None
-        return sum(period.missed_operations for period in self.periods if period.source is not Source.PROBES)
 
 
 class _OwnerScore(NamedTuple):

@@ -13,8 +13,8 @@ from msgspec import Struct
 from console.model.application import Period
 from console.model.cluster import Interval
 from console.model.error_codes import ErrorCodes, count_errors
+from console.model.impact_periods import Source
 
-from .periods import Source
 from .thresholds import (
     BASELINE_S,
     CATCH_UP_S,

@@ -9,10 +9,10 @@ from statistics import median
 
 from console.model.application import Period
 from console.model.error_codes import count_errors, sum_error_codes
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.util.structs import replace
 
 from .baseline import RatedSample
-from .periods import ImpactPeriod, ImpactType, Source
 from .stalls import Samples, find_stalls
 from .thresholds import (
     DEGRADED_SHARE,

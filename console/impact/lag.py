@@ -14,10 +14,10 @@ from itertools import pairwise
 from console.model.application import ApplicationPhase, ApplicationState, Period, SqlRound
 from console.model.cluster import Cluster
 from console.model.election_settings import RaftSettings, read_raft_settings
+from console.model.impact_periods import ImpactType, clip_periods, merge_periods
 from console.util.formatting import format_duration
 
 from .measurement import classify_application, classify_probes
-from .periods import ImpactType, clip_periods, merge_periods
 from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
 LEASE_MARGIN_S = 1.0  # one round of read probes

@@ -12,8 +12,10 @@ from typing import Generic, ParamSpec, TypeVar
 
 from msgspec import Struct
 
+from console.model import traffic_source
 from console.model.application import PROBES_PER_S, ApplicationState, Period
 from console.model.cluster import Cluster, Interval
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap, merge_periods
 from console.model.incident import Incident
 from console.model.load_tool import ToolDowntime
 from console.model.reads import ReadRound
@@ -22,7 +24,6 @@ from console.util.structs import replace
 from . import sources
 from .baseline import Baseline, RatedSample, rate_samples
 from .classifier import classify_samples
-from .periods import ImpactPeriod, ImpactType, Source, measure_overlap, merge_periods
 from .thresholds import (
     GAP_SHARE,
     HOLD_S,
@@ -117,7 +118,7 @@ def measure_impact(cluster: Cluster, faults: FaultTimes) -> ClientImpact:
     is_probing = cluster.reads.find_present_round(cluster.t) is not None
     probe_periods = _end_unless_live(probes.periods if probes else (), is_live=is_probing)
     traffic = _measure_traffic(cluster, faults, probe_periods)
-    has_tidb = sources.has_tidb(cluster)
+    has_tidb = traffic_source.has_tidb(cluster)
     if traffic is None:
         shown_probes = probes if is_probing else None
         return ClientImpact(cluster.t, probe_periods, probes=probes, shown=shown_probes, has_tidb=has_tidb)
@@ -238,7 +239,7 @@ def _rate_last_sample(samples: Sequence[Interval], source: Source, baseline: Bas
 
 
 def _measure_traffic(cluster: Cluster, faults: FaultTimes, probe_periods: Sequence[ImpactPeriod]) -> Measurement | None:
-    source = sources.find_traffic_source(cluster)
+    source = traffic_source.find_traffic_source(cluster)
     if source is None:
         return None
     intervals = cluster.workload.intervals

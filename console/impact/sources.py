@@ -13,31 +13,15 @@ from itertools import pairwise
 from statistics import median_low
 
 from console.model.application import ApplicationState, Period
-from console.model.cluster import Cluster, Interval
-from console.model.component import Role
+from console.model.cluster import Interval
+from console.model.impact_periods import clip_periods, merge_periods
 from console.model.reads import ReadRound
 from console.util.structs import replace
 
-from .periods import Source, clip_periods, merge_periods
 from .thresholds import MAX_APP_SILENCE_S, MAX_MISSING_SAMPLES, MIN_MISSED_S, MIN_STEADY_OPS, STEADY_S
 
 AVAILABLE_OPS = 100.0
 INSTANT_S = 0.001  # the duration of a sample that represents one failed probe
-
-
-def find_traffic_source(cluster: Cluster) -> Source | None:
-    """Return where the samples in `cluster.workload` were counted, or None if they do not represent client traffic."""
-    source = Source(cluster.workload.counted_by)
-    if not cluster.workload.intervals:
-        return None
-    if source is Source.STORES and has_tidb(cluster):
-        return None  # an idle TiDB server sends the stores dozens of requests per second
-    return source
-
-
-def has_tidb(cluster: Cluster) -> bool:
-    """Return whether the cluster has TiDB servers, running or not."""
-    return bool(cluster.sql_servers) or any(instance.role is Role.TIDB for instance in cluster.instances.values())
 
 
 def is_steady_traffic(intervals: Sequence[Interval]) -> bool:

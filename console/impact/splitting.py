@@ -8,10 +8,10 @@ from statistics import fmean, median
 from console.model.application import Period
 from console.model.cluster import Interval
 from console.model.error_codes import count_errors, sum_error_codes
+from console.model.impact_periods import ImpactPeriod, Source, clip_periods
 from console.util.structs import replace
 
 from .measurement import ClientImpact
-from .periods import ImpactPeriod, Source, clip_periods
 
 
 def split_period(period: ImpactPeriod, t: float, impact: ClientImpact) -> tuple[ImpactPeriod, ImpactPeriod]:

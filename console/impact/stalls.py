@@ -16,9 +16,9 @@ from itertools import groupby
 from msgspec import Struct
 
 from console.model.application import Period
+from console.model.impact_periods import measure_overlap
 
 from .baseline import RatedSample
-from .periods import measure_overlap
 from .thresholds import (
     DEGRADED_SHARE,
     GAP_SHARE,

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 
 from console.model.cluster import Interval
 from console.model.error_codes import count_errors
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from console.model.load_tool import ToolDowntime
 from console.util.structs import replace
 
-from .periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from .thresholds import MIN_MISSED_S
 
 

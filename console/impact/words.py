@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from console.model.error_codes import describe_error_codes
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.impact_summary import ImpactSummary
 from console.util.formatting import format_duration, pluralize
 
-from .attribution import ImpactSummary
-from .periods import ImpactPeriod, ImpactType, Source
 from .thresholds import DEGRADED_SHARE, MIN_MISSED_S
 
 NOT_MEASURED = "Client impact was not measured."

@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct, field
 
-from console.impact.periods import ImpactPeriod
 from console.util.structs import replace
 
 from .cluster import EMPTY_MAPPING
@@ -16,6 +15,7 @@ from .consistency import CheckState
 from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
+from .impact_periods import ImpactPeriod
 from .run_values import RunEvent
 from .scratch import ScratchSpec, ServerSetting
 from .vocabulary import ClientErrorKind

@@ -11,13 +11,12 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import ImpactPeriod
-
 from .application import Period
 from .diagnosis import Diagnosis
 from .fault import Injection
 from .fault_catalogue import FAULTS
+from .impact_periods import ImpactPeriod
+from .impact_summary import ImpactSummary
 from .incident import Incident
 
 MAX_ONSET_ERROR_S = 2.0

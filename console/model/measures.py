@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from console.impact.sources import find_traffic_source
 from console.util.formatting import format_quantity
 
 from .cluster import Cluster, Interval, Store, is_instance_source
@@ -21,6 +20,7 @@ from .health.cluster_level import count_well
 from .health.component_health import is_unable_to_lead, list_failing
 from .health.membership import has_votes
 from .run_values import MeasureKey
+from .traffic_source import find_traffic_source
 
 if TYPE_CHECKING:
     from .experiment import Sample, SteadyStateLimits

@@ -8,10 +8,10 @@ from datetime import datetime
 from msgspec import Struct
 
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
-from console.impact.attribution import ImpactSummary
 from console.model.application import APPLICATION
 from console.model.cluster import name_vantage
 from console.model.diagnosis import Diagnosis
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Vantage
 from console.model.observation import CONSOLE, DOCKER, LAB, LOAD_TOOL, OWN_LOAD, YCSB, Observation
 from console.model.reads import READER

@@ -8,10 +8,10 @@ from typing import Any
 
 import msgspec
 
-from console.impact.periods import Source
 from console.model.consistency import CheckState, format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, RunMark, Status, StoreEffect
 from console.model.health.component_health import Condition
+from console.model.impact_periods import Source
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.run_values import Gate, RunEvent

@@ -18,16 +18,16 @@ from rich.console import Console
 from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
-from console.impact.periods import Source
+from console.impact.cluster_status import build_cluster_status
+from console.impact.fault_outcome import OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
 from console.model.application import DataStatus
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CheckState, format_analysis
 from console.model.crash import EndReason
-from console.model.fault_outcome import OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
 from console.model.fault_record import FaultRecord, align_periods
-from console.model.health.cluster_status import build_cluster_status
 from console.model.health.membership import list_components
+from console.model.impact_periods import Source
 from console.model.view import Mode, View
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.ui.styled_text import wrap_after

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import ImpactType
-from console.impact.sources import has_tidb
+from console.impact.cluster_status import Impact
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
 from console.model.fault import Injection, InjectionState
-from console.model.health.cluster_status import Impact
+from console.model.impact_periods import ImpactType
+from console.model.impact_summary import ImpactSummary
 from console.model.load_tool import ToolPhase
+from console.model.traffic_source import has_tidb
 from console.model.view import Mode, View
 
 # A workload is silent after this many reporting intervals without output, but never sooner than `MIN_SILENCE_S`.

@@ -11,10 +11,10 @@ import pytest
 from console.demo.script import find_script
 from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
 from console.experiments.application_verdict import Survival
+from console.impact.cluster_status import build_cluster_status
 from console.model.application import ProbeResult
 from console.model.fault import InjectionRequest
 from console.model.fault_record import align_periods
-from console.model.health.cluster_status import build_cluster_status
 from console.session.application_controller import NotReadyError
 from console.settings import ApplicationSettings
 from console.sim.application import SimulatedApplication

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.demo.captions import describe_detection, describe_diagnosis_change, summarize_demo
+from console.impact.fault_outcome import FaultOutcome
 from console.model.consistency import Analysis, CheckState, Verdict
-from console.model.fault_outcome import FaultOutcome
 from console.model.fault_record import FaultRecord
 from console.util.structs import replace
 

@@ -6,7 +6,7 @@ import pytest
 
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.outage import summarize_outage
-from console.impact.attribution import ImpactSummary
+from console.model.impact_summary import ImpactSummary
 from console.reports.run_report import build_report
 from tests.impact.clusters import build_cluster, summarize
 

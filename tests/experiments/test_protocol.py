@@ -16,13 +16,13 @@ from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError
 from console.experiments.validation import check_experiment
-from console.impact.attribution import ImpactSummary
 from console.model.cluster import Cluster, SourceHealth, Workload
 from console.model.consistency import CheckState
 from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
 from console.model.experiment import Experiment, Runtime, Status, Step
 from console.model.fault import Outcome, Refusal, Revert
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
 from console.reports.run_plot import draw_plot

@@ -6,10 +6,11 @@ import math
 from collections.abc import Sequence
 
 from console.cluster import fold
-from console.impact.attribution import ImpactSummary, summarize_span
+from console.impact.attribution import summarize_span
 from console.impact.measurement import ClientImpact, measure_impact
 from console.model.application import Period
 from console.model.cluster import Cluster, Interval, Workload
+from console.model.impact_summary import ImpactSummary
 from console.model.observation import Observation
 from console.model.reads import READER
 

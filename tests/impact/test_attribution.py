@@ -6,9 +6,9 @@ import pytest
 
 from console.impact.attribution import FaultSpan, summarize_faults, summarize_span
 from console.impact.measurement import ClientImpact, measure_impact
-from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.impact.words import summarize_impact
 from console.model.fault import Injection, InjectionState, Target
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.session_events import FaultRemoved
 from console.session.records.tracker import FaultTracker
 from console.util.structs import replace

@@ -6,13 +6,13 @@ import random
 
 import pytest
 
+from console.impact.cluster_status import build_cluster_status
 from console.impact.measurement import measure_impact
-from console.impact.periods import ImpactType
 from console.impact.words import describe_impact, summarize_impact
 from console.model.application import Period
 from console.model.cluster import SqlServer
 from console.model.fault_record import FaultRecord
-from console.model.health.cluster_status import build_cluster_status
+from console.model.impact_periods import ImpactType
 from console.model.incident import Incident
 from console.session.records.events import list_record_events
 from console.ui.host import BLANK_VIEW

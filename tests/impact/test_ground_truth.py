@@ -12,11 +12,11 @@ import pytest
 from console.cluster import fold
 from console.impact.attribution import FaultSpan, summarize_faults
 from console.impact.measurement import measure_impact
-from console.impact.periods import ImpactType, measure_overlap, merge_periods
 from console.model.application import Period
 from console.model.cluster import Cluster, SqlServer
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
+from console.model.impact_periods import ImpactType, measure_overlap, merge_periods
 from console.model.observation import YCSB, Observation
 from console.model.reads import READER
 from console.sim.evaluate.simulated_observer import SimObserver

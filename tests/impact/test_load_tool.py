@@ -10,14 +10,15 @@ import pytest
 from console.cluster.fold import fold
 from console.experiments.criteria import parse_criterion, take_sample
 from console.experiments.criterion_metrics import RunMeasures
-from console.impact.attribution import ImpactSummary, summarize_span
+from console.impact.attribution import summarize_span
 from console.impact.measurement import measure_impact
-from console.impact.periods import ImpactType
 from console.impact.words import describe_impact, summarize_impact
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.error_codes import count_errors, describe_error_codes, read_error_codes, sum_error_codes
 from console.model.experiment import Sample
+from console.model.impact_periods import ImpactType
+from console.model.impact_summary import ImpactSummary
 from console.model.observation import CONSOLE, LOAD_TOOL, OWN_LOAD, YCSB, Observation
 from console.observe.ycsb import LogThinner
 from console.tikv.ycsb_output import parse_error_code

@@ -9,8 +9,8 @@ from statistics import median
 
 import pytest
 
-from console.impact.periods import ImpactType, measure_overlap
 from console.model.application import Period
+from console.model.impact_periods import ImpactType, measure_overlap
 from console.observe.record import read_record
 from console.reports.incident_report import evaluate_record
 

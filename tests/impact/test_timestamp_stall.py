@@ -7,9 +7,9 @@ import math
 
 import pytest
 
+from console.impact.cluster_status import build_cluster_status
 from console.impact.measurement import measure_impact
 from console.impact.words import describe_impact, summarize_impact
-from console.model.health.cluster_status import build_cluster_status
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
 from console.ui.closing_card import ClosingCard

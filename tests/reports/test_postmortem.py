@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.diagnosis import Diagnosis, Hypothesis
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Vantage
 from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.vocabulary import Symptom

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.attribution import ImpactSummary
-from console.impact.periods import ImpactPeriod, ImpactType, Source
+from console.impact.fault_outcome import build_outcome
 from console.model.cluster import Cluster, EngineEvent, Instance, SourceHealth
 from console.model.component import Role
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Target
-from console.model.fault_outcome import build_outcome
 from console.model.fault_record import FaultRecord
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import CONSOLE, Observation
 from console.model.session_events import FaultRemoved, Injected, RevertBegun

@@ -14,11 +14,11 @@ import pytest
 
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
 from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incident import Finding, Incident, Vantage
 from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
 from console.model.ticket import Ticket, TicketState, identify_cause

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from console.model.health.cluster_status import build_cluster_status
+from console.impact.cluster_status import build_cluster_status
 from tests.ui.playing import play
 
 

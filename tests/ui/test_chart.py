@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.impact.measurement import list_fault_times, measure_impact
-from console.impact.periods import ImpactPeriod, ImpactType, Source
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incident import Incident
 from console.model.view import ChartMark
 from console.ui.panes.check_line import draw_check_legend, draw_check_line

@@ -8,8 +8,8 @@ import re
 import pytest
 from textual.css.query import NoMatches
 
+from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, SourceHealth
-from console.model.health.cluster_status import build_cluster_status
 from console.model.incident import Finding, Vantage
 from console.model.view import ComponentDetails
 from console.model.vocabulary import Symptom

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from console.impact.cluster_status import build_cluster_status
 from console.model.health.cluster_level import Level
-from console.model.health.cluster_status import build_cluster_status
 from console.model.view import Playback, View
 from console.observe.record import read_record
 from console.ui.last_known import LastKnownState, StaleView

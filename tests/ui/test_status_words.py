@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from console.impact.cluster_status import build_cluster_status
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.fault import InjectionState
 from console.model.health.cluster_level import Level
-from console.model.health.cluster_status import build_cluster_status
 from console.model.view import DrillSheet, Mode
 from console.ui.status_words import (
     choose_console_word,

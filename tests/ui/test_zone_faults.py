@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.health.cluster_status import build_cluster_status
+from console.impact.cluster_status import build_cluster_status
 from console.ui.panes.faults import list_shown_injections
 
 from .playing import play

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from console.model.fault_outcome import build_outcome
+from console.impact.cluster_status import build_cluster_status
+from console.impact.fault_outcome import build_outcome
 from console.model.fault_record import FaultRecord
-from console.model.health.cluster_status import build_cluster_status
 from console.model.view import View
 from console.ui.closing_card import ClosingCard
 from console.ui.panes.timer import list_later_timings, list_timings

@@ -19,13 +19,13 @@ from console.diagnose.commands import KnownComponent, find_component
 from console.diagnose.election_words import describe_pd_wait, describe_raft_wait, format_setting
 from console.impact.attribution import summarize_span
 from console.impact.measurement import measure_impact
-from console.impact.periods import Source
 from console.impact.words import describe_impact
 from console.model.application import Period
 from console.model.cluster import Cluster, Probe, name_vantage
 from console.model.component import natural_sort_key
 from console.model.election_settings import read_pd_settings, read_raft_settings
 from console.model.health.membership import list_plain_servers
+from console.model.impact_periods import Source
 from console.model.incident import Incident
 from console.model.observation import Reach
 from console.util.safe_output import clean_line

@@ -5,9 +5,8 @@ from __future__ import annotations
 import statistics
 from collections.abc import Sequence
 
-from console.impact.attribution import FaultSpan, ImpactSummary, summarize_faults
+from console.impact.attribution import FaultSpan, summarize_faults
 from console.impact.measurement import ClientImpact
-from console.impact.periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
 from console.impact.thresholds import (
     BASELINE_S,
     HOLD_S,
@@ -19,6 +18,8 @@ from console.impact.words import summarize_impact
 from console.model.application import Period
 from console.model.cluster import Interval
 from console.model.cluster_test import ScenarioMeasurement
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
+from console.model.impact_summary import ImpactSummary
 from console.util.structs import replace
 
 CHART_LEAD_S = 10.0  # The chart starts this long before the injection.

@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.impact.sources import has_tidb
 from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
 from console.model.domains import Domain, DomainType
 from console.model.fault import InjectionRequest
 from console.model.health.membership import list_components
 from console.model.locations import list_domains
+from console.model.traffic_source import has_tidb
 from console.model.vocabulary import FaultWord
 
 RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # The same order as TiUP.

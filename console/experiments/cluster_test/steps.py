@@ -9,7 +9,6 @@ from console.experiments.runs.application_progress import ProgressReporter
 from console.experiments.runs.harness import RunHarness
 from console.faults.revert_procedure import find_worst_outcome
 from console.impact.measurement import ClientImpact
-from console.impact.sources import has_tidb
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.cluster_test import (
@@ -27,6 +26,7 @@ from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, R
 from console.model.own_load import is_load_run
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
+from console.model.traffic_source import has_tidb
 from console.observe.supervised_source import run_meanwhile
 from console.tikv.names import find_role
 from console.util.structs import replace

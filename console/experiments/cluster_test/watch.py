@@ -7,12 +7,12 @@ from collections.abc import Callable
 
 from console.experiments.runs.harness import RunHarness
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
-from console.impact.periods import ImpactType, Source
 from console.impact.words import label_period, round_rate
 from console.model.application import Period
 from console.model.component import SERVER_ROLES
 from console.model.fault_record import list_injected_spans
 from console.model.health.component_health import evaluate_components
+from console.model.impact_periods import ImpactType, Source
 
 from .measurement import measure_fault
 

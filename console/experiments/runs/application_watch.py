@@ -13,7 +13,6 @@ from console.impact.lag import (
     list_outages,
     list_stalls,
 )
-from console.impact.periods import clip_periods
 from console.impact.thresholds import (
     MAX_APP_SILENCE_S,
 )
@@ -21,6 +20,7 @@ from console.model.application import ApplicationState, Period, ProbeErrorKind
 from console.model.component import SERVER_ROLES
 from console.model.health.cluster_level import list_open
 from console.model.health.component_health import evaluate_components
+from console.model.impact_periods import clip_periods
 from console.model.probe_errors import count_probes, discount_baseline_errors
 
 from .harness import POLL_S, RunHarness

@@ -27,7 +27,6 @@ from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
 from console.faults.scratch.evidence import read_destroyed_logs
 from console.faults.store_status import write_raft_settings
-from console.impact.attribution import ImpactSummary
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.crash import Crash
@@ -35,6 +34,7 @@ from console.model.election_advice import ElectionSettings
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode

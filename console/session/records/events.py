@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from console.impact.periods import ImpactPeriod, ImpactType, Source
+from console.impact.fault_outcome import name_side_effect
 from console.impact.thresholds import RECOVERED_SHARE
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState
-from console.model.fault_outcome import name_side_effect
 from console.model.fault_record import FaultRecord
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incident import Finding, Vantage
 from console.model.view import TimelineEvent
 from console.model.vocabulary import FaultWord, Symptom

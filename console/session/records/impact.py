@@ -8,18 +8,19 @@ from collections.abc import Sequence
 
 from console.diagnose.narrative import diagnose
 from console.diagnose.pipeline import DiagnosedIncident, affects_clients
-from console.impact.attribution import FaultSpan, ImpactSummary
+from console.impact.attribution import FaultSpan
 from console.impact.lag import (
     find_cluster_return,
     list_cluster_outages,
 )
-from console.impact.periods import ImpactType, Source
 from console.impact.thresholds import (
     MAX_APP_SILENCE_S,
 )
 from console.model.cluster import Cluster
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.impact_periods import ImpactType, Source
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident, Vantage
 from console.util.structs import replace
 

@@ -15,14 +15,15 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.impact.attribution import ImpactSummary, is_settled, summarize_faults
+from console.impact.attribution import is_settled, summarize_faults
 from console.impact.measurement import list_fault_times, measure_impact
-from console.impact.periods import ImpactPeriod
 from console.model.cluster import Cluster, RegionList
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import Injection, Outcome, group_by_request
 from console.model.fault_record import FaultRecord, RecordedIncident, list_injected_spans
+from console.model.impact_periods import ImpactPeriod
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.session_events import FaultRemoved, Injected, RevertBegun, Reverted, SessionEvent
 from console.session.diagnosis_policy import SETTLE_S

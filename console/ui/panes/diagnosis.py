@@ -6,6 +6,7 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple, cast
 
+from console.impact.cluster_status import Impact, build_cluster_status
 from console.model.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
@@ -16,7 +17,6 @@ from console.model.diagnosis import (
 )
 from console.model.fault import Injection, InjectionState
 from console.model.health.cluster_level import list_reasons
-from console.model.health.cluster_status import Impact, build_cluster_status
 from console.model.view import View
 from console.ui.base_app import BaseApp
 from console.ui.formatting import format_count, format_seconds

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from console.impact.fault_outcome import FaultOutcome, build_outcome
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
-from console.model.fault_outcome import FaultOutcome, build_outcome
 from console.model.fault_record import FaultRecord
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultWord, Symptom

@@ -6,9 +6,9 @@ from collections import Counter
 
 from textual.reactive import reactive
 
+from console.impact.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.cluster import Cluster, PdRegion
 from console.model.component import natural_sort_key
-from console.model.health.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.health.health_problems import is_tombstone
 from console.model.health.region_health import (
     FRESH_CHANGE_S,

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.impact.cluster_status import OpenCause, build_cluster_status
 from console.model.diagnosis import (
     RULES_AUTHOR,
     Diagnosis,
@@ -19,7 +20,6 @@ from console.model.diagnosis import (
     DiagnosisStatus,
     Hypothesis,
 )
-from console.model.health.cluster_status import OpenCause, build_cluster_status
 from console.model.view import View
 from console.util.structs import replace
 

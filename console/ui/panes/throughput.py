@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections import Counter, deque
 
+from console.impact.cluster_status import build_cluster_status
 from console.impact.lag import is_serving
 from console.impact.measurement import ClientImpact
-from console.impact.periods import ImpactType, Source
 from console.impact.thresholds import CATCH_UP_S
 from console.impact.words import round_rate
 from console.model.cluster import Cluster, Interval
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.fault_record import align_periods
-from console.model.health.cluster_status import build_cluster_status
+from console.model.impact_periods import ImpactType, Source
 from console.model.measures import measure_stores_p99_ms
 from console.model.reads import ReadRound
 from console.ui.formatting import (

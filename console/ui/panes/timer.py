@@ -17,11 +17,11 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
-from console.impact.periods import ImpactType, Source
+from console.impact.cluster_status import build_cluster_status
+from console.impact.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.model.cluster import name_vantage
-from console.model.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.model.fault_record import FaultRecord
-from console.model.health.cluster_status import build_cluster_status
+from console.model.impact_periods import ImpactType, Source
 from console.model.incident import Vantage
 from console.model.view import View
 from console.ui.formatting import format_seconds

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from textual import events
 
+from console.impact.cluster_status import build_cluster_status
 from console.model.component import PLAIN_ROLES, Role
-from console.model.health.cluster_status import build_cluster_status
 from console.model.health.component_status import Links, LinkState
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components

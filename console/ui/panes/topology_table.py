@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 from typing import NamedTuple
 
+from console.impact.cluster_status import build_cluster_status
 from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, Store, name_vantage
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.failure_words import describe_failure
-from console.model.health.cluster_status import build_cluster_status
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
 from console.model.observation import Reach

@@ -6,9 +6,9 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 
 from console.impact.measurement import Measurement
-from console.impact.periods import ImpactPeriod, Source
 from console.impact.thresholds import DEGRADED_SHARE
 from console.model.cluster import Interval
+from console.model.impact_periods import ImpactPeriod, Source
 from console.ui.formatting import format_axis_number, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
 

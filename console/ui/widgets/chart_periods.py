@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from console.impact.periods import ImpactPeriod, ImpactType
 from console.impact.words import label_period
+from console.model.impact_periods import ImpactPeriod, ImpactType
 from console.ui.styled_text import Span
 
 from .time_axis import TimeAxis

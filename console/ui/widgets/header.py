@@ -12,8 +12,8 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
+from console.impact.cluster_status import Impact, build_cluster_status
 from console.impact.words import round_rate
-from console.model.health.cluster_status import Impact, build_cluster_status
 from console.model.view import Mode, View
 from console.ui.formatting import format_age, format_clock, shorten_number
 from console.ui.host import BLANK_VIEW

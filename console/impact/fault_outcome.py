@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from console.impact.words import summarize_impact
+from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.vocabulary import FaultWord, Trait
 
-from .fault_record import FaultRecord, RecordedIncident
-from .vocabulary import FaultWord, Trait
+from .words import summarize_impact
 
 NOT_INJECTED = "not injected here"
 REVERTED_FIRST = "reverted before PD noticed"

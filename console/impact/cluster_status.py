@@ -10,10 +10,6 @@ from enum import IntEnum, auto
 
 from msgspec import Struct
 
-from console.impact.lag import describe_lag
-from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
-from console.impact.periods import ImpactType, Source
-from console.impact.sources import has_tidb
 from console.model.application import ApplicationState
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
@@ -21,15 +17,9 @@ from console.model.consistency import Verdict
 from console.model.diagnosis import SEVERITIES, Diagnosis
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_record import list_injected_spans
-from console.model.incident import Incident
-from console.model.view import View
-from console.model.vocabulary import FaultWord
-from console.util.formatting import format_duration
-from console.util.structs import replace
-
-from .cluster_level import Level, explain_unknown_state, find_lost_majority
-from .component_health import evaluate_components, is_unable_to_lead
-from .component_status import (
+from console.model.health.cluster_level import Level, explain_unknown_state, find_lost_majority
+from console.model.health.component_health import evaluate_components, is_unable_to_lead
+from console.model.health.component_status import (
     DEAD,
     IMPAIRED,
     RECOVERING,
@@ -40,8 +30,18 @@ from .component_status import (
     build_down_status,
     read_component_status,
 )
-from .region_health import RegionHealth, evaluate_regions
-from .state_value import StateValue
+from console.model.health.region_health import RegionHealth, evaluate_regions
+from console.model.health.state_value import StateValue
+from console.model.impact_periods import ImpactType, Source
+from console.model.incident import Incident
+from console.model.traffic_source import has_tidb
+from console.model.view import View
+from console.model.vocabulary import FaultWord
+from console.util.formatting import format_duration
+from console.util.structs import replace
+
+from .lag import describe_lag
+from .measurement import ClientImpact, list_fault_times, measure_impact
 
 _GRACEFUL_SHUTDOWNS = (FaultWord.STOP, FaultWord.RESTART)
 _STATUS_BY_DIAGNOSIS = {

@@ -7,9 +7,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from console.model.application import Period
-from console.model.error_codes import ErrorCodes
-from console.model.load_tool import ToolFailure
+from .application import Period
+from .error_codes import ErrorCodes
+from .load_tool import ToolFailure
 
 
 class Source(StrEnum):
