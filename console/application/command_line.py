@@ -30,6 +30,10 @@ _SHELL_SYNTAX = re.compile(
     r"|(?<!\S)~(?=/)"  # the home directory
     r"|^\s*(?:cd|source)(?=\s)"  # a shell builtin
 )
+# YAML and chat tools fold a continued line, which leaves a backslash between spaces.
+_CONTINUATION = re.compile(rf"\\[ \t]*\r?\n|(?<!\S)\\(?= |\Z)|(?P<quoted>{_QUOTED.pattern})", re.DOTALL)
+# Within a line, `#` starts a comment only before a space, because a password can begin with it.
+_COMMENT = re.compile(rf"(?:^#|(?<!\S)# )[^\n]*|(?P<quoted>{_QUOTED.pattern})", re.DOTALL | re.MULTILINE)
 _SHELLS = frozenset({"sh", "bash", "dash", "zsh", "ksh", "fish"})
 
 
@@ -62,6 +66,17 @@ def build_sql_variables(address: str) -> dict[str, str]:
 def build_command(words: Sequence[str], variables: Mapping[str, str]) -> list[str]:
     """Return the arguments with their placeholders filled in."""
     return [fill_placeholders(word, variables) for word in words]
+
+
+def join_continued_lines(command: str) -> str:
+    """Join lines that end with a backslash. Quoted text remains unchanged."""
+    return _CONTINUATION.sub(r"\g<quoted>", command)
+
+
+def clean_pasted_command(command: str) -> str:
+    """Remove the `$` prompt, comments and line continuations from a command that was copied from a script or manual."""
+    without_comments = _COMMENT.sub(r"\g<quoted>", command)
+    return join_continued_lines(without_comments).lstrip().removeprefix("$ ").lstrip()
 
 
 def find_shell_mistake(command: str) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 import pytest
 
 from console.application.load_command import LoadCommand
@@ -42,6 +44,9 @@ def test_passwords_are_redacted(command: str, kept: str, password: str) -> None:
         ("go-tpc 'tpcc", "No closing quotation"),
         ("go-tpc tpcc -p hunter2 run | tee log", r"`\|` is shell syntax.*-p \[redacted\]"),
         ("sysbench oltp_read_write --mysql-password=hunter2 run", "--report-interval=1"),
+        ("./tpc -p hunter2\\$x run | tee log", "is shell syntax"),
+        ("./tpc -p a$hunter2 run", "quote the password"),
+        ("A=1 sysbench oltp_insert run", "--report-interval=1"),
         ("x" * 9000, "use a script"),
     ],
 )
@@ -74,3 +79,62 @@ def test_flags_are_those_of_the_tool(command: str, flags: list[str]) -> None:
     suggestion = LoadCommand(command).suggest_flags()
     assert all(flag in suggestion for flag in flags)
     assert suggestion.count("interval") == len(flags)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "./go-tpc-linux tpcc run -p{}",
+        "tiup bench tpcc -Ubench -p{} run",
+        "docker run example/go-tpc:v1 tpcc run -p {}",
+        "go-tpc tpcc -p \\\n  {} run",
+        "tiup bench ycsb run tidb -p mysql.password={}",
+        "MYSQL_PWD={} ./bench.sh",
+        "./bench -password {}",
+        "./bench --dsn=root:{}'@tcp(db:4000)/test'",
+        "./bench mysql://root:{}@db/test",
+    ],
+)
+@pytest.mark.parametrize("password", ["hunter2==", "a=hunter2", "a$hunter2", "a hunter2", "a'hunter2", "a;hunter2"])
+def test_passwords_are_redacted_by_position(command: str, password: str) -> None:
+    text = command.format(shlex.quote(password))
+    script = shlex.join(["sh", "-c", text])
+    for wrapped in (text, script, shlex.join(["ssh", "bench", text]), shlex.join(["ssh", "bench", script])):
+        parsed = LoadCommand(wrapped)
+        assert "hunter2" not in parsed.redacted
+        assert parsed.redact(f"login with {password} failed") == "login with [redacted] failed"
+
+
+@pytest.mark.parametrize("password", [r"hunter2\$x", r'"hunter2\$x"', r"hunter2\$x;"])
+def test_escaped_password_in_script_is_redacted(password: str) -> None:
+    parsed = LoadCommand(f"sh -c 'go-tpc tpcc run -p {password}'")
+    assert "hunter2" not in parsed.redacted + parsed.redact("hunter2$x")
+
+
+@pytest.mark.parametrize("command", ["tiup bench ycsb run -p recordcount=10", "sh -c 'go-tpc -P 4000 run | cat'"])
+def test_command_without_password_is_unchanged(command: str) -> None:
+    assert LoadCommand(command).redacted == command
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "go-tpc \\\n  tpcc \\\n  run\n",
+        "go-tpc \\\r\n\ttpcc \\  \r\nrun",
+        "go-tpc tp\\\ncc run \\\n",
+        "go-tpc \\ tpcc \\ run",
+        "$ go-tpc tpcc run",
+        "# Don't forget to prepare\ngo-tpc tpcc run  # it's <1h",
+    ],
+)
+def test_pasted_forms(command: str) -> None:
+    assert LoadCommand(command).words == ["go-tpc", "tpcc", "run"]
+
+
+def test_quoted_text_is_passed_unchanged() -> None:
+    assert LoadCommand("bench 'a \\\n #b' c#d -p #e").words == ["bench", "a \\\n #b", "c#d", "-p", "#e"]
+
+
+def test_leading_assignments_set_environment() -> None:
+    parsed = LoadCommand("GOMAXPROCS=2 ./bench run")
+    assert (parsed.name, parsed.words) == ("bench", ["env", "GOMAXPROCS=2", "./bench", "run"])
