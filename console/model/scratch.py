@@ -24,6 +24,9 @@ MAX_SETTINGS = 2000  # a complete TiKV config has about 700 keys
 MAX_SETTING_LENGTH = 500
 MEMBER_NAMES = ("pd0", "pd1", "pd2")
 PROXY_NAME = "haproxy"
+PROXY_SCOPE = "proxy"  # selects the proxy in a setting
+HEALTH_CHECK_KEY = "health-check"
+HEALTH_CHECKS = ("tcp", "http")
 MAX_REPLICAS = 3
 NIGHTLY = "nightly"
 SETTING_FORM = "[SERVER:]KEY=VALUE"
@@ -55,7 +58,7 @@ class ScratchSpecError(ValueError):
 class ServerSetting(NamedTuple):
     """One config value for a server or a group of servers."""
 
-    servers: str  # a server name, or `pd`, `tikv` or `tidb` for all servers of that type
+    servers: str  # a server name, `proxy`, or `pd`, `tikv` or `tidb` for all servers of that type
     key: str  # dotted TOML key
     value: object
 
@@ -106,6 +109,11 @@ class ScratchSpec(Struct, frozen=True):
         return (PROXY_NAME,) if self.tidb > 1 else ()
 
     @property
+    def has_http_health_check(self) -> bool:
+        """Whether the proxy checks TiDB's status port, instead of only connecting to its SQL port."""
+        return self.list_chosen(PROXY_SCOPE).get(HEALTH_CHECK_KEY) == "http"
+
+    @property
     def process_names(self) -> tuple[str, ...]:
         """The names of all servers and the proxy."""
         return (*self.server_names, *self.proxy_names)
@@ -142,18 +150,31 @@ class ScratchSpec(Struct, frozen=True):
         if len(self.settings) > MAX_SETTINGS:
             raise ScratchSpecError(f"a scratch lab takes at most {MAX_SETTINGS} settings")
         for setting in map(parse_setting, self.settings):
-            if setting.leads_outside:
-                raise ScratchSpecError(
-                    f"{setting.key} cannot be set: a scratch lab manages its own paths and addresses"
-                )
-            names = (*self.kinds, *self.server_names)
-            if setting.servers not in names:
-                raise ScratchSpecError(f"unknown server {setting.servers!r}; available: {', '.join(names)}")
+            if setting.servers == PROXY_SCOPE:
+                self._check_proxy_setting(setting)
+            else:
+                self._check_server_setting(setting)
         for name in self.server_names:
             try:
                 tomllib.loads(self.format_config(name))
             except tomllib.TOMLDecodeError as error:
                 raise ScratchSpecError(f"a config key for {name} is set both as a value and as a table") from error
+
+    def _check_server_setting(self, setting: ServerSetting) -> None:
+        if setting.leads_outside:
+            raise ScratchSpecError(f"{setting.key} cannot be set: a scratch lab manages its own paths and addresses")
+        names = (*self.kinds, *self.server_names)
+        if setting.servers not in names:
+            raise ScratchSpecError(f"unknown server {setting.servers!r}; available: {', '.join(names)}")
+
+    def _check_proxy_setting(self, setting: ServerSetting) -> None:
+        name = f"{PROXY_SCOPE}.{HEALTH_CHECK_KEY}"
+        if setting.key != HEALTH_CHECK_KEY:
+            raise ScratchSpecError(f"unknown proxy setting {setting.key!r}; available: {name}")
+        if setting.value not in HEALTH_CHECKS:
+            raise ScratchSpecError(f"{name} must be {' or '.join(HEALTH_CHECKS)}, got {setting.value!r}")
+        if not self.proxy_names:
+            raise ScratchSpecError(f"{name} requires a lab with HAProxy; use --tidb 2 or more")
 
     def list_chosen(self, server: str) -> dict[str, object]:
         """Return the user's settings for one server. Per-server settings override those for its type.
@@ -314,6 +335,8 @@ def parse_setting(text: str) -> ServerSetting:
             f"invalid setting {clean_line(text, 80)!r}: expected {SETTING_FORM}, such as {example}{hint}"
         )
     servers, key, value = match.groups()
+    if servers is None and key.startswith(f"{PROXY_SCOPE}."):  # TiKV has no table with this name.
+        servers, _, key = key.partition(".")
     return ServerSetting(servers or "tikv", key, _parse_value(key, value))
 
 

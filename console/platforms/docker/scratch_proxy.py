@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.record import ScratchRecord
-from console.faults.scratch.sql_proxy import PROXY_MEMORY_BYTES, format_proxy_config
+from console.faults.scratch.sql_proxy import PROXY_MEMORY_BYTES, Backend, format_proxy_config
 from console.model.component import Role
 from console.model.scratch import PROXY_NAME
 
@@ -18,6 +18,7 @@ PROXY_LABEL = "chaos-console.sql-proxy"  # set to the lab name
 IMAGE_VARIABLE = "HAPROXY_IMAGE"
 DEFAULT_IMAGE = "haproxy:2.8-alpine"
 SQL_PORT = Role.TIDB.traits.client_port
+STATUS_PORT = Role.TIDB.traits.port
 OPEN_FILES = 10_000  # HAProxy exits unless it can open two sockets for each allowed connection
 # The official image does not run as root, so its config file goes on a tmpfs that every user can write.
 _CONFIG_FOLDER = "/config"
@@ -45,8 +46,12 @@ async def create_container(engine: Engine, record: ScratchRecord, name: str, add
     Args:
         addresses: The static address of each server, or an empty mapping to use names.
     """
-    servers = {server: f"{addresses.get(server, server)}:{SQL_PORT}" for server in record.spec.tidb_names}
-    config = format_proxy_config(f"0.0.0.0:{SQL_PORT}", servers, follows_dns=not addresses)
+    backends = [
+        Backend(server, f"{addresses.get(server, server)}:{SQL_PORT}", STATUS_PORT) for server in record.spec.tidb_names
+    ]
+    config = format_proxy_config(
+        f"0.0.0.0:{SQL_PORT}", backends, has_http_check=record.spec.has_http_health_check, follows_dns=not addresses
+    )
     port = f"{SQL_PORT}/tcp"
     body = {
         "Entrypoint": ["/bin/sh", "-c", _START, PROXY_NAME],

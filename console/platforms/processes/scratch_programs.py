@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from console.faults.scratch.record import ScratchRecord
-from console.faults.scratch.sql_proxy import PROXY_MEMORY_BYTES, format_proxy_config
+from console.faults.scratch.sql_proxy import PROXY_MEMORY_BYTES, Backend, format_proxy_config
 from console.model.component import natural_sort_key
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, NIGHTLY, PROXY_NAME, VERSION_PATTERN, ScratchSpec, get_kind
@@ -141,8 +141,11 @@ def format_config(record: ScratchRecord, name: str) -> str:
     """Return the contents of the config file for a server or the proxy."""
     if name != PROXY_NAME:
         return record.format_config(name)
-    servers = {server: f"{LOOPBACK_HOST}:{record.ports[server].client}" for server in record.spec.tidb_names}
-    return format_proxy_config(record.sql_endpoint, servers)
+    backends = []
+    for server in record.spec.tidb_names:
+        ports = record.ports[server]
+        backends.append(Backend(server, f"{LOOPBACK_HOST}:{ports.client}", status_port=ports.second))
+    return format_proxy_config(record.sql_endpoint, backends, has_http_check=record.spec.has_http_health_check)
 
 
 def build_command(record: ScratchRecord, name: str) -> list[str]:
