@@ -18,6 +18,8 @@ from enum import Enum, auto
 from statistics import median
 
 from console.boundary.shapes import read_mapping
+from console.impact.reference_rates import measure_baseline_before
+from console.impact.thresholds import MIN_BASELINE_INTERVALS
 from console.model.cluster import ClientErrorBurst, Cluster, Instance, Interval, Workload
 from console.model.component import Role
 from console.model.error_codes import ErrorCodes, read_error_codes, sum_error_codes
@@ -42,8 +44,6 @@ from .summary_reader import SummaryReader
 
 MAX_INTERVALS = 900  # 1s intervals; covers the longest fault plus its baseline and recovery
 # Window sizes for detection and diagnosis, in intervals.
-BASELINE_INTERVALS = 120
-MIN_BASELINE_INTERVALS = 8
 RECENT_INTERVALS = 3
 MAX_REPORT_DELAY_S = 2.0
 MIN_REPORTS_FOR_PERIOD = 2  # the first report is shorter than the others
@@ -336,11 +336,11 @@ def _can_report(cluster: Cluster) -> bool:
 
 def compare_throughput(load: Workload, since: float) -> tuple[float, float] | None:
     """Return the median ops/s before `since` and the latest ops/s, or None if either was not measured."""
-    before = [i.ops for i in load.intervals if i.t < since][-BASELINE_INTERVALS:]
+    before = measure_baseline_before(load, since)
     after = [i.ops for i in load.intervals if i.t - i.seconds >= since][-RECENT_INTERVALS:]
-    if len(before) < MIN_BASELINE_INTERVALS or not after:
+    if before is None or not after:
         return None
-    return median(before), median(after)
+    return before, median(after)
 
 
 def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Instance]) -> Workload:

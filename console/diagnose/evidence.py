@@ -8,11 +8,12 @@ from dataclasses import dataclass, field
 from statistics import fmean, median, pstdev
 
 from console.cluster.pd import OLD_HEARTBEATS_S
-from console.cluster.workload import MIN_BASELINE_INTERVALS, compare_throughput
+from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
 from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
+from console.impact.thresholds import MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.component import Role
 from console.model.health.component_health import is_waiting_for_scrape

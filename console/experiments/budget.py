@@ -5,10 +5,10 @@ from __future__ import annotations
 import itertools
 from collections.abc import Sequence
 
+from console.impact.reference_rates import measure_run_baseline
 from console.model.campaign import Budget, CampaignSpending, Slo
 from console.model.experiment import Experiment, Sample
 
-from .criterion_metrics import measure_baseline
 from .run_state import RunState
 
 MAX_GAP_S = 5.0  # Any time beyond this between two samples counts as unknown.
@@ -87,7 +87,7 @@ def calculate_seconds_outside(samples: Sequence[Sample], slo: Slo) -> tuple[floa
 
     Each sample covers the time since the previous sample.
     """
-    baseline_ops = measure_baseline(samples)
+    baseline_ops = measure_run_baseline(samples)
     lowest_ops = None if baseline_ops is None else baseline_ops * slo.throughput_percent / 100
 
     bad_s = unknown_s = 0.0

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
+from console.impact.reference_rates import measure_run_baseline
 from console.model.application import NOT_VERIFIED, DataStatus, Verification
 from console.model.consistency import CheckState, Verdict
 from console.model.election_settings import RaftSettings
@@ -127,17 +128,11 @@ def _is_tool_mostly_down(run: RunMeasures) -> bool:
     return 2 * sum(s.is_tool_down for s in late_samples) > len(late_samples)
 
 
-def measure_baseline(samples: Sequence[Sample]) -> float | None:
-    """Return the median throughput before the injection, in operations per second."""
-    values = [s.ops for s in samples if s.phase == "baseline" and s.ops is not None]
-    return statistics.median(values) if values else None
-
-
 def _build_share_reader(read_value: Callable[[RunMeasures], float | None]) -> Callable[[RunMeasures], float | None]:
     """Build a reader that converts a throughput to a percentage of the baseline."""
 
     def read_share(run: RunMeasures) -> float | None:
-        baseline = measure_baseline(run.samples)
+        baseline = measure_run_baseline(run.samples)
         value = read_value(run)
         return 100 * value / baseline if baseline and value is not None else None
 

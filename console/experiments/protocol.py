@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from console.impact.attribution import summarize_span
 from console.impact.lag import measure_lag
 from console.impact.measurement import list_fault_times, measure_impact
+from console.impact.reference_rates import measure_baseline_ops
 from console.model import abort_conditions
 from console.model.application import Period
 from console.model.cluster import Cluster
@@ -253,12 +254,13 @@ class Execution:
     async def _run_fault_phase(self) -> None:
         state = self.state
         experiment = self.state.experiment
-        before = self._context.cluster()  # Throughput limits are relative to this, even after the revert.
+        before = self._context.cluster()
+        baseline_ops = measure_baseline_ops(before)  # Throughput limits are relative to this, even after the revert.
         self._abort_watches["fault"] = abort_conditions.start_watch(
-            experiment.abort_if, before, DEFAULT_ABORT_CONDITIONS
+            experiment.abort_if, baseline_ops, DEFAULT_ABORT_CONDITIONS
         )
         if experiment.abort_after:
-            self._abort_watches["recovery"] = abort_conditions.start_watch(experiment.abort_after, before)
+            self._abort_watches["recovery"] = abort_conditions.start_watch(experiment.abort_after, baseline_ops)
         state.phase = "fault"
         state.stores = frozenset(before.stores)
         can_change_cluster = experiment.breaks

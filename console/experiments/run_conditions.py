@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from statistics import median
 
+from console.impact.reference_rates import find_target_rate
+from console.impact.thresholds import MAX_RATE_RATIO, MIN_BASELINE_SAMPLES
 from console.model.cluster import Cluster, Workload
 from console.model.experiment import Sample
 from console.model.health.cluster_level import (
@@ -15,10 +17,6 @@ from console.model.health.cluster_level import (
     is_console_starved,
     is_unobservable,
 )
-from console.util.finite_number import parse_int
-
-EDGE_SAMPLES = 3  # The fewest samples whose median ignores one outlier.
-MAX_RATE_RATIO = 1.25  # Two rates within this ratio count as equal.
 
 
 def describe_drift(samples: Sequence[Sample]) -> str | None:
@@ -26,8 +24,8 @@ def describe_drift(samples: Sequence[Sample]) -> str | None:
     rates = [sample.ops for sample in samples if sample.ops is not None]
     if not rates:
         return None
-    earlier_rate = median(rates[:EDGE_SAMPLES])
-    later_rate = median(rates[-EDGE_SAMPLES:])
+    earlier_rate = median(rates[:MIN_BASELINE_SAMPLES])
+    later_rate = median(rates[-MIN_BASELINE_SAMPLES:])
     if max(earlier_rate, later_rate) <= MAX_RATE_RATIO * min(earlier_rate, later_rate):
         return None
     return f"throughput went from {earlier_rate:,.0f} to {later_rate:,.0f} ops/s"
@@ -38,24 +36,14 @@ def describe_catch_up(samples: Sequence[Sample], load: Workload) -> str | None:
 
     After a stall, go-ycsb runs unthrottled until it has caught up, which can look like a steady state for a long time.
     """
-    baseline = _find_baseline_rate(load)
+    baseline = find_target_rate(load)
     rates = [sample.ops for sample in samples if sample.ops is not None]
     if not baseline or not rates:
         return None
-    rate = median(rates[:EDGE_SAMPLES])
+    rate = median(rates[:MIN_BASELINE_SAMPLES])
     if rate <= MAX_RATE_RATIO * baseline:
         return None
     return f"throughput is {rate:,.0f} ops/s (baseline {baseline:,.0f})"
-
-
-def _find_baseline_rate(load: Workload) -> float | None:
-    """Return the client's target rate. If its startup output was missed, use its average rate instead."""
-    if load.by_stores:
-        return None
-    if load.properties:
-        return parse_int(load.properties.get("target", ""))
-    counters = load.counters
-    return counters.count / counters.takes_s if counters.count and counters.takes_s else None
 
 
 def describe_unreliable_monitoring(cluster: Cluster) -> str:

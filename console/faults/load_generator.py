@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from console.impact.reference_rates import choose_recovery_rate
 from console.model.component import Role
 from console.model.fault import Injection
 from console.observe.instance_facts import ALLOW_LABEL
@@ -15,9 +16,6 @@ from .lab import Lab, select_active
 
 LOG_LINES = 200
 MIN_STUCK_S = 30.0  # measured after a fault; TiKV elects new leaders within 20s
-# Fraction of baseline throughput below which a client is stuck. It is not zero, because requests to healthy stores
-# still succeed between a thread's timeouts.
-MAX_STUCK_SHARE = 0.2
 STOP_GRACE_S = 2
 
 
@@ -50,12 +48,6 @@ async def read_summaries(lab: Lab) -> list[Summary]:
     return max(summaries.values(), key=lambda series: series[-1].operations, default=[])
 
 
-def limit_to_average(rate: float, latest_summary: Summary) -> float:
-    """Cap a rate at the run's average, because a rate-limited client exceeds its target while catching up."""
-    seconds, count = latest_summary
-    return min(rate, count / seconds) if seconds > 0 and count else rate
-
-
 def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | None:
     """Return the operations per second from `since_s` onward, or None if there are fewer than two summaries."""
     counted_summaries = [summary for summary in summaries if summary.seconds >= since_s]
@@ -67,16 +59,11 @@ def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | No
 
 
 def calculate_baseline_rate(summaries: list[Summary]) -> float:
-    """Return the throughput that the client should recover to after a fault, in operations per second.
-
-    This is the current rate, or the run's average if the client is stuck or catching up.
-    """
+    """Return the throughput that the client should recover to after a fault, in operations per second."""
     if not summaries or summaries[-1].seconds <= 0:
         return 0.0
-    rate = calculate_rate(summaries) or 0.0
     average = summaries[-1].operations / summaries[-1].seconds
-    is_stuck = rate < MAX_STUCK_SHARE * average
-    return average if is_stuck else min(rate, average)
+    return choose_recovery_rate(calculate_rate(summaries) or 0.0, average)
 
 
 async def set_load(lab: Lab, on: bool, live_injections: Sequence[Injection]) -> tuple[bool, str]:

@@ -10,6 +10,7 @@ from typing import Any, ClassVar, NotRequired
 
 from typing_extensions import TypedDict
 
+from console.impact.thresholds import MAX_STUCK_SHARE
 from console.model.component import Role
 from console.model.fault import Availability, Fault
 from console.model.fault_catalogue import FAULTS
@@ -33,14 +34,7 @@ from .kind import (
     require_instance,
 )
 from .lab import Lab, read_loop_time, select_active
-from .load_generator import (
-    MAX_STUCK_SHARE,
-    MIN_STUCK_S,
-    STOP_GRACE_S,
-    calculate_baseline_rate,
-    calculate_rate,
-    read_summaries,
-)
+from .load_generator import MIN_STUCK_S, STOP_GRACE_S, calculate_baseline_rate, calculate_rate, read_summaries
 from .pd.admin import expect_cluster
 from .pd.leader_handover import EVICT, HandoverPlan, check_handover_ended, end_handover, hand_over, plan_handover
 

@@ -11,6 +11,7 @@ Data flows through four steps::
 `splitting.py` divides a period that began before an injection. `thresholds.py` lists every threshold with its
 rationale. `words.py` formats a summary as text, and `lag.py` compares the outages of an app with those of the cluster.
 `cluster_status.py` and `fault_outcome.py` combine impact with health and diagnoses for display.
+`reference_rates.py` has the throughput baselines for abort conditions, success criteria and revert verification.
 
 The result types are in `model/impact_periods.py` and `model/impact_summary.py`, because fault records contain them.
 """

@@ -13,6 +13,13 @@ MIN_CLIENT_OPS = 1.0  # server counters below this rate reflect health checks an
 MIN_STEADY_OPS = 5.0  # minimum traffic that can replace a workload; at this rate, a 2s stall is significant
 STEADY_S = 10.0  # how long that rate must hold, which excludes query bursts from monitoring agents
 
+# Reference rates
+RECENT_BASELINE_S = 60.0  # lookback window for throughput percentages in abort conditions
+BASELINE_INTERVALS = 120  # the most client reports in a baseline from before a fault
+MIN_BASELINE_INTERVALS = 8  # the fewest client reports in that baseline
+MAX_RATE_RATIO = 1.25  # two rates within this ratio count as equal
+MAX_STUCK_SHARE = 0.2  # a client is stuck below this; requests to healthy stores still succeed between its timeouts
+
 # Stalls
 GAP_SHARE = 0.05  # at or below this, nothing counts as served; a few requests always avoid the failed regions
 STALL_SHARE = 0.3  # a stall continues below this, because regions elect their leaders one at a time

@@ -29,7 +29,7 @@ from console.util.structs import replace
 
 from .cluster import Cluster
 from .health.region_health import MoveSeries, hash_placement
-from .measures import measure_baseline_ops, measure_cluster
+from .measures import measure_cluster
 
 _UNITS_BY_METRIC = {
     "errors": ("%",), "throughput": ("%", "/s"), "latency": ("ms", "s"), "stores": ("",), "members": ("",),
@@ -119,19 +119,20 @@ class AbortWatch(Struct, frozen=True):
         return replace(self, since=since, moves=moves), tripped_condition
 
 
-def start_watch(conditions: Iterable[str], cluster: Cluster, default_conditions: Iterable[str] = ()) -> AbortWatch:
+def start_watch(
+    conditions: Iterable[str], baseline_ops: float | None, default_conditions: Iterable[str] = ()
+) -> AbortWatch:
     """Create a watch for the requested conditions plus the defaults.
 
     Raises:
         AbortError: A condition is invalid, or is a throughput percentage and there is no baseline.
     """
     requested_conditions = [parse_condition(t) for t in conditions]
-    ops = measure_baseline_ops(cluster)
     for condition in requested_conditions:
-        if condition.metric == "throughput" and condition.unit == "%" and not ops:
+        if condition.metric == "throughput" and condition.unit == "%" and not baseline_ops:
             raise AbortError(f"abort condition {condition}: a percentage requires baseline throughput")
     return AbortWatch(
-        tuple(dict.fromkeys([*requested_conditions, *(parse_condition(t) for t in default_conditions)])), ops
+        tuple(dict.fromkeys([*requested_conditions, *(parse_condition(t) for t in default_conditions)])), baseline_ops
     )
 
 

@@ -140,7 +140,6 @@ def _estimate_quantile_ms(buckets: Sequence[tuple[float, float]], share: float) 
     return lower_bound * 1000
 
 
-BASELINE_S = 60.0  # lookback window for the baseline throughput
 ClusterReader = Callable[[Cluster], float | None]
 
 
@@ -207,12 +206,6 @@ def find_last_interval(cluster: Cluster) -> Interval | None:
     if cluster.t - last.t > stale_after_s:
         return None
     return last
-
-
-def measure_baseline_ops(cluster: Cluster) -> float | None:
-    """Return the median throughput of the client over the last minute, in operations per second."""
-    recent = [i.ops for i in cluster.workload.intervals if cluster.t - i.t <= BASELINE_S]
-    return statistics.median(recent) if recent else None
 
 
 def measure_cluster(name: str, cluster: Cluster) -> float | None:

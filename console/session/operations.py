@@ -11,6 +11,7 @@ from console.faults.own_load import OWN_LOAD_KINDS
 from console.faults.platform import get_platform
 from console.faults.revert_procedure import describe_early_end, find_worst_outcome
 from console.faults.revert_scheduler import describe_expiry
+from console.impact.reference_rates import measure_baseline_ops
 from console.model import abort_conditions
 from console.model.cluster import Cluster
 from console.model.diagnosis import RULES_AUTHOR
@@ -166,7 +167,9 @@ class Operations:
             return await self._record_refusal(request, refusal)
         try:
             default_conditions = self._resources.settings.safety.abort_if
-            watch = abort_conditions.start_watch(request.abort_if, self._cluster, default_conditions)
+            watch = abort_conditions.start_watch(
+                request.abort_if, measure_baseline_ops(self._cluster), default_conditions
+            )
         except abort_conditions.AbortError as error:
             return await self._record_refusal(request, Refusal(RefusalCode.BAD_ABORT, str(error)))
 

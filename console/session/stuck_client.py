@@ -7,10 +7,11 @@ wait forever although the cluster is healthy.
 from __future__ import annotations
 
 from collections.abc import Callable
-from statistics import fmean, median
+from statistics import fmean
 
-from console.cluster.workload import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS
-from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary, limit_to_average
+from console.faults.load_generator import MIN_STUCK_S
+from console.impact.reference_rates import limit_to_average, measure_baseline_before
+from console.impact.thresholds import MAX_STUCK_SHARE
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.health.component_health import evaluate_components, is_load_running
@@ -98,14 +99,12 @@ def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
 
     intervals = cluster.workload.intervals
     window_start = max(ended, cluster.t - EVALUATED_S)
-    before = [interval.ops for interval in intervals if interval.t < began][-BASELINE_INTERVALS:]
+    baseline = measure_baseline_before(cluster.workload, began)
     after = [interval.ops for interval in intervals if interval.t - interval.seconds >= window_start]
-    if len(before) < MIN_BASELINE_INTERVALS or not after or median(before) <= 0:
+    if not baseline or not after:
         return False
     for role in SERVER_ROLES:
         if not all(health.well for health in evaluate_components(cluster, role)):
             return False
 
-    counters = cluster.workload.counters
-    latest = Summary(counters.takes_s, counters.count or 0)
-    return fmean(after) < MAX_STUCK_SHARE * limit_to_average(median(before), latest)
+    return fmean(after) < MAX_STUCK_SHARE * limit_to_average(baseline, cluster.workload)

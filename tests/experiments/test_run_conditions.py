@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from console.experiments.criterion_metrics import measure_baseline
+from console.impact.reference_rates import measure_run_baseline
 from console.model.cluster import Cluster, Probe
 from console.model.experiment import Status
 from console.model.observation import Reach
@@ -30,7 +30,7 @@ class CatchingUp(FakeWorld):
 async def test_catch_up_does_not_count_as_baseline(until: float, target: str) -> None:
     run = await run_experiment(CatchingUp(until=until, target=target))
     assert run.status is Status.CONFIRMED
-    assert measure_baseline(run.samples) == 3_000
+    assert measure_run_baseline(run.samples) == 3_000
     assert "settling" in [mark.what for mark in run.marks]
 
 

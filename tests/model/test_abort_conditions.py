@@ -99,17 +99,17 @@ def test_a_client_whose_calls_hang_has_no_throughput() -> None:
 
 @pytest.mark.parametrize("metric", ["errors > 0%", "throughput < 9/s", "latency > 0 ms", "stores < 9", "members < 9"])
 def test_unmeasurable_condition_does_not_trip(metric: str) -> None:
-    assert start_watch([metric], Cluster()).check_cluster(Cluster(t=99))[1] is None
+    assert start_watch([metric], None).check_cluster(Cluster(t=99))[1] is None
 
 
 def test_share_without_a_baseline_is_refused() -> None:
     with pytest.raises(AbortError, match="requires baseline throughput"):
-        start_watch(["throughput < 30%"], Cluster())
-    assert start_watch([], Cluster(), ["throughput < 30%"]).check_cluster(Cluster(t=9))[1] is None
+        start_watch(["throughput < 30%"], None)
+    assert start_watch([], None, ["throughput < 30%"]).check_cluster(Cluster(t=9))[1] is None
 
 
 def test_condition_must_hold_continuously() -> None:
-    seen = start_watch(["throughput < 50% for 3 s"], build_working_cluster(10, 100, 100))
+    seen = start_watch(["throughput < 50% for 3 s"], baseline_ops=100)
     tripped = None
     for t, ops in enumerate([40, 40, 60, 40, 40, 40], start=11):
         assert tripped is None, "only after three seconds in a row"

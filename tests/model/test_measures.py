@@ -4,16 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from console.impact.reference_rates import measure_baseline_ops
 from console.model.cluster import Cluster, Interval, PdStore, Regions, Store, StoreMetrics, Workload
 from console.model.experiment import Sample, SteadyStateLimits
-from console.model.measures import (
-    MEASURES_BY_NAME,
-    SAMPLED_MEASURES,
-    Bound,
-    measure_baseline_ops,
-    measure_cluster,
-    measure_stores_p99_ms,
-)
+from console.model.measures import MEASURES_BY_NAME, SAMPLED_MEASURES, Bound, measure_cluster, measure_stores_p99_ms
 
 
 def build_interval(t: float, ops: float, errors: int = 0, mean_us: float | None = 2000.0) -> Interval:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from statistics import linear_regression
 from typing import NamedTuple
 
+from console.impact.reference_rates import measure_baseline_ops
 from console.model.cluster import Store
 from console.model.component import Role, natural_sort_key
 from console.model.diagnosis import SuggestedAction
@@ -15,7 +16,6 @@ from console.model.health.cluster_level import count_well
 from console.model.health.component_health import Condition, evaluate_components
 from console.model.health.membership import list_components
 from console.model.health.quorum import Quorums, build_quorums
-from console.model.measures import measure_baseline_ops
 from console.model.placement import Placement
 from console.storage import StorageError, runs, watch_log
 from console.storage.watch_log import StoreSpace

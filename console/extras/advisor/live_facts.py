@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from console.impact.reference_rates import measure_baseline_ops
 from console.model.cluster import Probe, Store
 from console.model.component import Role, natural_sort_key
 from console.model.diagnosis import Diagnosis, SuggestedAction, format_confidence
@@ -12,7 +13,7 @@ from console.model.health.cluster_level import Level, count_well, list_reasons
 from console.model.health.component_health import Condition, evaluate_components, evaluate_member, is_load_running
 from console.model.health.membership import list_components
 from console.model.incident import Incident
-from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops, measure_stores_p99_ms
+from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_stores_p99_ms
 from console.model.view import View
 from console.util.formatting import pluralize
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 
+from console.impact.reference_rates import measure_baseline_ops
 from console.model.fault import Injection
 from console.model.health.cluster_level import is_console_delayed, is_load_stalled
 from console.model.health.component_health import list_failing
-from console.model.measures import MEASURES_BY_NAME, measure_baseline_ops
+from console.model.measures import MEASURES_BY_NAME
 from console.model.view import View
 
 from .drill import DrillTask
