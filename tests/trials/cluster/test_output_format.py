@@ -1,0 +1,70 @@
+"""The released JSON keys and JUnit structure of `cluster test`."""
+
+from __future__ import annotations
+
+from xml.etree.ElementTree import fromstring
+
+import pytest
+
+from console.cli.cluster_result import to_data
+from console.experiments.cluster_test.measurement import measure_fault
+from console.impact.measurement import measure_impact
+from console.model.application import Period
+from console.model.cluster_test import ClusterReport, ScenarioResult, ScenarioVerdict
+from console.model.fault import Outcome
+from console.reports.results import Results, build_junit
+from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
+
+
+def build_report(verdict: str, **fields) -> ClusterReport:
+    run = ScenarioResult(name="store-kill", title="", verdict=ScenarioVerdict(verdict), explanation="Why.", **fields)
+    return ClusterReport(project="lab", mode="LIVE", began_wall=0.0, rto_s=30, runs=[run])
+
+
+def test_json_keeps_its_keys() -> None:
+    impact = measure_impact(build_cluster([0] * 10 + [100] * 20), DURING_FAULT)
+    measurement = measure_fault(impact, Period(FAULT_AT, FAULT_AT + 30), baseline_ops=100, capacity=0.5)
+    data = to_data(build_report("PASS", measurement=measurement), page=None, exit_code=0)
+    (scenario,) = data["scenarios"]
+
+    assert data.keys() >= {"project", "mode", "rto_s", "workload", "servers"}
+    assert data.keys() >= {"result", "stopped", "report", "record", "exit_code"}
+    assert scenario["name"] == "store-kill"
+    for run in (scenario, *scenario["runs"]):
+        assert run.keys() >= {"explanation", "next_step", "target", "servers"}
+        assert (run["result"], run["rollback"]) == ("PASS", "COMPLETE")
+        assert run["data"] == {"status": "not-checked", "detail": "", "operations": 0}
+    released_impact = {
+        "outage_s": 10,
+        "recovery_s": 10,
+        "blocked_s": 0,
+        "fault_s": 30,
+        "baseline_ops": 100,
+        "lowest_ops": 0,
+        "tool_down_s": 0,
+        "capacity": 0.5,
+        "errors": 0,
+        "errors_by_code": {},
+        "rejoin": None,
+    }
+    assert {key: scenario["impact"][key] for key in released_impact} == released_impact
+    assert "rejoin_outage_s" in scenario["impact"]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "fields", "element", "exit_code"),
+    [
+        ("PASS", {}, "system-out", 0),
+        ("FAIL", {}, "failure", 1),
+        ("INCONCLUSIVE", {}, "error", 6),
+        ("INCONCLUSIVE", {"is_untestable": True}, "skipped", 6),
+        ("SKIP", {}, "skipped", 6),
+        ("FAIL", {"rollback": Outcome.PARTIAL}, "error", 4),
+    ],
+)
+def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields, element, exit_code) -> None:
+    report = build_report(verdict, **fields)
+    scenario, overall = fromstring(build_junit(Results("cluster test", cluster=report))).iter("testcase")
+    assert (scenario.get("classname"), scenario.get("name"), scenario[0].tag) == ("cluster test", "store-kill", element)
+    assert (overall.get("name"), report.exit_code) == ("verdict", exit_code)
+    assert [problem.get("type") for problem in overall] == ([f"exit {exit_code}"] if exit_code else [])
