@@ -12,18 +12,19 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from console.experiments.cluster_test.plan import PlannedScenario, plan_test
-from console.experiments.cluster_test.scenarios import SCENARIOS, Scenario
-from console.experiments.cluster_test.setup import describe_workload, list_servers, start_workload
-from console.experiments.cluster_test.steps import complete_report, run_scenarios
-from console.experiments.cluster_test.watch import ClusterWatch
 from console.experiments.runs.harness import RunHarness
-from console.model.cluster_test import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.reports.results import Results
 from console.session.options import Options
+from console.trials.cluster.plan import PlannedScenario, plan_test
+from console.trials.cluster.report import ClusterOverview
+from console.trials.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
+from console.trials.cluster.scenarios import SCENARIOS, Scenario
+from console.trials.cluster.setup import describe_workload, list_servers, start_workload
+from console.trials.cluster.steps import complete_report, run_scenarios
+from console.trials.cluster.watch import ClusterWatch
 from console.util.safe_output import clean_line
 
 from .cluster_result import format_plan, plan_to_data, print_result, save_page, to_data
@@ -172,21 +173,20 @@ def _test(results: Results, options: Options, scenarios: Sequence[Scenario], arg
     try:
         run_async(_run_test(results, options, scenarios, args))
     except (KeyboardInterrupt, SystemExit):
-        if results.cluster is not None:
-            _print(results, options, args, ExitCode.INTERRUPTED)
+        if isinstance(results.overview, ClusterOverview):
+            _print(results.overview.report, options, args, ExitCode.INTERRUPTED)
         raise
-    assert results.cluster is not None
-    _print(results, options, args, results.cluster.exit_code)
-    return results.cluster.exit_code
+    assert isinstance(results.overview, ClusterOverview)
+    _print(results.overview.report, options, args, results.overview.report.exit_code)
+    return results.overview.report.exit_code
 
 
-def _print(results: Results, options: Options, args: _TestArgs, exit_code: int) -> None:
-    assert results.cluster is not None
-    page = save_page(results, options.home)
+def _print(report: ClusterReport, options: Options, args: _TestArgs, exit_code: int) -> None:
+    page = save_page(report, options.home)
     if args.as_json:
-        emit_json(to_data(results.cluster, page, exit_code))
+        emit_json(to_data(report, page, exit_code))
     else:
-        print_result(results.cluster, page)
+        print_result(report, page)
 
 
 async def _run_test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> None:
@@ -209,7 +209,7 @@ async def _run_test(results: Results, options: Options, scenarios: Sequence[Scen
             await harness.actor.record_action("cluster-test", scenarios=names, rto_s=args.rto_s, confirmed=confirmed_by)
             await _start_workload(harness, report)
             print_step("workload", report.workload)
-        results.cluster = report
+        results.overview = ClusterOverview(report)
         try:
             await run_scenarios(harness, plan, report, args.repeat, print_step)
         except asyncio.CancelledError:

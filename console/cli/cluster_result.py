@@ -10,20 +10,21 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.experiments.cluster_test.plan import PlannedScenario
-from console.experiments.cluster_test.scenarios import Scope, estimate_duration_s
-from console.model.cluster_test import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict
 from console.model.component import format_names
 from console.model.view import Mode
-from console.reports.cluster_words import (
+from console.reports.result_page import build_page
+from console.reports.results import Results
+from console.trials.cluster.plan import PlannedScenario
+from console.trials.cluster.report import ClusterOverview
+from console.trials.cluster.results import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict
+from console.trials.cluster.scenarios import Scope, estimate_duration_s
+from console.trials.cluster.summary import (
     format_verdict,
     list_details,
     list_figures,
     summarize_counts,
     summarize_topology,
 )
-from console.reports.result_page import build_page
-from console.reports.results import Results
 from console.util.data_folder import make_private_folder
 from console.util.formatting import pluralize
 
@@ -118,13 +119,13 @@ def _print_details(scenario: ScenarioResult) -> None:
         click.echo(wrap_text(scenario.next_step, "  Next: "))
 
 
-def save_page(results: Results, home: Path) -> Path | None:
+def save_page(report: ClusterReport, home: Path) -> Path | None:
     """Save the HTML report in the data directory, and return its path, or None if the write fails.
 
     The report is saved even without `--html`, so that getting it never requires a rerun.
     """
-    assert results.cluster is not None
-    timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(results.cluster.began_wall))
+    results = Results("cluster test", overview=ClusterOverview(report))
+    timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(report.began_wall))
     path = home / PAGES_FOLDER / f"{timestamp}.html"
     try:
         make_private_folder(path.parent)

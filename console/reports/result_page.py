@@ -19,7 +19,6 @@ from console.storage.runs import StoredRun
 from console.util.formatting import compact_units, format_quantity, format_utc
 
 from .campaign_report import get_exit_code, list_spending
-from .cluster_page import build_cluster_article
 from .markup import OwnText
 from .markup import build_element as tag
 from .results import Results, RunCheck, list_criteria, list_mandatory_gates
@@ -49,8 +48,8 @@ def build_page(results: Results) -> str:
         tag("title", f"{results.title} · Chaos Console"),
     )
     SubElement(head, "style").text = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
-    if results.cluster is not None:
-        overview = build_cluster_article(results.cluster)
+    if results.overview is not None:
+        overview = results.overview.build_article(results.title)
     elif results.tuning is not None:
         overview = _build_tuning(results.title, results.tuning)
     else:

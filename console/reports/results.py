@@ -5,27 +5,26 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Sequence
+from typing import Protocol
 from xml.etree.ElementTree import Element, indent, tostring
 
 from msgspec import Struct, field
 
 from console.model.campaign import CampaignState
-from console.model.cluster_test import ClusterReport, ScenarioVerdict
 from console.model.exit_codes import ExitCode
-from console.model.fault import Outcome
 from console.storage.runs import StoredRun
 
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code
-from .cluster_words import list_details, summarize_counts
 from .markup import OwnText
 from .markup import build_element as tag
 from .tuning_report import TuningReport
 
-_EXIT_CODE_BY_SCENARIO_VERDICT = {
-    ScenarioVerdict.PASS: ExitCode.OK,
-    ScenarioVerdict.FAIL: ExitCode.CHECK_FAILED,
-    ScenarioVerdict.INCONCLUSIVE: ExitCode.NOT_RUN,
-}
+
+class Overview(Protocol):
+    """A command's own summary, which heads the HTML page and can add a JUnit suite."""
+
+    def build_article(self, title: str) -> Element: ...
+    def build_suite(self, title: str) -> Element | None: ...
 
 
 class RunCheck(Struct, frozen=True):
@@ -48,7 +47,7 @@ class Results(Struct):
     left_out: list[tuple[str, str]] = field(default_factory=list)
     campaign: CampaignRecord | None = None
     tuning: TuningReport | None = None
-    cluster: ClusterReport | None = None
+    overview: Overview | None = None
     problem: str = ""  # why the command did not finish; `problem_code` is its exit code
     problem_code: int = ExitCode.NOT_RUN
     _names: Counter[str] = field(default_factory=Counter)
@@ -95,13 +94,13 @@ def list_mandatory_gates(run: StoredRun) -> list[RunCheck]:
 def build_junit(results: Results) -> str:
     """Return the JUnit XML document. It contains a failure or error whenever the exit code is nonzero."""
     suites = [_build_run_suite(name, run) for name, run in results.runs]
-    if results.cluster is not None:
-        suites.append(_build_cluster_suite(results.title, results.cluster))
+    if results.overview is not None and (own_suite := results.overview.build_suite(results.title)) is not None:
+        suites.append(own_suite)
     for name, reason in results.left_out:
-        suites.append(_build_suite(name, [_build_case(name, "verdict", tag("skipped", message=reason))]))
+        suites.append(build_suite(name, [build_case(name, "verdict", tag("skipped", message=reason))]))
     if results.problem:
-        problem = _build_problem(results.problem_code, results.problem)
-        suites.append(_build_suite(results.title, [_build_case(results.title, "runs to completion", problem)]))
+        problem = build_problem(results.problem_code, results.problem)
+        suites.append(build_suite(results.title, [build_case(results.title, "runs to completion", problem)]))
 
     totals = {}
     for key in ("tests", "failures", "errors"):
@@ -117,11 +116,11 @@ def _build_run_suite(name: str, run: StoredRun) -> Element:
     timeline = [f"{m['t']:7.1f}s  {m['what']:<14} {m['said']}" for m in run.facts.get("timeline", ())]
     output = tag("system-out", "\n".join([verdict, *timeline]))
     cases = [
-        _build_case(name, "verdict", _build_problem(get_exit_code(run), verdict), output, seconds=seconds),
+        build_case(name, "verdict", build_problem(get_exit_code(run), verdict), output, seconds=seconds),
         *(_build_check_case(name, check) for check in (*list_criteria(run), *list_mandatory_gates(run))),
     ]
     began = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(run.began_wall))
-    suite = _build_suite(name, cases, time=f"{seconds:.3f}", timestamp=began)
+    suite = build_suite(name, cases, time=f"{seconds:.3f}", timestamp=began)
     suite.insert(0, _build_properties(run))
     return suite
 
@@ -134,43 +133,27 @@ def _build_properties(run: StoredRun) -> Element:
     return tag("properties", *properties)
 
 
-def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
-    cases = []
-    for scenario in report.scenarios:
-        sentences = (scenario.explanation, *list_details(scenario), scenario.next_step)
-        message = " ".join(filter(None, sentences))
-        if scenario.rollback is not Outcome.COMPLETE:
-            outcome = _build_problem(ExitCode.ROLLBACK, report.stop_reason)
-        elif scenario.verdict is ScenarioVerdict.SKIP or scenario.is_untestable:
-            outcome = tag("skipped", message=message)
-        else:
-            outcome = _build_problem(_EXIT_CODE_BY_SCENARIO_VERDICT[scenario.verdict], message)
-        seconds = sum(run.duration_s for run in report.list_runs(scenario.name))
-        cases.append(_build_case(title, scenario.name, outcome, tag("system-out", message), seconds=seconds))
-    summary = f"{report.verdict.label}: {report.stop_reason or summarize_counts(report)}"
-    cases.append(_build_case(title, "verdict", _build_problem(report.exit_code, summary)))
-    return _build_suite(title, cases)
-
-
-def _build_suite(name: str, cases: Sequence[Element], **attributes: str) -> Element:
+def build_suite(name: str, cases: Sequence[Element], **attributes: str) -> Element:
+    """Return a JUnit suite that counts the outcomes of its cases."""
     counts = {}
     for attribute, child_tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         counts[attribute] = sum(case.find(child_tag) is not None for case in cases)
     return tag("testsuite", *cases, name=name, tests=len(cases), **counts, **attributes)
 
 
-def _build_case(suite: str, name: str, *content: Element | None, seconds: float = 0.0) -> Element:
+def build_case(suite: str, name: str, *content: Element | None, seconds: float = 0.0) -> Element:
+    """Return a JUnit case. It passes unless the content includes a problem."""
     return tag("testcase", *content, classname=suite, name=name, time=f"{seconds:.3f}")
 
 
 def _build_check_case(suite: str, check: RunCheck) -> Element:
     if check.passed is None:
-        return _build_case(suite, check.name, tag("skipped", message=check.measured))
-    failure = None if check.passed else _build_problem(ExitCode.CHECK_FAILED, check.measured)
-    return _build_case(suite, check.name, failure, tag("system-out", check.measured))
+        return build_case(suite, check.name, tag("skipped", message=check.measured))
+    failure = None if check.passed else build_problem(ExitCode.CHECK_FAILED, check.measured)
+    return build_case(suite, check.name, failure, tag("system-out", check.measured))
 
 
-def _build_problem(code: int, message: str) -> Element | None:
+def build_problem(code: int, message: str) -> Element | None:
     """Return a JUnit `failure` for a failed check, an `error` for any other problem, or None on success."""
     if code == ExitCode.OK:
         return None

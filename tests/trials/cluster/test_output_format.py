@@ -7,12 +7,13 @@ from xml.etree.ElementTree import fromstring
 import pytest
 
 from console.cli.cluster_result import to_data
-from console.experiments.cluster_test.measurement import measure_fault
 from console.impact.measurement import measure_impact
 from console.model.application import Period
-from console.model.cluster_test import ClusterReport, ScenarioResult, ScenarioVerdict
 from console.model.fault import Outcome
 from console.reports.results import Results, build_junit
+from console.trials.cluster.measurement import measure_fault
+from console.trials.cluster.report import ClusterOverview
+from console.trials.cluster.results import ClusterReport, ScenarioResult, ScenarioVerdict
 from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
 
 
@@ -64,7 +65,9 @@ def test_json_keeps_its_keys() -> None:
 )
 def test_junit_has_one_case_per_scenario_and_one_for_the_verdict(verdict, fields, element, exit_code) -> None:
     report = build_report(verdict, **fields)
-    scenario, overall = fromstring(build_junit(Results("cluster test", cluster=report))).iter("testcase")
+    scenario, overall = fromstring(build_junit(Results("cluster test", overview=ClusterOverview(report)))).iter(
+        "testcase"
+    )
     assert (scenario.get("classname"), scenario.get("name"), scenario[0].tag) == ("cluster test", "store-kill", element)
     assert (overall.get("name"), report.exit_code) == ("verdict", exit_code)
     assert [problem.get("type") for problem in overall] == ([f"exit {exit_code}"] if exit_code else [])

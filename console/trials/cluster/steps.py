@@ -11,14 +11,6 @@ from console.faults.revert_procedure import find_worst_outcome
 from console.impact.measurement import ClientImpact
 from console.model.application import Period
 from console.model.cluster import Cluster
-from console.model.cluster_test import (
-    ClusterReport,
-    DataResult,
-    DataVerdict,
-    ScenarioMeasurement,
-    ScenarioResult,
-    ScenarioVerdict,
-)
 from console.model.component import Role
 from console.model.consistency import MAX_CHECK_RATE, CheckRequest, Verdict
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
@@ -33,6 +25,14 @@ from console.util.structs import replace
 
 from .measurement import add_rejoin, add_worst_restart, measure_fault
 from .plan import PlannedScenario
+from .results import (
+    ClusterReport,
+    DataResult,
+    DataVerdict,
+    ScenarioMeasurement,
+    ScenarioResult,
+    ScenarioVerdict,
+)
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
 from .verdict import ScenarioEvidence, judge_run, judge_unfinished_run
 from .watch import ClusterWatch

@@ -1,17 +1,23 @@
-"""The HTML report of `cluster test`: verdict, topology, result table, and a chart for each scenario."""
+"""The HTML and JUnit reports of `cluster test`: verdict, topology, result table, and a chart for each scenario."""
 
 from __future__ import annotations
 
 from xml.etree.ElementTree import Element
 
+from msgspec import Struct
+
 from console import __version__
-from console.model.cluster_test import ClusterReport, OverallVerdict, ScenarioResult, ScenarioVerdict, ServerRow
 from console.model.component import format_names
+from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.view import Mode
+from console.reports.markup import build_element as tag
+from console.reports.results import build_case, build_problem, build_suite
+from console.reports.run_plot import draw_fault_chart
 from console.util.formatting import format_utc
 
-from .cluster_words import (
+from .results import ClusterReport, OverallVerdict, ScenarioResult, ScenarioVerdict, ServerRow
+from .summary import (
     format_verdict,
     list_details,
     list_figures,
@@ -19,8 +25,6 @@ from .cluster_words import (
     summarize_counts,
     summarize_topology,
 )
-from .markup import build_element as tag
-from .run_plot import draw_fault_chart
 
 MAX_LISTED_LOCATIONS = 12
 _COLUMNS = ("Scenario", "Target", "Outage", "Recovery", "Lowest", "Errors", "Rejoin", "Lost writes", "Result")
@@ -40,10 +44,44 @@ _HEADLINE_BY_VERDICT = {
     OverallVerdict.INCONCLUSIVE: ("warn", "Some failures could not be judged"),
     OverallVerdict.FAIL: ("bad", "The cluster did not survive every failure"),
 }
+_EXIT_CODE_BY_SCENARIO_VERDICT = {
+    ScenarioVerdict.PASS: ExitCode.OK,
+    ScenarioVerdict.FAIL: ExitCode.CHECK_FAILED,
+    ScenarioVerdict.INCONCLUSIVE: ExitCode.NOT_RUN,
+}
 
 
-def build_cluster_article(report: ClusterReport) -> Element:
-    """Return the body of the page."""
+class ClusterOverview(Struct, frozen=True):
+    """Renders the current state of a report. Implements `Overview`."""
+
+    report: ClusterReport
+
+    def build_article(self, _title: str) -> Element:
+        return _build_article(self.report)
+
+    def build_suite(self, title: str) -> Element:
+        return _build_cluster_suite(title, self.report)
+
+
+def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
+    cases = []
+    for scenario in report.scenarios:
+        sentences = (scenario.explanation, *list_details(scenario), scenario.next_step)
+        message = " ".join(filter(None, sentences))
+        if scenario.rollback is not Outcome.COMPLETE:
+            outcome = build_problem(ExitCode.ROLLBACK, report.stop_reason)
+        elif scenario.verdict is ScenarioVerdict.SKIP or scenario.is_untestable:
+            outcome = tag("skipped", message=message)
+        else:
+            outcome = build_problem(_EXIT_CODE_BY_SCENARIO_VERDICT[scenario.verdict], message)
+        seconds = sum(run.duration_s for run in report.list_runs(scenario.name))
+        cases.append(build_case(title, scenario.name, outcome, tag("system-out", message), seconds=seconds))
+    summary = f"{report.verdict.label}: {report.stop_reason or summarize_counts(report)}"
+    cases.append(build_case(title, "verdict", build_problem(report.exit_code, summary)))
+    return build_suite(title, cases)
+
+
+def _build_article(report: ClusterReport) -> Element:
     cluster = "simulated cluster" if report.mode == Mode.SIMULATED else "cluster"
     origin = (f"Chaos Console {__version__}", f"{cluster} {report.project}", format_utc(report.began_wall))
     scenarios = report.scenarios

@@ -6,14 +6,15 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from console.experiments.cluster_test.measurement import add_rejoin, add_worst_restart, measure_fault
-from console.experiments.cluster_test.scenarios import SCENARIOS
-from console.experiments.cluster_test.verdict import ScenarioEvidence, judge_run, judge_unfinished_run
 from console.impact.measurement import measure_impact
 from console.model.application import Period
-from console.model.cluster_test import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
 from console.reports.result_page import build_page
 from console.reports.results import Results, build_junit
+from console.trials.cluster.measurement import add_rejoin, add_worst_restart, measure_fault
+from console.trials.cluster.report import ClusterOverview
+from console.trials.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
+from console.trials.cluster.scenarios import SCENARIOS
+from console.trials.cluster.verdict import ScenarioEvidence, judge_run, judge_unfinished_run
 from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
 
 TIDB_KILL = next(each for each in SCENARIOS if each.name == "tidb-kill")
@@ -145,7 +146,7 @@ def test_reports_keep_outside_text_as_text() -> None:
         measurement=measure([0] * 40),
     )
     report = ClusterReport(project="<i>", mode="LIVE", began_wall=0.0, rto_s=30, runs=[result])
-    results = Results("cluster test", cluster=report)
+    results = Results("cluster test", overview=ClusterOverview(report))
     page = build_page(results)
     assert ("<script>" in page, "<code>&lt;b&gt;</code>" in page, "<polyline" in page) == (False, True, True)
     failure = fromstring(build_junit(results)).find(".//testcase[@name='zone-kill']/failure")

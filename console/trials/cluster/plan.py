@@ -8,7 +8,6 @@ from msgspec import Struct
 
 from console.experiments.runs.harness import RunHarness
 from console.model.cluster import Cluster
-from console.model.cluster_test import ScenarioResult, ScenarioVerdict
 from console.model.component import Role
 from console.model.fault import Refusal
 from console.model.health.membership import list_components
@@ -16,6 +15,7 @@ from console.model.health.quorum import Quorums, build_quorums
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 
+from .results import ScenarioResult, ScenarioVerdict
 from .scenarios import ABSENCE_BY_SCOPE, Scenario, ScenarioTarget, Scope, build_requests, list_targets
 
 # Refusals that mean the platform cannot inject this fault. Any other refusal stops the whole test.

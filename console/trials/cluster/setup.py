@@ -5,11 +5,12 @@ from __future__ import annotations
 from console.experiments.runs.evidence import read_versions
 from console.experiments.runs.harness import RunHarness
 from console.faults.own_load import read_own_load
-from console.model.cluster_test import ServerRow
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.domains import DomainType
 from console.model.locations import map_locations
 from console.model.own_load import LoadRequest
+
+from .results import ServerRow
 
 
 async def list_servers(harness: RunHarness) -> list[ServerRow]:

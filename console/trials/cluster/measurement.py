@@ -17,10 +17,11 @@ from console.impact.thresholds import (
 from console.impact.words import summarize_impact
 from console.model.application import Period
 from console.model.cluster import Interval
-from console.model.cluster_test import ScenarioMeasurement
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
 from console.model.impact_summary import ImpactSummary
 from console.util.structs import replace
+
+from .results import ScenarioMeasurement
 
 CHART_LEAD_S = 10.0  # The chart starts this long before the injection.
 FINAL_WINDOW_S = 10.0

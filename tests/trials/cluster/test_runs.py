@@ -8,18 +8,18 @@ from pathlib import Path
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.experiments.cluster_test.plan import plan_test
-from console.experiments.cluster_test.scenarios import SCENARIOS
-from console.experiments.cluster_test.steps import run_scenarios
 from console.experiments.runs.harness import RunHarness
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
-from console.model.cluster_test import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict
 from console.model.election_settings import RaftSettings
 from console.model.fault import InjectionRequest, Outcome
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
+from console.trials.cluster.plan import plan_test
+from console.trials.cluster.results import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict
+from console.trials.cluster.scenarios import SCENARIOS
+from console.trials.cluster.steps import run_scenarios
 
 pytestmark = pytest.mark.thorough
 SLOW_ELECTIONS = RaftSettings(election_ticks=60, min_election_ticks=60, max_election_ticks=120)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-from console.model.cluster_test import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict, ServerRow
 from console.model.error_codes import describe_error_codes
 from console.model.fault import Outcome
 from console.util.formatting import format_duration, pluralize
+
+from .results import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict, ServerRow
 
 NO_VALUE = "-"
 _PRODUCT_BY_ROLE = {"pd": "PD", "store": "TiKV", "tidb": "TiDB", "tiflash": "TiFlash", "ticdc": "TiCDC"}

@@ -7,12 +7,12 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.diagnose.election_words import describe_pd_wait, describe_raft_wait
-from console.model.cluster_test import DataResult, DataVerdict, ScenarioMeasurement, ScenarioVerdict
 from console.model.component import format_names
 from console.model.election_settings import PdSettings, RaftSettings
 from console.model.vocabulary import FaultWord
 from console.util.formatting import format_duration, join_words, pluralize
 
+from .results import DataResult, DataVerdict, ScenarioMeasurement, ScenarioVerdict
 from .scenarios import Scenario, Scope
 
 MIN_MENTIONED_DROP = 0.25  # Mention a lasting throughput drop only above this fraction of baseline.

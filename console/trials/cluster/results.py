@@ -6,10 +6,10 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
-from .error_codes import ErrorCodes
-from .exit_codes import ExitCode
-from .fault import Outcome
-from .labeled_enum import LabeledEnum
+from console.model.error_codes import ErrorCodes
+from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
+from console.model.labeled_enum import LabeledEnum
 
 DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
 
