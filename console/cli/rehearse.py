@@ -24,7 +24,7 @@ from .common import (
     emit_json,
     print_table,
     run_async,
-    start_session,
+    run_session,
 )
 from .experiment_files import ask_for_approval, load_experiment
 from .help_text import WholeNumber
@@ -91,27 +91,24 @@ async def _rehearse_experiment(
 ) -> list[RehearsedStep]:
     from console.experiments.runs.rehearsal import Rehearsal
 
-    session = await start_session(options)
-
     def print_step(what: str, detail: str) -> None:
         if not quiet:
             label = RunEvent.find_label(what)
             click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(detail, 300)}")
 
     try:
-        harness = require_harness(session, options.home)
-        if not await wait_until_observed(session):
-            raise build_unobserved_failure(session)
-        rehearsal = Rehearsal(harness, experiment, print_step)
-        if dry:
-            return await rehearsal.plan_steps()
-        return await rehearsal.run(hold)
+        async with run_session(options, "rehearsal finished") as session:
+            harness = require_harness(session, options.home)
+            if not await wait_until_observed(session):
+                raise build_unobserved_failure(session)
+            rehearsal = Rehearsal(harness, experiment, print_step)
+            if dry:
+                return await rehearsal.plan_steps()
+            return await rehearsal.run(hold)
     except PlatformError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     except StorageError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
-    finally:
-        await session.close("rehearsal finished")
 
 
 def _format_row(d: RehearsedStep) -> tuple[object, ...]:

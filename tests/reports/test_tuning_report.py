@@ -107,3 +107,15 @@ def test_the_snippet_names_each_file_and_keeps_the_last_value_of_a_key() -> None
         "# tikv.toml\n[raftstore]\na = 1",
         "# config file of tikv0\n[c.d]\ne = true",
     ]
+
+
+async def test_released_json_keys(build_side: SideBuilder) -> None:
+    data = build_report(await build_side("baseline", [12.0] * 3), await build_side("candidate", [3.0] * 3)).to_data()
+    run = data["candidate"]["runs"][0]
+    sections = {"baseline", "candidate", "comparison", "cost", "snippet", "rollout"}
+    assert data.keys() >= {"verdict", "reason", "speedup", *sections}
+    assert data["candidate"].keys() >= {"settings", "runs"}
+    assert data["comparison"][0].keys() >= {"name", "first", "second", "better"}
+    assert run.keys() >= {"id", "status", "outage_s", "tso_stall_s", "consistency", "throughput", "cost"}
+    assert run["cost"].keys() >= {"settings", "idle_cpu_percent", "pauses", "crashes"}
+    assert list(run["cost"]["pauses"]) == [{"role": "store", "seconds": 3.0, "leaders": 4, "lost": 1}]
