@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
@@ -41,6 +42,8 @@ class Trial(ABC):
         self.session = harness.session
         self.progress = progress
         self.evidence = Evidence()
+        self._created_at = self.session.now()
+        self._revert_began_by_id: dict[str, float] = {}
 
     @abstractmethod
     async def prepare(self) -> Sequence[InjectionRequest]:
@@ -127,6 +130,8 @@ class Trial(ABC):
 
     async def _revert(self) -> None:
         ids = [injection.id for injection in self.evidence.unreverted]
+        for injection_id in ids:
+            self._revert_began_by_id.setdefault(injection_id, self.session.now())
         if ids:
             self.evidence.reverts += await self.session.operations.revert_injections(ids, self.revert_reason)
 
@@ -143,9 +148,9 @@ class Trial(ABC):
         await finishing
 
     async def _revert_and_collect(self) -> None:
-        await self._revert()  # Before any event, so that a failing listener cannot prevent it.
-        self._enter(Phase.CHECK)
         try:
+            await self._revert()  # Before any event, so that a failing listener cannot prevent it.
+            self._enter(Phase.CHECK)
             await self.collect()
         finally:
             await self._collect_crashes()
@@ -156,8 +161,11 @@ class Trial(ABC):
             return
         expected_exits = []
         for injection in self.evidence.injections:
-            expected_exits += list_ordered_ends(injection, fault.began, self.session.now())
-        self.evidence.crashes = await self.session.list_crashes(fault.began, expected_exits, allows_kills=False)
+            called = fault.began if injection.called is None else injection.called
+            revert_began = self._revert_began_by_id.get(injection.id, math.inf)
+            for window in list_ordered_ends(injection, called):
+                expected_exits.append(window._replace(revert_began=revert_began))
+        self.evidence.crashes = await self.session.list_crashes(self._created_at, expected_exits, allows_kills=False)
 
     def _enter(self, phase: Phase) -> None:
         self.progress.enter_phase(self.name, phase)

@@ -1,0 +1,32 @@
+"""Test the rule that merges checks, with seeded random results."""
+
+from __future__ import annotations
+
+from random import Random
+
+from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
+from console.model.fault import Outcome
+
+
+def test_merge_returns_first_of_worst_results() -> None:
+    random = Random(1)
+    for _ in range(500):
+        results = [CheckResult(str(n), random.choice(list(CheckStatus))) for n in range(random.randint(2, 6))]
+        failed = [result for result in results if result.status is CheckStatus.FAIL]
+        unknown = [result for result in results if result.status is CheckStatus.UNKNOWN]
+        split = random.randrange(1, len(results))
+
+        merged = merge_results(results)
+
+        assert merged == (failed or unknown or results)[0]
+        assert merged == merge_results([merge_results(results[:split]), merge_results(results[split:])])
+        assert merged.status is merge_results(random.sample(results, len(results))).status
+
+
+def test_no_checks_is_not_a_pass() -> None:
+    assert merge_results([]).status is CheckStatus.UNKNOWN
+
+
+def test_incomplete_revert_decides_exit_code() -> None:
+    assert [choose_exit_code(status, [Outcome.COMPLETE]) for status in CheckStatus] == [0, 6, 1]
+    assert [choose_exit_code(status, [Outcome.COMPLETE, Outcome.PARTIAL]) for status in CheckStatus] == [4, 4, 4]
