@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
@@ -31,9 +33,11 @@ from .help_text import WholeNumber
 from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
 from .run_harness import require_harness
+from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
-    from console.experiments.runs.rehearsal import RehearsedStep
+    from console.trials.progress import ProgressEvent
+    from console.trials.rehearsal import RehearsedStep
 
 
 @click.command(cls=ClusterCommand)
@@ -62,11 +66,9 @@ if TYPE_CHECKING:
 def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """Rehearse an experiment from a FILE or the library: inject each fault briefly, revert it twice, and verify.
 
-    Exit 0 all reverts COMPLETE and idempotent, 3 refused, 4 rollback not COMPLETE, 6 a fault failed to apply and was
-    reverted.
+    Exit 0 all reverts COMPLETE and idempotent, 1 a server crashed, 3 refused, 4 rollback not COMPLETE, 6 a fault failed
+    to apply and was reverted.
     """
-    from console.experiments.runs.rehearsal import choose_exit_code
-
     # A detached session takes no lease and does not revert other sessions' faults.
     options = build_options(cluster_args, reverts_own_only=True, detached=dry)
     if options.pd:
@@ -78,23 +80,16 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
     experiment = load_experiment(name)
     must_ask = options.settings.safety.ask_person and not dry
     experiment = experiment.add_approver(ask_for_approval([experiment], required=True) if must_ask else "")
-    steps = run_async(_rehearse_experiment(options, experiment, hold, dry, as_json))
-    if as_json:
-        emit_json([_to_data(d) for d in steps])
-    else:
-        print_table([_format_row(d) for d in steps], ("step", "what", "targets", "result", "details"))
-    return choose_exit_code(steps)
+    return run_async(_rehearse_and_print(options, experiment, hold, dry, as_json))
 
 
-async def _rehearse_experiment(
-    options: Options, experiment: Experiment, hold: float, dry: bool, quiet: bool
-) -> list[RehearsedStep]:
-    from console.experiments.runs.rehearsal import Rehearsal
+async def _rehearse_and_print(options: Options, experiment: Experiment, hold: float, dry: bool, as_json: bool) -> int:
+    from console.trials.rehearsal import Rehearsal
 
-    def print_step(what: str, detail: str) -> None:
-        if not quiet:
-            label = RunEvent.find_label(what)
-            click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(detail, 300)}")
+    def print_step(event: ProgressEvent) -> None:
+        if event.step and not as_json:
+            label = RunEvent.find_label(event.step)
+            click.echo(f"{session.now():8.1f}  {label:<14} {clean_line(event.detail, 300)}")
 
     try:
         async with run_session(options, "rehearsal finished") as session:
@@ -102,13 +97,30 @@ async def _rehearse_experiment(
             if not await wait_until_observed(session):
                 raise build_unobserved_failure(session)
             rehearsal = Rehearsal(harness, experiment, print_step)
-            if dry:
-                return await rehearsal.plan_steps()
-            return await rehearsal.run(hold)
+            try:
+                steps = await rehearsal.plan_steps() if dry else await rehearsal.run(hold)
+            except asyncio.CancelledError:
+                _print_steps(rehearsal.steps, as_json=as_json)
+                raise
+            return _print_steps(steps, as_json=as_json)
     except PlatformError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     except StorageError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
+
+
+def _print_steps(steps: list[RehearsedStep], *, as_json: bool) -> ExitCode:
+    """Print the steps, and return their exit code."""
+    from console.trials.rehearsal import choose_exit_code
+
+    code = choose_exit_code(steps)
+    if code is ExitCode.ROLLBACK:
+        set_exit_code(code)
+    if as_json:
+        emit_json([_to_data(step) for step in steps])
+    else:
+        print_table([_format_row(step) for step in steps], ("step", "what", "targets", "result", "details"))
+    return code
 
 
 def _format_row(d: RehearsedStep) -> tuple[object, ...]:
@@ -136,4 +148,5 @@ def _to_data(step: RehearsedStep) -> dict[str, Any]:
         "said": step.message,
         "outcome": step.outcome.value if step.outcome else None,
         "refused": refusal,
+        "checks": to_builtins(step.checks),
     }

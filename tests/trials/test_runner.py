@@ -65,7 +65,7 @@ class KillTrial(Trial):
 
 def run_trial(*targets: str, cluster: ClusterSpec | None = None, **actions: Callable) -> KillTrial:
     async def run() -> KillTrial:
-        async with open_virtual_session(1, cluster=cluster) as session:
+        async with open_virtual_session(1, limit=3, cluster=cluster) as session:
             trial = KillTrial(RunHarness(session, Path()), targets, actions)
             await asyncio.wait([trial.task])
             instances = await session.actor.lab.list_instances()
@@ -115,7 +115,7 @@ def test_interrupt_reverts_and_collects_in_every_phase(phase: Phase) -> None:
 @pytest.mark.parametrize("phase", [Phase.INJECT, Phase.HOLD, Phase.REVERT])
 def test_interrupt_keeps_failed_revert(monkeypatch: pytest.MonkeyPatch, phase: Phase) -> None:
     break_server_start(monkeypatch)
-    trial = run_trial("tikv0", **{phase: interrupt_after(0.1)})
+    trial = run_trial("tikv0", **{phase: interrupt_after(0.5)})
     assert (trial.status, trial.evidence.rollback, trial.servers_down) == ("fail", Outcome.FAILED, ["tikv0"])
 
 

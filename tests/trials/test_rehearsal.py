@@ -9,7 +9,6 @@ import yaml
 
 from console.experiments.parser import parse_document
 from console.experiments.runs.harness import RunHarness
-from console.experiments.runs.rehearsal import Rehearsal, RehearsedStep, choose_exit_code, list_differences
 from console.experiments.validation import check_experiment
 from console.faults.kind import Undo
 from console.faults.revert_procedure import RevertPace
@@ -20,6 +19,8 @@ from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 from console.storage import Database, audit
+from console.trials.progress import ProgressEvent
+from console.trials.rehearsal import Rehearsal, RehearsedStep, choose_exit_code, list_differences
 from tests.experiments.served import build_short_experiment
 from tests.faults.fixtures import KINDS
 from tests.unhurried import relax_deadlines
@@ -40,14 +41,17 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
     session = await open_session(Options(sim=True, seed=3, speed=4, home=tmp_path))
     db = await Database.open(tmp_path / "console.db")
     reported: list[tuple[str, str]] = []
+
+    def record_step(event: ProgressEvent) -> None:
+        if event.step:
+            reported.append((event.step, event.detail))
+
     try:
         await session.start()
         assert await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 20)
         assert session.resources.actor is not None
         session.resources.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
-        rehearsal = Rehearsal(
-            RunHarness(session, tmp_path), build_experiment(), lambda what, said: reported.append((what, said))
-        )
+        rehearsal = Rehearsal(RunHarness(session, tmp_path), build_experiment(), record_step)
         for _ in range(4):  # on a busy machine the guard may refuse because monitoring is stale
             await session.wait_until(lambda: is_calm(session), 60)
             planned, theirs = await rehearsal.plan_steps()

@@ -5,13 +5,16 @@ This tests every revert before a real run depends on it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from msgspec import Struct
 
 from console.experiments import criteria
+from console.experiments.runs.harness import POLL_S, RunHarness
 from console.faults.revert_procedure import find_worst_outcome
+from console.model import checks
+from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Step
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
@@ -20,10 +23,9 @@ from console.model.run_values import RunEvent
 from console.storage import audit
 from console.util.structs import replace
 
-from .harness import RunHarness
-
-StepListener = Callable[[str, str], None]
-POLL_S = 1.0
+from .checks import check_lifecycle
+from .progress import Progress, ProgressListener
+from .runner import Trial
 
 
 class RehearsedStep(Struct, frozen=True):
@@ -36,17 +38,18 @@ class RehearsedStep(Struct, frozen=True):
     refusal: Refusal | None = None  # Why the step was not injected.
     outcome: Outcome | None = None
     message: str = ""
+    checks: tuple[CheckResult, ...] = ()  # Empty if the step was not run.
 
 
 class Rehearsal:
-    """Rehearses one experiment in a session. Calls `emit(event, message)` at every step."""
+    """Rehearses one experiment in a session. `steps` holds the results so far, even after an interrupt."""
 
-    def __init__(self, harness: RunHarness, experiment: Experiment, emit: StepListener) -> None:
+    def __init__(self, harness: RunHarness, experiment: Experiment, listener: ProgressListener) -> None:
         self._harness = harness
         self._session = harness.session
-        self._lab = harness.actor.lab
         self._experiment = experiment
-        self._emit = emit
+        self._progress = Progress(harness, listener)
+        self.steps: list[RehearsedStep] = []
 
     async def plan_steps(self) -> list[RehearsedStep]:
         """Return each step's targets, refusal and revert method, without changing the cluster."""
@@ -61,37 +64,43 @@ class Rehearsal:
     async def run(self, hold_s: float) -> list[RehearsedStep]:
         """Wait for the steady state, then inject each step, hold it for `hold_s` seconds and revert it twice.
 
-        Stops at the first step that is refused or not fully reverted. Injections are always reverted.
+        Stops at the first step that is refused or fails a check. Injections are always reverted.
         """
+        self.steps = []
         if refusal := await self._check_start():
-            return [RehearsedStep("steady state", "", refusal=refusal)]
+            self.steps.append(RehearsedStep("steady state", "", refusal=refusal))
+            return self.steps
         if self._experiment.approved_by:
             approval = {"title": self._experiment.title, "approved_by": self._experiment.approved_by}
             await audit.append(self._harness.db, "experiment", "approval", approval)
-        rehearsed_steps: list[RehearsedStep] = []
         for step in self._experiment.method:
             planned_step = await self._plan_step(step)
             if planned_step.refusal is None and step.injects:
-                planned_step = await self._rehearse_step(step, planned_step, hold_s)
-            rehearsed_steps.append(planned_step)
-            if planned_step.refusal is not None or planned_step.outcome not in (None, Outcome.COMPLETE):
+                trial = _StepTrial(planned_step, self._harness, self._progress, self._build_request(step), hold_s)
+                try:
+                    await trial.run()
+                finally:
+                    self.steps.append(trial.build_result())
+            else:
+                self.steps.append(planned_step)
+            if choose_exit_code(self.steps) is not ExitCode.OK:
                 break
 
         outcomes = []
-        for rehearsed in rehearsed_steps:
+        for rehearsed in self.steps:
             refusal_code = rehearsed.refusal.code if rehearsed.refusal else None
             outcomes.append({"step": rehearsed.step, "outcome": rehearsed.outcome, "refused": refusal_code})
         await audit.append(
             self._harness.db, "experiment", "rehearse", {"title": self._experiment.title, "steps": outcomes}
         )
-        return rehearsed_steps
+        return self.steps
 
     async def _check_start(self) -> Refusal | None:
         """Check the same preconditions as a real run: an allowed blast radius and a steady cluster."""
         if refusal := await self._harness.check_blast_radius(self._experiment):
             return refusal
         experiment = self._experiment
-        self._emit(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
+        self._progress.report(RunEvent.STEADY_STATE, f"measuring for {experiment.baseline_s:g}s")
         samples = []
         end = self._session.now() + experiment.baseline_s
         while self._session.now() < end:
@@ -123,39 +132,80 @@ class Rehearsal:
             limit=experiment.max_targets,
         )
 
-    async def _rehearse_step(self, step: Step, planned_step: RehearsedStep, hold_s: float) -> RehearsedStep:
-        async def hold(injections: Sequence[Injection]) -> None:
-            components = ", ".join(injection.component for injection in injections)
-            self._emit(RunEvent.INJECTED, f"{step.kind} on {components}")
-            await self._harness.clock.sleep(hold_s)
 
-        result = await self._harness.run_fault(self._build_request(step), hold, "rehearsal step finished")
-        if isinstance(result, Refusal):
-            self._emit(RunEvent.REFUSED, f"{step.name}: {result.code}: {result.reason}")
-            return replace(planned_step, refusal=result)
-        first_reverts = result.reverts
-        self._emit(RunEvent.REVERT_FINISHED, f"{find_worst_outcome(first_reverts)}: {_describe_results(first_reverts)}")
+class _StepTrial(Trial):
+    """Holds one fault briefly, and then repeats its revert to verify that it is idempotent."""
 
-        # Revert again to verify that reverts are idempotent. For a restart, the revert is a no-op.
-        before = await self._lab.take_snapshot()
-        ids = [injection.id for injection in result.injections]
-        second_reverts = await self._session.operations.revert_injections(ids, "the rehearsal repeats the revert")
-        differences = list_differences(before, await self._lab.take_snapshot())
+    revert_reason = "rehearsal step finished"
 
-        outcome = find_worst_outcome([*first_reverts, *second_reverts])
-        if differences:
-            self._emit("second revert", f"changed {', '.join(differences)}")
-            message = f"the second revert changed {', '.join(differences)}"
+    def __init__(
+        self, plan: RehearsedStep, harness: RunHarness, progress: Progress, request: InjectionRequest, hold_s: float
+    ) -> None:
+        super().__init__(plan.step, harness, progress)
+        self._plan = plan
+        self._request = request
+        self._hold_s = hold_s
+        self._differences: list[str] | None = None  # What the second revert changed, once it has run.
+
+    async def prepare(self) -> Sequence[InjectionRequest]:
+        return [self._request]
+
+    async def hold(self, injections: Sequence[Injection]) -> None:
+        components = ", ".join(injection.component for injection in injections)
+        self.progress.report(RunEvent.INJECTED, f"{self._request.kind} on {components}")
+        await self.harness.clock.sleep(self._hold_s)
+
+    async def collect(self) -> None:
+        evidence = self.evidence
+        if evidence.refusal is not None:
+            self.progress.report(RunEvent.REFUSED, f"{self.name}: {evidence.refusal.code}: {evidence.refusal.reason}")
+        elif evidence.reverts:
+            self.progress.report(
+                RunEvent.REVERT_FINISHED, f"{evidence.rollback}: {_describe_results(evidence.reverts)}"
+            )
+            if not evidence.is_interrupted:
+                await self._repeat_revert()
+
+    async def _repeat_revert(self) -> None:
+        lab = self.harness.actor.lab
+        before = await lab.take_snapshot()
+        ids = [injection.id for injection in self.evidence.injections]
+        reverts = await self.session.operations.revert_injections(ids, "the rehearsal repeats the revert")
+        self.evidence.reverts += reverts
+        self._differences = list_differences(before, await lab.take_snapshot())
+        if self._differences:
+            self.progress.report("second revert", f"changed {', '.join(self._differences)}")
+        else:
+            self.progress.report("second revert", f"{find_worst_outcome(reverts)}: no changes")
+
+    def build_result(self) -> RehearsedStep:
+        evidence = self.evidence
+        idempotence = self._check_idempotence()
+        results = (*check_lifecycle(evidence), idempotence)
+        step = replace(self._plan, refusal=evidence.refusal, checks=results)
+        outcome = evidence.rollback
+        if evidence.refusal is not None and outcome is Outcome.COMPLETE:
+            return step
+        if not evidence.injections:
+            return replace(step, message=merge_results(results).explanation)
+
+        message = merge_results(results).explanation or _describe_results(evidence.reverts)
+        if self._differences:
+            message = idempotence.explanation
             if outcome is Outcome.COMPLETE:
                 outcome = Outcome.PARTIAL
-        else:
-            self._emit("second revert", f"{find_worst_outcome(second_reverts)}: no changes")
-            message = _describe_results([*first_reverts, *second_reverts])
-
         targets: list[str] = []
-        for injection in result.injections:
+        for injection in evidence.injections:
             targets.extend(target.service for target in injection.targets)
-        return replace(planned_step, targets=tuple(sorted(targets)), outcome=outcome, message=message)
+        return replace(step, targets=tuple(sorted(targets)), outcome=outcome, message=message)
+
+    def _check_idempotence(self) -> CheckResult:
+        name = "revert-idempotent"
+        if self._differences is None:
+            return CheckResult(name, CheckStatus.UNKNOWN, "the revert was not repeated")
+        if self._differences:
+            return CheckResult(name, CheckStatus.FAIL, f"the second revert changed {', '.join(self._differences)}")
+        return CheckResult(name, CheckStatus.PASS)
 
 
 def _describe_results(results: Sequence[Revert]) -> str:
@@ -164,15 +214,13 @@ def _describe_results(results: Sequence[Revert]) -> str:
 
 
 def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
-    """Return 4 if any revert is incomplete, and 0 if nothing was refused.
-
-    Otherwise, the first refusal decides: 6 if the fault could not be applied, or else 3.
-    """
-    if any(step.outcome not in (None, Outcome.COMPLETE) for step in steps):
-        return ExitCode.ROLLBACK
+    """Return the exit code of the merged checks. Unless one of them failed, the first refusal decides."""
+    results = [merge_results(step.checks) for step in steps if step.checks]
+    status = merge_results(results).status if results else CheckStatus.PASS  # A dry run has no checks.
+    code = checks.choose_exit_code(status, [step.outcome for step in steps if step.outcome is not None])
     refusal_codes = [step.refusal.code for step in steps if step.refusal is not None]
-    if not refusal_codes:
-        return ExitCode.OK
+    if not refusal_codes or code in (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED):
+        return code
     return ExitCode.NOT_RUN if refusal_codes[0] == RefusalCode.NOT_APPLIED else ExitCode.REFUSED
 
 
