@@ -42,6 +42,7 @@ from .application_options import (
 from .common import (
     CommandError,
     build_options,
+    close_session,
     cluster_options,
     emit_json,
     print_table,
@@ -119,7 +120,7 @@ async def _run_campaign(
     except StorageError as error:
         raise CommandError(f"failed to save the campaign: {error}", ExitCode.NOT_RUN) from error
     finally:
-        await session.close("campaign finished")
+        await close_session(session, "campaign finished")
 
 
 def _build_listener(session: Session, quiet: bool) -> CampaignListener:

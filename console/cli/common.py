@@ -27,6 +27,7 @@ from console.util.safe_output import clean_line, clean_structure
 from .argument_aliases import RenamedOption
 from .help_text import WholeNumber, describe_range
 from .option_groups import DEFAULT_CLUSTER, Callback, ClusterArgs, PlatformValue, collect_options, group_options
+from .standard_streams import get_exit_decision, set_exit_code
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -422,7 +423,23 @@ async def run_session(options: Options, close_reason: str) -> AsyncIterator[Sess
     try:
         yield session
     finally:
-        await session.close(close_reason)
+        await close_session(session, close_reason)
+
+
+async def close_session(session: Session, reason: str) -> None:
+    """Close a session. If that leaves a revert incomplete, report it and make the command exit with code 4.
+
+    This raises nothing, so that the command still prints its own result.
+    """
+    from console.model.checks import CheckStatus, check_rollback
+
+    for revert in await session.close(reason):
+        check = check_rollback(revert.outcome, f"{revert.kind} on {revert.component}: {revert.detail}")
+        if check.status is not CheckStatus.PASS:
+            message = f"{clean_line(check.explanation, 500)} {check.next_step}"
+            set_exit_code(ExitCode.ROLLBACK)
+            get_exit_decision().revert_errors += (message,)
+            click.echo(f"chaos-console: {message}", err=True)
 
 
 def emit_json(value: Any) -> None:

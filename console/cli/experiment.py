@@ -40,6 +40,7 @@ from .campaign import campaign
 from .common import (
     CommandError,
     build_options,
+    close_session,
     cluster_options,
     emit_json,
     print_table,
@@ -386,7 +387,7 @@ async def _execute_runs(
     except StorageError as error:
         raise CommandError(f"failed to save the run: {error}", ExitCode.NOT_RUN) from error
     finally:
-        await session.close("experiment finished")
+        await close_session(session, "experiment finished")
     return _Series(finished_runs)
 
 

@@ -201,7 +201,7 @@ def run(arguments: list[str]) -> int:
                 return decision.code or SIGPIPE_CODE
             _print_error(str(lost))
             return decision.code or ExitCode.CHECK_FAILED
-        return code
+        return ExitCode.ROLLBACK if decision.code == ExitCode.ROLLBACK else code
 
 
 def _run_click(arguments: list[str], decision: ExitDecision) -> int:

@@ -14,6 +14,7 @@ from console.settings import AlertRoute
 from console.util.secrets import redact_known_secrets
 
 from .common import CommandError, F, build_not_found_failure, build_options
+from .standard_streams import get_exit_decision
 
 if TYPE_CHECKING:
     from console.model.experiment import Run
@@ -48,9 +49,12 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
     try:
         code = work(results)
     except BaseException as ending:
-        results.problem, results.problem_code = _describe_ending(ending)
+        results.problem, results.problem_code = describe_ending(ending)
         raise
     finally:
+        if revert_errors := get_exit_decision().revert_errors:
+            results.problem = "; ".join(filter(None, (results.problem, *revert_errors)))
+            results.problem_code = ExitCode.ROLLBACK
         write_code = ExitCode.OK
         try:
             _write_files(results, junit, html)
@@ -60,7 +64,8 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
     return code or write_code
 
 
-def _describe_ending(ending: BaseException) -> tuple[str, int]:
+def describe_ending(ending: BaseException) -> tuple[str, int]:
+    """Return the reason and exit code for an exception that ends a command."""
     if isinstance(ending, click.ClickException):
         return ending.format_message(), ending.exit_code
     if isinstance(ending, SystemExit) and isinstance(ending.code, int):

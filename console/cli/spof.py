@@ -11,7 +11,16 @@ from console.faults.single_points import SinglePointSearch
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 
-from .common import CommandError, build_options, cluster_options, emit_json, print_table, run_async, start_session
+from .common import (
+    CommandError,
+    build_options,
+    close_session,
+    cluster_options,
+    emit_json,
+    print_table,
+    run_async,
+    start_session,
+)
 from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs
 
@@ -68,4 +77,4 @@ async def _read_cluster(options: Any) -> tuple[SinglePointSearch, list[str]]:
     except PlatformError as error:
         raise CommandError(f"failed to query the engine: {error}", ExitCode.UNREACHABLE) from error
     finally:
-        await session.close("single point of failure check finished")
+        await close_session(session, "single point of failure check finished")

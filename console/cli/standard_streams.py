@@ -44,12 +44,18 @@ class ExitDecision:
     """The exit code that a command sets before printing, so that it applies even if the output cannot be written."""
 
     code: int = 0
+    revert_errors: tuple[str, ...] = ()  # One message per revert that was incomplete when a session closed.
+
+
+def get_exit_decision() -> ExitDecision:
+    """Return the running command's decision. Outside a command, return one that has no effect."""
+    context = click.get_current_context(silent=True)
+    return context.obj if context is not None and isinstance(context.obj, ExitDecision) else ExitDecision()
 
 
 def set_exit_code(code: int) -> int:
-    """Record the running command's exit code and return it."""
-    if (context := click.get_current_context(silent=True)) is not None and isinstance(context.obj, ExitDecision):
-        context.obj.code = code
+    """Record the running command's exit code and return it. Code 4 applies however the command ends."""
+    get_exit_decision().code = code
     return code
 
 

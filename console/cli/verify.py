@@ -23,7 +23,7 @@ from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
 from console.util.safe_output import clean_line
 
-from .common import CommandError, build_options, emit_json, query_database, run_async, start_session
+from .common import CommandError, build_options, close_session, emit_json, query_database, run_async, start_session
 from .observation import wait_until_observed
 from .option_groups import ClusterArgs
 
@@ -103,7 +103,7 @@ async def _check_cluster(
     try:
         return await _check_session(db, session, run, begun)
     finally:
-        await session.close("a run was verified")
+        await close_session(session, "a run was verified")
 
 
 async def _check_session(

@@ -18,6 +18,7 @@ from msgspec import Struct, to_builtins
 from console.cli.common import (
     CommandError,
     build_options,
+    close_session,
     cluster_options,
     emit_json,
     print_table,
@@ -196,7 +197,7 @@ async def _open_advisor(options: Options, question: str, mode: str) -> AsyncIter
                 await _wait_for_data(session, question)
                 yield session.advisor(from_shell=True)
             finally:
-                await session.close("the question is answered")
+                await close_session(session, "the question is answered")
             return
 
     try:

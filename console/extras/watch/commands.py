@@ -13,6 +13,7 @@ from console.boundary.web_api import ApiError
 from console.cli.common import (
     CommandError,
     build_options,
+    close_session,
     cluster_options,
     emit_json,
     print_table,
@@ -156,7 +157,7 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
         location = f"--port {port} cannot be used" if is_port_error else f"{error.filename}"
         raise CommandError(f"{location}: {error.strerror}", ExitCode.NOT_RUN) from error
     finally:
-        await session.close("the watch has ended")
+        await close_session(session, "the watch has ended")
     return ExitCode.OK
 
 

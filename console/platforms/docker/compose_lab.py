@@ -10,7 +10,7 @@ from pathlib import Path
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
-from console.cli.common import CommandError, build_options, start_session
+from console.cli.common import CommandError, build_options, close_session, start_session
 from console.cli.option_groups import ClusterArgs
 from console.faults.lab import read_loop_time
 from console.faults.scratch.host import ProgressListener
@@ -181,7 +181,7 @@ class ComposeLab:
                     raise CommandError(f"{message}; {self._cleanup_hint}", ExitCode.NOT_RUN)
                 await asyncio.sleep(POLL_S)
         finally:
-            await session.close("the lab is up")
+            await close_session(session, "the lab is up")
 
     async def _check_containers(self) -> None:
         """Raise CommandError if a server or the workload has exited. Nothing in the lab restarts automatically."""

@@ -1,0 +1,42 @@
+"""Test that a revert that fails while a session closes is reported, however the command ends."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from console.cli import app, common
+from console.cli.main import run
+from console.model.fault import Outcome
+
+
+@pytest.mark.parametrize("outcome", Outcome)
+@pytest.mark.parametrize(
+    ("ending", "code"), [(0, 0), (KeyboardInterrupt(), 130), (SystemExit(143), 143), (common.CommandError("x", 6), 6)]
+)
+def test_incomplete_revert_is_reported(tmp_path: Path, monkeypatch, capsys, *, outcome, ending, code) -> None:
+    session = AsyncMock()
+    session.close.return_value = [Mock(outcome=outcome, kind="kill", component="tikv0", detail="start failed")]
+
+    async def open_and_close() -> None:
+        async with common.run_session(None, "test finished"):
+            pass
+
+    def run_command(*_: object) -> int:
+        common.run_async(open_and_close())
+        if isinstance(ending, BaseException):
+            raise ending
+        return ending
+
+    monkeypatch.setattr(common, "start_session", AsyncMock(return_value=session))
+    monkeypatch.setattr(app, "_test_and_print", run_command)
+
+    exit_code = run(["app", "test", "--junit", str(tmp_path / "junit.xml")])
+
+    is_incomplete = outcome is not Outcome.COMPLETE
+    assert exit_code == (4 if is_incomplete else code)
+    assert ("kill on tikv0: start failed" in capsys.readouterr().err) is is_incomplete
+    assert (ET.parse(tmp_path / "junit.xml").find(".//error[@type='exit 4']") is not None) is is_incomplete
