@@ -11,6 +11,7 @@ from console.impact.attribution import FaultSpan, is_settled, summarize_faults
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
 from console.model.cluster import Cluster
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
+from console.model.health.membership import includes_pd
 from console.model.impact_periods import ImpactPeriod
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
@@ -191,7 +192,7 @@ class DiagnosisPipeline:
         """Return the client impact of each incident, and record which ones can still change."""
         now = self.cluster.t
         impact = self._measure_impact()
-        spans = [_build_span(incident) for incident in self.detection.incidents]
+        spans = [_build_span(incident, self.cluster) for incident in self.detection.incidents]
         summaries = dict[str, ImpactSummary]()
         for span in spans:
             previous = self._diagnosed_incidents.get(span.key)
@@ -230,13 +231,14 @@ def affects_clients(incident: Incident) -> bool:
     return any(finding.symptom.has(Trait.CLIENT_IMPACT) and not finding.is_left_over for finding in incident.findings)
 
 
-def _build_span(incident: Incident) -> FaultSpan:
+def _build_span(incident: Incident, cluster: Cluster) -> FaultSpan:
     """Return an incident's span for attributing client impact.
 
     Its rank prefers incidents that are open or confirmed (not a `flicker`), and then those with a client symptom.
     """
     ended = math.inf if incident.ended is None else incident.ended
-    return FaultSpan(incident.id, incident.began, ended, rank=(not incident.flicker, affects_clients(incident)))
+    rank = (not incident.flicker, affects_clients(incident))
+    return FaultSpan(incident.id, incident.began, ended, rank, affects_pd=includes_pd(cluster, incident.components))
 
 
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:

@@ -333,13 +333,23 @@ def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, Compo
     """Return the state for the worst server status, such as `2 stores down`, or None if all servers are healthy."""
     present = {name: status for name, status in unhealthy_components.items() if not status.is_over}
     confirmed_names = {name for name, status in present.items() if status.is_sure}
-    lost_names = {name for name in confirmed_names if present[name].is_lost}
-    loss = _name_loss(present[name] for name in lost_names)
+    lost = {name: present[name] for name in confirmed_names if present[name].is_lost}
     return (
-        _summarize_servers(cluster, lost_names, StateValue.SERVERS_LOST, loss)
+        _summarize_lost_servers(cluster, lost)
         or _summarize_servers(cluster, confirmed_names, StateValue.SERVERS_IMPAIRED, "impaired")
         or _summarize_servers(cluster, set(present), StateValue.SERVERS_SUSPECT, "suspect")
     )
+
+
+def _summarize_lost_servers(cluster: Cluster, lost: Mapping[str, ComponentStatus]) -> State | None:
+    """Count down and isolated servers separately in the text. The JSON value counts both as lost."""
+    isolated_names = {name for name, status in lost.items() if status.link_state is LinkState.CUT}
+    isolated = _summarize_servers(cluster, isolated_names, StateValue.SERVERS_LOST, "isolated")
+    down = _summarize_servers(cluster, lost.keys() - isolated_names, StateValue.SERVERS_LOST, "down")
+    combined = _summarize_servers(cluster, set(lost), StateValue.SERVERS_LOST, "lost")
+    if combined is None or down is None or isolated is None:
+        return down or isolated
+    return replace(combined, summary=down.summary, details=(isolated.summary,))
 
 
 def _summarize_servers(cluster: Cluster, names: set[str], template: StateValue, condition: str) -> State | None:

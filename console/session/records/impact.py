@@ -19,6 +19,7 @@ from console.impact.thresholds import (
 from console.model.cluster import Cluster
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_record import FaultRecord, RecordedIncident
+from console.model.health.membership import includes_pd
 from console.model.impact_periods import ImpactType, Source
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident, Vantage
@@ -30,7 +31,7 @@ _SESSION_START = 0.0  # on the session clock
 _OPEN_END = math.inf  # the end of a `FaultSpan` that is still in progress
 
 
-def build_spans(records: Sequence[FaultRecord]) -> dict[str, FaultSpan]:
+def build_spans(records: Sequence[FaultRecord], cluster: Cluster) -> dict[str, FaultSpan]:
     """Return the `FaultSpan` of each record, by key.
 
     When client impact is attributed to spans, injected faults take precedence over those that were only observed.
@@ -41,8 +42,18 @@ def build_spans(records: Sequence[FaultRecord]) -> dict[str, FaultSpan]:
         has_client_symptoms = any(affects_clients(each.incident) for each in record.incidents)
         rank = (is_injected, has_client_symptoms)
         ended = _find_span_end(record, records)
-        spans[record.key] = FaultSpan(record.key, record.began, ended, rank, is_exact=is_injected)
+        affects_pd = includes_pd(cluster, _list_targets(record))
+        spans[record.key] = FaultSpan(
+            record.key, record.began, ended, rank, is_exact=is_injected, affects_pd=affects_pd
+        )
     return spans
+
+
+def _list_targets(record: FaultRecord) -> list[str]:
+    """Return the targets of an injected fault, or the failing components of an observed one."""
+    if record.injections:
+        return [target.service for injection in record.injections for target in injection.targets]
+    return [name for each in record.incidents for name in each.incident.components]
 
 
 def add_impact(

@@ -163,7 +163,7 @@ class FaultTracker:
         fault_times = list_fault_times((each.incident for each in diagnosed), list_injected_spans(all_records))
         impact = measure_impact(cluster, fault_times)
         self._periods = impact.add_expired(self._periods)
-        spans = build_spans(all_records)
+        spans = build_spans(all_records, cluster)
         final_impacts = dict[str, ImpactSummary]()
         for record in records:
             before = previous.get(record.key)
