@@ -17,7 +17,7 @@ from console.model.experiment import CriterionVerdict, Sample, SteadyStateLimits
 from console.model.health.region_health import hash_placement
 from console.model.impact_periods import ImpactType, Source
 from console.model.incident import Incident
-from console.model.measures import SAMPLED_MEASURES, measure_cluster, measure_outdated_coverage
+from console.model.measures import SAMPLED_MEASURES, measure_cluster, measure_reported_coverage
 from console.model.oracles import Oracle
 
 from .criterion_metrics import (
@@ -60,7 +60,7 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
         moving_s=measure_cluster("moving", cluster),
         cpu_percent=measure_cluster("cpu", cluster),
         placement=hash_placement(cluster),
-        outdated_percent=measure_outdated_coverage(cluster),
+        reported_coverage_percent=measure_reported_coverage(cluster),
         bad_sight=describe_unreliable_monitoring(cluster),
         counted_by=cluster.workload.counted_by,
         is_tool_down=cluster.is_tool_down,
@@ -140,19 +140,13 @@ class Criterion(Struct, frozen=True):
 
     def _find_stale_coverage_reason(self, measures: RunMeasures) -> str:
         """Return why a passing coverage value may be based on stale PD data, or an empty string if it is reliable."""
-        list_decisive = CRITERION_METRICS[self.metric].list_decisive
-        if list_decisive is None:  # Only coverage metrics have it.
+        if not CRITERION_METRICS[self.metric].is_coverage:
             return ""
         if self.op in ("<", "<="):  # Stale leaders can only make coverage too high.
             return ""
         election_s = (measures.raft or RaftSettings()).max_election_s  # A new leader reports to PD immediately.
         if measures.store_fault_s is not None and measures.store_fault_s < election_s:
             return f"PD takes up to {election_s:g}s to detect lost leaders, and the fault was shorter"
-        for sample in list_decisive(measures):
-            if sample.coverage_percent is None or not sample.outdated_percent:
-                continue
-            if not _compare(sample.coverage_percent - sample.outdated_percent, self.op, self.value):
-                return f"PD still reported {sample.outdated_percent:.0f}% of region leaders on down stores"
         return ""
 
 

@@ -48,8 +48,7 @@ class CriterionMetric(Struct, frozen=True):
     unit: str
     help: str
     read_value: Callable[[RunMeasures], float | str | None]
-    # For coverage metrics: returns the samples that must not rely on stale PD data for a criterion to pass.
-    list_decisive: Callable[[RunMeasures], Sequence[Sample]] | None = None
+    is_coverage: bool = False  # Depends on PD's leader counts, which can be stale until an election completes.
     # For worst-case client metrics: converts the duration of a read probe stall, in seconds, to a metric value. If the
     # probes did not stall, the criterion can pass only if a client reported the metric.
     read_stall: Callable[[float], float] | None = None
@@ -117,6 +116,16 @@ def _build_late_reader(
         return aggregate(values) if values else None
 
     return read_value
+
+
+def _find_late_coverage(run: RunMeasures) -> float | None:
+    """Return the minimum coverage in the second half of the fault.
+
+    Elections may extend into that half, so a lost leader counts only if it has no successor when the fault ends.
+    """
+    samples = _list_late_samples(run)
+    final = _list_values(samples, "coverage_percent")[-1:]
+    return min([*_list_values(samples, "reported_coverage_percent"), *final], default=None)
 
 
 def _has_tool_downtime(run: RunMeasures) -> bool:
@@ -319,13 +328,13 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
         "%",
         "minimum leader coverage of regions during the fault",
         _build_fault_reader("coverage_percent", min),
-        list_decisive=_list_injected_samples,
+        is_coverage=True,
     ),
     "coverage_late": CriterionMetric(
         "%",
         "minimum leader coverage of regions, second half of the fault",
-        _build_late_reader("coverage_percent", min),
-        list_decisive=lambda run: _list_injected_samples(run)[-1:],  # Elections may extend into the second half.
+        _find_late_coverage,
+        is_coverage=True,
     ),
     "rebalance": CriterionMetric(
         "%",

@@ -7,7 +7,7 @@ The supported metrics, by example::
     latency > 200ms for 5s       mean latency in the latest workload interval
     stores < 2                   stores that respond and that PD reports as Up
     members < 2                  PD members that respond
-    leaderless > 0 for 15s       regions without a leader, according to PD
+    leaderless > 0 for 15s       regions whose leader is missing, down or not serving read probes
     affected > 1 for 5s          unhealthy stores and PD members, including the fault's target
     rebalance > 40% for 60s      spread of the stores' peer counts, as a percentage of the mean
     moving > 120s                how long PD has been continuously moving replicas or leaders

@@ -242,10 +242,25 @@ def _measure_latency(cluster: Cluster) -> float | None:
 
 
 def _count_leaderless(cluster: Cluster) -> float | None:
+    """Count the regions without a working leader.
+
+    PD lists a lost store's leaders until their successors report, so those do not count. A partitioned store looks
+    healthy to PD for longer than an election takes, and only the read probes show that its regions are unavailable.
+    """
+    total = cluster.regions.total
     leader_counts = map_leader_counts(cluster)
-    if cluster.regions.total is None or not leader_counts:
+    if total is None or not leader_counts:
         return None
-    return max(0, cluster.regions.total - sum(leader_counts.values()))
+    leaders = sum(count for name, count in leader_counts.items() if not is_unable_to_lead(cluster, name))
+    return max(total - leaders, _estimate_stalled_regions(cluster, total))
+
+
+def _estimate_stalled_regions(cluster: Cluster, total: int) -> int:
+    """Extrapolate the number of unavailable regions from those that the read probes sample."""
+    reads = cluster.reads.find_present_round(cluster.t)
+    if reads is None or not reads.is_stall or not reads.regions:
+        return 0
+    return math.ceil(total * len(reads.stalled) / reads.regions)
 
 
 def _measure_coverage(cluster: Cluster) -> float | None:
@@ -256,18 +271,13 @@ def _measure_coverage(cluster: Cluster) -> float | None:
     return 100 * (total - leaderless) / total
 
 
-def measure_outdated_coverage(cluster: Cluster) -> float:
-    """Return the percentage of regions whose leader, according to PD, is on a store that cannot lead.
-
-    PD updates the count only when a new leader reports, which never happens without quorum.
-    """
-    outdated_leaders = 0
-    for name, store in cluster.stores.items():
-        if store.pd and is_unable_to_lead(cluster, name):
-            outdated_leaders += store.pd.leaders or 0
-    if not cluster.regions.total:
-        return 0.0
-    return 100 * outdated_leaders / cluster.regions.total
+def measure_reported_coverage(cluster: Cluster) -> float | None:
+    """Return the percentage of regions for which PD lists a leader, even one that is lost and not yet replaced."""
+    total = cluster.regions.total
+    leader_counts = map_leader_counts(cluster)
+    if not total or not leader_counts:
+        return None
+    return 100 * min(total, sum(leader_counts.values())) / total
 
 
 def _measure_imbalance(cluster: Cluster) -> float | None:

@@ -13,16 +13,16 @@ from console.model.experiment import Sample
         ("coverage_late >= 90%", 4, 0, 100.0, None),
         ("coverage_late >= 90%", 4, 0, 60.0, False),
         ("coverage_late >= 90%", 30, 18, 100.0, True),
-        ("coverage_late >= 90%", 40, 40, 100.0, None),
+        ("coverage_late >= 90%", 40, 40, 100.0, False),
         ("coverage_late >= 60%", 40, 40, 100.0, True),
-        ("coverage >= 100%", 40, 18, 100.0, None),
+        ("coverage >= 100%", 40, 18, 100.0, False),
         ("coverage >= 100%", 40, 0, 100.0, True),
         ("coverage < 90%", 4, 4, 60.0, True),
     ],
 )
 def test_coverage_passes_only_if_pd_could_know(criterion, fault_s, outdated_s, coverage, passed):
     samples = [
-        Sample(t, "fault", coverage_percent=coverage, outdated_percent=33.0 * (t < outdated_s))
+        Sample(t, "fault", coverage_percent=coverage - 33.0 * (t < outdated_s), reported_coverage_percent=coverage)
         for t in range(fault_s + 5)
     ]
     measures = RunMeasures(samples, None, None, 0, 0, revert_began=fault_s - 0.5, store_fault_s=fault_s)
