@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import re
 import shlex
 from collections.abc import Iterator, Sequence
@@ -21,6 +22,8 @@ _REPORT_FLAGS_BY_TOOL = {
     "go-tpc": "--interval 1s --output plain",
     "go-ycsb": "--interval 1",
 }
+# The last occurrence of an option wins, also over a config file. sysbench stops after 10s by default.
+_UNLIMITED_TIME_BY_PROGRAM = {"sysbench": "--time=0", "go-tpc": "--time=8760h"}
 _VARIABLE_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 
 
@@ -59,6 +62,18 @@ class LoadCommand:
     def redact(self, text: str) -> str:
         """Return the text without the command's passwords."""
         return self._passwords.redact(text)
+
+    def without_time_limit(self) -> LoadCommand:
+        """Return a command that runs until it is stopped. A script or wrapper is returned unchanged."""
+        option = _UNLIMITED_TIME_BY_PROGRAM.get(self._program)
+        limits = [word for word in self.words if word.partition("=")[0] == "--time"]
+        is_unlimited = limits[-1] == option if limits else self._program != "sysbench"
+        if option is None or is_unlimited:
+            return self
+        unlimited = copy.copy(self)
+        unlimited.words = [*self.words, option]
+        unlimited._passwords = LoadPasswords(shlex.join(unlimited.words), self._tool)
+        return unlimited
 
     def suggest_flags(self) -> str:
         """Suggest the flags that make the tool print reports that the console can parse."""

@@ -38,6 +38,11 @@ class Program:
         self._ending = asyncio.create_task(self._read_until_end(output_pipe), name="output of a program")
 
     @property
+    def pid(self) -> int:
+        """The PID of the guardian, which is an ancestor of all the program's processes."""
+        return self._guardian.pid
+
+    @property
     def exit_code(self) -> int | None:
         """The exit code, or None until the program has exited and all its output has been read."""
         return self._guardian.returncode if self._ending.done() else None

@@ -22,9 +22,16 @@ from console.trials.cluster.plan import PlannedScenario, plan_test
 from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
 from console.trials.cluster.scenarios import SCENARIOS, Scenario
-from console.trials.cluster.setup import describe_workload, list_servers, start_workload
-from console.trials.cluster.steps import complete_report, run_scenarios
+from console.trials.cluster.series import run_scenarios
+from console.trials.cluster.setup import (
+    check_prerequisites,
+    describe_workload,
+    list_servers,
+    list_warnings,
+    start_workload,
+)
 from console.trials.cluster.watch import ClusterWatch
+from console.trials.progress import ProgressEvent
 from console.util.safe_output import clean_line
 
 from .cluster_result import format_plan, plan_to_data, print_result, save_page, to_data
@@ -61,6 +68,7 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
 
     only: Sequence[str]
     rto_s: float
+    client_timeout_s: float | None
     repeat: int
     load_command: str | None
     is_raw: bool
@@ -85,10 +93,16 @@ def cluster() -> None:
     default=DEFAULT_RTO_S,
     help="Recovery time objective: service must return within this time. Default: 30s.",
 )
+@click.option(
+    "--client-timeout",
+    "client_timeout_s",
+    type=Seconds(),
+    help="Assume that your SQL clients have this read timeout. Default: none, like common drivers.",
+)
 @click.option("--repeat", type=WholeNumber(1, MAX_REPEATS), default=1, help="Runs per scenario; the worst one counts.")
 @load_option
 @raw_option
-@click.option("--dry-run", is_flag=True, help="Print the plan without running it.")
+@click.option("--dry-run", is_flag=True, help="Print the plan, and check the SQL login and the load command.")
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
@@ -109,8 +123,9 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
       chaos-console cluster test --only zone-kill --repeat 3 --rto 20s --yes
     """
     scenarios = _choose_scenarios(args.only)
-    if not MIN_RTO_S <= args.rto_s <= MAX_RTO_S:
-        raise CommandError(f"--rto must be {MIN_RTO_S:g}s to {MAX_RTO_S:g}s, got {args.rto_s:g}s", ExitCode.USAGE)
+    for option, seconds in (("--rto", args.rto_s), ("--client-timeout", args.client_timeout_s)):
+        if seconds is not None and not MIN_RTO_S <= seconds <= MAX_RTO_S:
+            raise CommandError(f"{option} must be {MIN_RTO_S:g}s to {MAX_RTO_S:g}s, got {seconds:g}s", ExitCode.USAGE)
     if not (args.yes or args.dry_run or sys.stdin.isatty()):
         raise CommandError("confirmation requires a terminal; pass --yes to skip it", ExitCode.USAGE)
     options = build_options(cluster_args, reverts_own_only=True, record=not args.dry_run)
@@ -129,13 +144,13 @@ def _choose_scenarios(only: Sequence[str]) -> list[Scenario]:
 
 
 async def _prepare(
-    harness: RunHarness, scenarios: Sequence[Scenario], rto_s: float
+    harness: RunHarness, scenarios: Sequence[Scenario], args: _TestArgs
 ) -> tuple[ClusterReport, list[PlannedScenario]]:
     """Wait for a healthy cluster, then return an empty report and the plan. Raises CommandError."""
     session = harness.session
     if not await wait_until_observed(session, OBSERVE_TIMEOUT_S, trusts_healthy_startup=True):
         raise build_unobserved_failure(session)
-    watch = ClusterWatch(harness, rto_s)
+    watch = ClusterWatch(harness, args.rto_s)
     if not await harness.wait_until(lambda: not watch.find_unhealthy_server(), HEALTH_TIMEOUT_S):
         problem = f"the test requires a healthy cluster, but {watch.find_unhealthy_server()}"
         raise CommandError(f"{problem}; see `chaos-console status`", ExitCode.NOT_RUN)
@@ -149,7 +164,9 @@ async def _prepare(
         project=harness.project,
         mode=harness.mode.value,
         began_wall=time.time(),
-        rto_s=rto_s,
+        rto_s=args.rto_s,
+        client_timeout_s=args.client_timeout_s,
+        warnings=await list_warnings(harness),
         servers=await list_servers(harness),
         workload=describe_workload(harness),
         record=str(harness.record_path or ""),
@@ -159,12 +176,16 @@ async def _prepare(
 
 async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
     async with run_session(options, "plan printed") as session:
-        report, plan = await _prepare(require_harness(session, options.home), scenarios, args.rto_s)
+        harness = require_harness(session, options.home)
+        report, plan = await _prepare(harness, scenarios, args)
+        problem = await check_prerequisites(harness, report)
     if args.as_json:
-        emit_json(plan_to_data(report, plan, args.repeat))
+        emit_json({**plan_to_data(report, plan, args.repeat), "problem": problem or None})
     else:
         click.echo(format_plan(report, plan, args.repeat, options.speed))
     has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in plan)
+    if problem:
+        raise CommandError(problem, ExitCode.CHECK_FAILED if has_failure else ExitCode.NOT_RUN)
     return ExitCode.CHECK_FAILED if has_failure else ExitCode.OK
 
 
@@ -192,9 +213,12 @@ def _print(report: ClusterReport, options: Options, args: _TestArgs, exit_code: 
 async def _run_test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> None:
     async with run_session(options, "test finished") as session:
         harness = require_harness(session, options.home)
-        report, plan = await _prepare(harness, scenarios, args.rto_s)
+        report, plan = await _prepare(harness, scenarios, args)
+        problem = await check_prerequisites(harness, report)
         click.echo(format_plan(report, plan, args.repeat, options.speed) + "\n", err=True)
         names = [each.scenario.name for each in plan if each.result is None]
+        if names and problem:
+            raise CommandError(problem, ExitCode.NOT_RUN)
         if names and not args.yes and not await _confirm("Run the test?"):
             raise CommandError("nothing was run", ExitCode.USAGE)
 
@@ -204,26 +228,32 @@ async def _run_test(results: Results, options: Options, scenarios: Sequence[Scen
             minutes, seconds = divmod(int(session.now() - began), 60)
             click.echo(f"{minutes:3}:{seconds:02}  {step:<12} {clean_line(detail, 300)}", err=True)
 
+        def print_event(event: ProgressEvent) -> None:
+            if event.step:
+                print_step(event.step, event.detail)
+
         if names:
             confirmed_by = "--yes" if args.yes else "prompt"
-            await harness.actor.record_action("cluster-test", scenarios=names, rto_s=args.rto_s, confirmed=confirmed_by)
+            await harness.actor.record_action(
+                "cluster-test",
+                scenarios=names,
+                rto_s=args.rto_s,
+                client_timeout_s=args.client_timeout_s,
+                confirmed=confirmed_by,
+            )
             await _start_workload(harness, report)
             print_step("workload", report.workload)
         results.overview = ClusterOverview(report)
         try:
-            await run_scenarios(harness, plan, report, args.repeat, print_step)
-        except asyncio.CancelledError:
-            report.stop_reason = "interrupted"
-            raise
+            await run_scenarios(harness, plan, report, args.repeat, print_event)
         finally:
-            complete_report(report, plan)
-        await harness.actor.record_action("cluster-test-ended", result=report.verdict.value)
+            await harness.actor.record_action("cluster-test-ended", result=report.verdict.value)
 
 
 async def _start_workload(harness: RunHarness, report: ClusterReport) -> None:
     harness.session.reading.set_wanted(is_wanted=True)  # Distinguishes storage outages from proxy outages.
     try:
-        report.workload = await start_workload(harness)
+        report.workload = await start_workload(harness, report.client_timeout_s)
     except RefusedError as error:
         raise CommandError(f"failed to start the workload: {error}", ExitCode.NOT_RUN) from error
 

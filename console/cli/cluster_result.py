@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,15 +11,15 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
-from console.model.component import format_names
 from console.model.view import Mode
 from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.trials.cluster.plan import PlannedScenario
 from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict
-from console.trials.cluster.scenarios import Scope, estimate_duration_s
+from console.trials.cluster.scenarios import TARGET_ROLE_BY_SCOPE, Scope, estimate_duration_s
 from console.trials.cluster.summary import (
+    describe_assumption,
     format_verdict,
     list_details,
     list_figures,
@@ -55,12 +56,19 @@ def _format_fact(label: str, text: str) -> str:
     return wrap_text(text, label.ljust(LABEL_WIDTH))
 
 
+def _format_notes(report: ClusterReport) -> list[str]:
+    assumption = describe_assumption(report)
+    notes = [_format_fact("Assumes", assumption)] if assumption else []
+    return notes + [_format_fact("Warning", warning) for warning in report.warnings]
+
+
 def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats: int, speed: float) -> str:
     """Format the plan that the user is asked to confirm."""
     lines = [
         _format_fact("Cluster", _describe_cluster(report)),
         _format_fact("Workload", f"{report.workload}, and a consistency check on its own test data"),
-        _format_fact("Pass", f"service returns within {report.rto_s:g}s during the fault, and no write is lost"),
+        _format_fact("Pass", f"service returns within {report.rto_s:g}s, also on rejoin, and no write is lost"),
+        *_format_notes(report),
         "",
         *(wrap_text(_describe_step(each), each.scenario.name.ljust(NAME_WIDTH)) for each in plan),
         "",
@@ -70,8 +78,7 @@ def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats:
         lines.append(wrap_text("Host and zone scenarios may exceed safety.limit."))
     if running:
         minutes = max(1, round(_estimate_s(plan, repeats) / speed / 60))
-        summary = f"{pluralize(repeats * len(running), 'run')}, about {pluralize(minutes, 'minute')}."
-        lines.append(wrap_text(f"{summary} Each run targets what is busiest at that time."))
+        lines.append(f"{pluralize(repeats * len(running), 'run')}, about {pluralize(minutes, 'minute')}.")
     return "\n".join(lines).rstrip()
 
 
@@ -82,8 +89,7 @@ def _describe_step(planned: PlannedScenario) -> str:
     assert target is not None
     if planned.scenario.scope is Scope.EVERY_SERVER:
         return f"restart {target.title} one at a time, evicting leaders first"
-    servers = f" ({format_names(target.servers)})" if planned.scenario.scope in _DOMAIN_SCOPES else ""
-    return f"{planned.scenario.kind} on {target.title}{servers}"
+    return f"{planned.scenario.kind} on {TARGET_ROLE_BY_SCOPE[planned.scenario.scope]}"
 
 
 def print_result(report: ClusterReport, page: Path | None) -> None:
@@ -92,8 +98,10 @@ def print_result(report: ClusterReport, page: Path | None) -> None:
     for scenario in scenarios:
         _print_details(scenario)
     click.echo()
-    print_table([(each.name, *list_figures(each), format_verdict(each)) for each in scenarios], _COLUMNS)
+    print_table([(each.name, *list_figures(each), format_verdict(each)) for each in scenarios], _COLUMNS, gap=" ")
     click.echo()
+    for note in _format_notes(report):
+        click.echo(note)
     if report.stop_reason:
         click.echo(_format_fact("Stopped", report.stop_reason))
     if page is not None:
@@ -141,6 +149,8 @@ def _describe_test(report: ClusterReport) -> dict[str, Any]:
         "project": report.project,
         "mode": report.mode,
         "rto_s": report.rto_s,
+        "client_timeout_s": report.client_timeout_s,
+        "warnings": report.warnings,
         "workload": report.workload,
         "servers": to_builtins(report.servers),
     }
@@ -158,6 +168,7 @@ def _planned_to_data(planned: PlannedScenario) -> dict[str, Any]:
     return {
         "name": planned.scenario.name,
         "fault": planned.scenario.kind,
+        "role": TARGET_ROLE_BY_SCOPE[planned.scenario.scope],
         "target": target.title if target else None,
         "servers": list(target.servers) if target else [],
         "result": result.verdict.value if result else None,
@@ -192,10 +203,16 @@ def _run_to_data(run: ScenarioResult) -> dict[str, Any]:
         "impact": None if run.measurement is None else _measurement_to_data(run.measurement),
         "data": {"status": run.data.verdict.value, "detail": run.data.detail, "operations": run.data.operations},
         "rollback": run.rollback.value,
+        "checks": to_builtins(run.checks),
+        "repeated_for": list(run.repeated_for),
     }
 
 
 def _measurement_to_data(measurement: ScenarioMeasurement) -> dict[str, Any]:
+    rejoin = measurement.rejoin_outage
+    rejoin_outage_s: float | None = rejoin.at_most_s
+    if math.isinf(rejoin.at_most_s):  # Its end was not observed.
+        rejoin_outage_s = rejoin.at_least_s or None
     return {
         "outage_s": _round_optional(measurement.outage_s),
         "recovery_s": _round_optional(measurement.recovery_s),
@@ -204,7 +221,9 @@ def _measurement_to_data(measurement: ScenarioMeasurement) -> dict[str, Any]:
         "baseline_ops": _round_optional(measurement.baseline_ops),
         "lowest_ops": _round_optional(measurement.lowest_ops),
         "tool_down_s": _round_optional(measurement.tool_down_s),
-        "rejoin_outage_s": _round_optional(measurement.rejoin_outage_s),
+        "rejoin_outage_s": _round_optional(rejoin_outage_s),
+        "unmeasured_s": _round_optional(measurement.unmeasured_s),
+        "longest_wait_s": _round_optional(measurement.longest_wait_s),
         "capacity": round(measurement.capacity, 2),
         "errors": measurement.errors,
         "errors_by_code": dict(measurement.error_codes),

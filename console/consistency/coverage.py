@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
+from console.faults.pd.leader_handover import EVICT
 from console.model.fault import Injection, InjectionState
 from console.util.formatting import join_words
 
@@ -54,7 +55,8 @@ class FaultCoverage:
         """Mark all injections as seen, and return the new ones that target a store, grouped by fault type."""
         begun = defaultdict[str, list[Injection]](list)
         for injection in injections:
-            if injection.id not in self._seen_ids and injection.component in stores:
+            evicts_first = injection.params.get(EVICT)  # Such a restart is meant to hit a store without leaders.
+            if injection.id not in self._seen_ids and injection.component in stores and not evicts_first:
                 begun[injection.kind].append(injection)
             self._seen_ids.add(injection.id)
         return list(begun.values())

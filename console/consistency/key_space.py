@@ -233,7 +233,7 @@ class KeySpace:
         """Ask PD for one round of region changes, with the goal of placing a leader on each store."""
         stores = await self._list_serving()
         if self.sql:
-            await keys.spread_regions(self.cluster, list(self._sql_leaders), stores)
+            await keys.spread_regions(self._lab.pd, self.cluster, list(self._sql_leaders), stores)
         else:
             await keys.split_ranges(self._lab.pd, self.cluster, self._config.parts)  # PD may have merged them.
             await keys.spread_leaders(self._lab.pd, self.cluster, self._config.parts, stores)

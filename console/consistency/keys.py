@@ -25,7 +25,7 @@ from console.tikv.key_encoding import encode_key
 from console.tikv.leader_move import build_leader_step, read_store_labels
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import SCAN_LIMIT, RawClient
-from console.tikv.region_route import request_region
+from console.tikv.region_route import parse_region, request_region
 from console.tikv.region_split import build_split_request
 
 SPLIT_DEADLINE_S = 20.0
@@ -89,11 +89,16 @@ async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, sto
         await cluster.request_pd("POST", "/operators", build_leader_step(region, store, labels))
 
 
-async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], stores: Sequence[int]) -> None:
-    """Assign the regions' leaders to the stores round-robin. PD rejects a transfer to a store without a replica."""
-    for region, store in zip(regions, cycle(stores)):
-        step = {"name": "transfer-leader", "region_id": region, "to_store_id": store}
-        await cluster.request_pd("POST", "/operators", step)
+async def spread_regions(pd: PdClient, cluster: ClusterIdentity, regions: Sequence[int], stores: Sequence[int]) -> None:
+    """Do the same as `spread_leaders` for regions with known IDs, such as those of a table."""
+    labels = await read_store_labels(pd)
+    if labels is None:
+        return
+    for region_id, store in zip(regions, cycle(stores)):
+        response = await pd.request_any("GET", f"/region/id/{region_id}")
+        region = parse_region(response.body) if response.ok else None
+        if region is not None and region.leader != store:
+            await cluster.request_pd("POST", "/operators", build_leader_step(region, store, labels))
 
 
 async def remove_keys(

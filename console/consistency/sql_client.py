@@ -38,7 +38,7 @@ from . import sql_errors
 from .keys import RETRY_S, RemovalError
 from .sql_errors import SqlSetupError
 from .sql_identity import verify_cluster
-from .sql_pool import SqlPool, SqlSession
+from .sql_pool import CONNECT_TIMEOUT_S, SqlPool, SqlSession
 from .workloads.base import RollbackError, Workload
 
 LOGIN_DEADLINE_S = 20.0
@@ -56,6 +56,7 @@ class SqlProfile(Struct, frozen=True):
 
     connections: int = CLIENTS
     timeout_s: float = DEADLINE_S  # per request
+    login_timeout_s: float = CONNECT_TIMEOUT_S
     autocommit: bool = False  # `put` is a single statement, so any failure leaves its outcome unknown
 
 
@@ -71,7 +72,7 @@ class SqlClient:
         self._pd = lab.pd
         self._cluster = cluster
         self._profile = profile
-        self._pool = SqlPool(lab, settings, profile.connections, Random(run_id))
+        self._pool = SqlPool(lab, settings, profile.connections, Random(run_id), profile.login_timeout_s)
         self._admin_pool = SqlPool(lab, settings, 1, Random(run_id))  # for schema changes and region lookups
         self.database = format_database(run_id)
         self._kv = f"{self.database}.kv"

@@ -76,7 +76,11 @@ class SqlPool:
             rows = await session.execute("SELECT 1")
     """
 
-    def __init__(self, lab: Lab, settings: SqlSettings, size: int, random: Random) -> None:
+    def __init__(
+        self, lab: Lab, settings: SqlSettings, size: int, random: Random, login_timeout_s: float = CONNECT_TIMEOUT_S
+    ) -> None:
+        # With several hosts, the pool must give up on one in order to try the next.
+        self._login_timeout_s = login_timeout_s if settings.address else CONNECT_TIMEOUT_S
         self._lab = lab
         self._settings = settings
         self._random = random
@@ -130,7 +134,7 @@ class SqlPool:
     async def _open(self, session: SqlSession, host: str) -> None:
         session.close()
         session.host = host
-        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+        async with asyncio.timeout(self._login_timeout_s):
             address, port = await self._resolve(host)
             session.connection = await open_connection(address, port, self._login)
             for statement in _SESSION_SETUP:

@@ -45,6 +45,8 @@ ERROR_RATE_RATIO = 3.0  # relative to the baseline rate, because benchmarks alwa
 MAX_ERROR_GAP_S = 5.0  # maximum gap within one error period; a pool discovers broken connections one at a time
 MIN_UNEXPLAINED_ERRORS = 3  # minimum for an error period without a fault; during a fault, every error counts
 MAX_TOLERATED_ERROR_SHARE = 0.01  # if a larger fraction of requests fails, service has not recovered
+MAX_RECURRENCE_GAP_S = 10.0  # errors or disruptions that are at most this far apart belong to one series
+MIN_RECURRENCE_S = 15.0  # a pool has replaced its stale connections by then, so a longer series is a disruption
 
 # Missing data
 MAX_MISSING_SAMPLES = 3  # a longer gap in a source's samples counts as unmeasured

@@ -28,6 +28,7 @@ class ToolFailure(Struct, frozen=True):
     summary: str  # such as `sysbench exited with signal SIGSEGV`
     output: tuple[str, ...] = ()  # its last lines, without secrets
     cause: str = ""  # the output line that best explains the failure
+    is_finished: bool = False  # it exited normally, for example at its time limit
 
     def describe(self) -> str:
         """Return the summary and the cause in one line."""

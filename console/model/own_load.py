@@ -21,6 +21,8 @@ class LoadRequest(Struct, frozen=True):
     workload: str | None = None
     rate: int | None = None  # ops/s
     is_raw: bool = False  # the user confirmed that the cluster holds no transactional data
+    sql_timeout_s: float | None = None  # limits each SQL request, including its login
+    min_threads: int = 1
 
 
 class LoadPhase(StrEnum):
@@ -40,6 +42,7 @@ class LoadTick(Struct, frozen=True):
     errors: int = 0  # errors that a real client would have reported
     spent_us: int = 0  # total latency of successful requests, including retries
     error_codes: dict[str, int] = {}  # SQL errors by code
+    waits_s: tuple[float, ...] = ()  # the age of each pending SQL request; a single 0 if there is none
 
 
 class OwnLoadState(Struct, frozen=True):

@@ -25,13 +25,14 @@ class LoadConfig(CheckConfig, frozen=True):
     workload: str = "a"
     rate: int = 0  # total operations per second; 0 is unlimited
     threads: int = 1
+    sql_timeout_s: float | None = None  # see `LoadRequest`
     records: int = RECORDS  # the number of records to use
     is_second: bool = False  # a second client, which uses a running workload's records without loading or removing them
 
 
-def count_threads(rate: int) -> int:
+def count_threads(rate: int, minimum: int = 1) -> int:
     """Return the number of threads needed for a rate, up to `MAX_THREADS`."""
-    return min(math.ceil(rate / OPS_PER_THREAD), MAX_THREADS)
+    return min(max(minimum, math.ceil(rate / OPS_PER_THREAD)), MAX_THREADS)
 
 
 def start_load_process(config: LoadConfig) -> ClientProcess[OwnLoadState]:

@@ -26,6 +26,7 @@ ZIPF_EXPONENT = 0.99  # the YCSB default
 FIRST_RETRY_S = 0.002
 GIVE_UP_S = 20.0  # TiKV's Go client reports an error after this long (docs/facts/tikv.md).
 LOADING_THREADS = 8
+LOADING_TIMEOUT_S = 3 * GIVE_UP_S  # Per record. The request timeout can be much longer.
 
 
 class RecordClient(Protocol):
@@ -58,6 +59,7 @@ class Traffic:
         self._count = 0
         self._errors = 0
         self._error_codes = Counter[str]()
+        self._sent_at: list[float] = []  # one entry for each pending request
         self._spent_s = 0.0
 
     @property
@@ -85,7 +87,15 @@ class Traffic:
         """Return the metrics since the last call, and reset them."""
         now = self._now()
         seconds = round(now - self._counted_since, 4)
-        tick = LoadTick(seconds, self._count, self._errors, round(self._spent_s * 1e6), dict(self._error_codes))
+        waits_s = tuple(round(now - sent_at, 1) for sent_at in self._sent_at or [now])
+        tick = LoadTick(
+            seconds=seconds,
+            count=self._count,
+            errors=self._errors,
+            spent_us=round(self._spent_s * 1e6),
+            error_codes=dict(self._error_codes),
+            waits_s=waits_s if self._config.through_sql else (),
+        )
         self._error_codes.clear()
         self._counted_since = now
         self._count = 0
@@ -99,7 +109,11 @@ class Traffic:
 
         async def write_some() -> None:
             while remaining_keys:
-                await self._serve(remaining_keys.pop(), is_read=False, may_give_up=True)
+                try:
+                    async with asyncio.timeout(LOADING_TIMEOUT_S):
+                        await self._serve(remaining_keys.pop(), is_read=False, may_give_up=True)
+                except TimeoutError as error:
+                    raise PlatformError("failed to write records (no response)") from error
 
         try:
             async with asyncio.TaskGroup() as group:
@@ -140,10 +154,12 @@ class Traffic:
         value = b"" if is_read else self._random.randbytes(RECORD_BYTES // 2).hex().encode()
         while True:
             await self._may_send.wait()
-            if is_read:
-                result = await self._client.get(key)
-            else:
-                result = await self._client.put(key, value)
+            sent_at = self._now()
+            self._sent_at.append(sent_at)
+            try:
+                result = await (self._client.get(key) if is_read else self._client.put(key, value))
+            finally:
+                self._sent_at.remove(sent_at)
             waited_s = self._now() - max(began, self._resumed_at)
             if result.outcome is OperationOutcome.DONE:
                 self._count += 1

@@ -106,9 +106,15 @@ class LoadController(ClientController[OwnLoadState]):
             common = replace(
                 common, speed=resources.clock.speed, through_sql=through_sql, cluster_id=preview.cluster_id
             )
-            config = LoadConfig(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))
+            config = LoadConfig(
+                **asdict(common),
+                workload=workload,
+                rate=rate,
+                threads=count_threads(rate, request.min_threads),
+                sql_timeout_s=request.sql_timeout_s,
+            )
             database = {"database": format_database(run), "sql": preview.sql_address} if through_sql else {}
-            await actor.record_action("load", on=True, id=run, **asdict(self._request), **database)
+            await actor.record_action("load", on=True, id=run, workload=workload, rate=rate, is_raw=is_raw, **database)
             self._process = await asyncio.to_thread(resources.start_load, config)
         except (PlatformError, OSError) as error:
             raise LoadFailedError(f"process failed to start: {error}") from error

@@ -52,6 +52,7 @@ class LoadToolController:
     ) -> None:
         self.command = LoadCommand(resources.load_command)
         self.repeats = False  # also restart after a normal exit, for demos and experiments
+        self.pid: int | None = None  # the root of the running process tree
         self._resources = resources
         self._feed = feed
         self._wait_for_pd_endpoints = wait_for_pd_endpoints
@@ -148,13 +149,17 @@ class LoadToolController:
             program = await start_program(build_command(self.command.words, variables), variables, log=output)
         except ProgramError as error:
             return ToolFailure(str(error))
+        self.pid = program.pid
         try:
             await self._wait_for_end(program, output)
             summary = self._describe_end(program.exit_code, output)
         finally:
+            self.pid = None
             output.close()
             await program.stop()
-        return output.build_failure(f"{self.command.name} {summary}") if summary else None
+        if summary:
+            return output.build_failure(f"{self.command.name} {summary}")
+        return ToolFailure(f"{self.command.name} finished too early", is_finished=True) if self.repeats else None
 
     async def _wait_for_end(self, program: Program, output: LoadOutput) -> None:
         """Wait until the process exits or loses a worker, or its first report is overdue."""
@@ -179,7 +184,7 @@ class LoadToolController:
         if not output.has_reported:
             when = f"within {FIRST_REPORT_TIMEOUT_S:g}s" if exit_code is None else "before it exited"
             return f"printed no recognized throughput report {when}: {self.command.suggest_flags()}"
-        return "finished too early" if self.repeats else ""
+        return ""
 
     def _feed_line(self, line: str) -> None:
         for obs in self._thinner.filter_line(self._resources.clock.now(), line):

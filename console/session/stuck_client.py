@@ -36,6 +36,8 @@ class ClientRestarter:
         self._resources = resources
         self._operations = operations
         self._emit = emit
+        # While a test measures the rejoin, a restart would hide an outage. Only the known client bug justifies it.
+        self.is_measuring_rejoin = False
         # Both are None while there is no fault to follow up on. Only `_ended` is None while a fault is active.
         self._began: float | None = None
         self._ended: float | None = None
@@ -58,6 +60,8 @@ class ClientRestarter:
         while True:
             await clock.sleep(CHECK_PERIOD_S)
             if self._began is None or self._ended is None or not self._may_restart():
+                continue
+            if self.is_measuring_rejoin and not lacks_connection(pipeline.cluster):
                 continue
             wait_s = MIN_UNCONNECTED_S if lacks_connection(pipeline.cluster) else MIN_STUCK_S
             if clock.now() - self._ended < wait_s:

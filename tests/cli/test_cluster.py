@@ -21,6 +21,7 @@ COMMAND = [sys.executable, "-m", "console", "cluster", "test", "--sim"]
     [
         (["--only", "zone-kil", "--yes"], "zone-kill"),
         (["--rto", "20m", "--yes"], "--rto must be 1s to 500s"),
+        (["--client-timeout", "20m", "--yes"], "--client-timeout must be 1s to 500s"),
         ([], "confirmation requires a terminal"),
     ],
 )
@@ -43,6 +44,15 @@ def test_dry_run_lists_a_quorum_failure() -> None:
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("option", ["--dry-run", "--yes"])
+def test_missing_load_tool_is_reported_before_any_fault(option: str) -> None:
+    words = [option, "--only", "store-kill", "--load", "./no-such-tool run"]
+    done = subprocess.run([*COMMAND, *words], capture_output=True, text=True, timeout=120, check=False)
+    assert (done.returncode, "./no-such-tool was not found" in done.stderr) == (6, True)
+    assert "kill on the busiest store" in done.stdout + done.stderr
+
+
+@pytest.mark.thorough
 def test_interrupt_reverts_and_still_reports(tmp_path: Path) -> None:
     words = ["--speed", "2", "--yes", "--json", "--only", "store-kill,store-pause", "--html", str(tmp_path / "r.html")]
     with subprocess.Popen([*COMMAND, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
@@ -54,7 +64,7 @@ def test_interrupt_reverts_and_still_reports(tmp_path: Path) -> None:
             process.kill()
     report = json.loads(output)
     assert (process.returncode, report["stopped"], report["result"]) == (130, "interrupted", "INCONCLUSIVE")
-    assert [each["result"] for each in report["scenarios"]] == ["PASS", "SKIP"]
+    assert [each["result"] for each in report["scenarios"]] == ["PASS", "INCONCLUSIVE"]
     assert "The test stopped early: interrupted" in (tmp_path / "r.html").read_text()
     audit = subprocess.run([*COMMAND[:3], "audit", "list"], capture_output=True, text=True, timeout=60, check=True)
     assert "cluster-test" in audit.stdout

@@ -103,12 +103,17 @@ async def describe_eviction(lab: Lab, undo: Undo) -> str:
     if undo.get("role") != Role.STORE.value and UNDO_KEY not in undo:
         return ""
     try:
-        scheduler = await _read_scheduler(lab)
-        if scheduler is None:
-            return ""
-        store = await _find_evicted_store(lab, undo, scheduler)
+        return await describe_any_eviction(lab, undo)
     except PlatformError:
         return ""
+
+
+async def describe_any_eviction(lab: Lab, undo: Undo | None = None) -> str:
+    """Describe the eviction of a slow store, limited to a fault's target if `undo` is given. Raises PlatformError."""
+    scheduler = await _read_scheduler(lab)
+    if scheduler is None:
+        return ""
+    store = await _find_evicted_store(lab, undo, scheduler)
     if store is None:
         return ""
     end = datetime.fromtimestamp(time.time() + scheduler.recovery_s, UTC)
@@ -154,10 +159,10 @@ def _has_lost_settings(scheduler: _SchedulerState, original_settings: dict[str, 
     return scheduler.settings != original_settings and has_default_settings and not scheduler.evicted_store_ids
 
 
-async def _find_evicted_store(lab: Lab, undo: Undo, scheduler: _SchedulerState) -> dict[str, Any] | None:
+async def _find_evicted_store(lab: Lab, undo: Undo | None, scheduler: _SchedulerState) -> dict[str, Any] | None:
     """Return PD's entry for the fault's target if its leaders are being evicted, or else None.
 
-    If the fault targets the load generator instead of a store, any evicted store matches.
+    Without a fault, or if it targets the load generator instead of a store, any evicted store matches.
     """
     evicted_ids = scheduler.evicted_store_ids
     if not evicted_ids and not scheduler.omits_evicted_stores:
@@ -165,9 +170,8 @@ async def _find_evicted_store(lab: Lab, undo: Undo, scheduler: _SchedulerState) 
     rows = await lab.pd_queries.list_stores()
     if scheduler.omits_evicted_stores:
         evicted_ids = [row["id"] for row in rows if _may_be_evicted(row)]
-    is_load_fault = undo.get("role") == Role.LOAD.value
     for row in rows:
-        is_affected = is_load_fault or row["component"] == undo.get("service")
+        is_affected = undo is None or undo.get("role") == Role.LOAD.value or row["component"] == undo.get("service")
         if is_affected and row["id"] in evicted_ids:
             return row
     return None

@@ -5,28 +5,22 @@ from __future__ import annotations
 import statistics
 from collections.abc import Sequence
 
-from console.impact.attribution import FaultSpan, summarize_faults
+from console.impact.attribution import summarize_span
 from console.impact.measurement import ClientImpact
-from console.impact.thresholds import (
-    BASELINE_S,
-    HOLD_S,
-    MAX_TOLERATED_ERROR_SHARE,
-    MIN_UNEXPLAINED_ERRORS,
-    RECOVERED_SHARE,
-)
+from console.impact.recovery import Bounds, find_longest_s, list_client_periods, list_client_samples, measure_service
+from console.impact.thresholds import BASELINE_S, RECOVERED_SHARE, UNEXPLAINED_SHARE
 from console.impact.words import summarize_impact
 from console.model.application import Period
 from console.model.cluster import Interval
-from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
-from console.model.impact_summary import ImpactSummary
+from console.model.error_codes import sum_error_codes
+from console.model.impact_periods import ImpactType, clip_periods, measure_overlap
 from console.util.structs import replace
 
 from .results import ScenarioMeasurement
 
 CHART_LEAD_S = 10.0  # The chart starts this long before the injection.
 FINAL_WINDOW_S = 10.0
-MAX_RECURRENCE_GAP_S = 10.0  # Errors that are at most this far apart belong to one series.
-MIN_RECURRENCE_S = 15.0  # A pool has replaced its stale connections by then, so a longer series is a disruption.
+_UNMEASURED_TYPES = (ImpactType.UNKNOWN, ImpactType.NO_TRAFFIC)
 
 
 def measure_fault(
@@ -41,73 +35,56 @@ def measure_fault(
             fraction of baseline.
         is_series: Whether the fault is a rolling restart. If so, the recovery time is the longest interruption.
     """
-    summary = _summarize(impact, fault)
-    periods = tuple(period for period in _list_workload_periods(summary) if period.began < fault.ended)
-    during = replace(summary, periods=periods)
-    samples = _list_samples(impact)
+    samples = list_client_samples(impact)
     fault_samples = [sample for sample in samples if fault.began < sample.t <= fault.ended]
     final_samples = [sample for sample in fault_samples if sample.t > fault.ended - FINAL_WINDOW_S]
-
     baseline_samples = [sample for sample in samples if fault.began - BASELINE_S < sample.t <= fault.began]
-
-    # Service has recovered when the last stall, throughput shortfall or series of errors has ended.
     expected_share = _find_expected_share(capacity, baseline_samples, final_samples)
-    required_ops = RECOVERED_SHARE * expected_share * (baseline_ops or 0.0)
-    error_spans = _list_error_spans(during.periods)
-    disruptions = merge_periods([*_list_disruptions(during.periods, samples, required_ops, impact.t), *error_spans])
-    recovery_s = _find_recovery_s(disruptions, fault, is_series=is_series)
-    is_failing = any(_is_still_failing(span, fault) for span in error_spans)
-    if is_failing and not is_series:
-        recovery_s = None
+    service = measure_service(impact, fault, RECOVERED_SHARE * expected_share * (baseline_ops or 0.0))
 
-    final_ops = None
-    if final_samples:
-        final_ops = statistics.fmean(sample.ops for sample in final_samples)
+    periods = list_client_periods(impact, fault)
+    downtimes = [period for period in periods if period.tool_failure is not None]
+    blocks = (period.span for period in impact.periods if period.type is ImpactType.BLOCKED)
     return ScenarioMeasurement(
-        is_measured=_is_measured(impact, fault, fault_samples) and bool(baseline_ops),
-        is_felt=bool(during.periods),
-        outage_s=_find_longest(during, ImpactType.STALLED, fault),
-        recovery_s=recovery_s,
-        blocked_s=_find_longest(summary, ImpactType.BLOCKED, fault),
+        is_felt=any(period.type not in _UNMEASURED_TYPES for period in periods),
+        outage=service.outage if fault_samples else Bounds(0.0, fault.seconds),
+        failover=service.interruption if is_series else service.recovery,
+        recovery_s=service.interruption.at_most_s if is_series else service.resumed_s,
+        blocked_s=find_longest_s(clip_periods(blocks, fault)),
+        unmeasured_s=sum(span.seconds for span in service.unmeasured),
         reverted_s=fault.seconds,
         baseline_ops=baseline_ops,
         lowest_ops=min((sample.ops for sample in fault_samples), default=None),
-        final_ops=final_ops,
+        final_ops=statistics.fmean(sample.ops for sample in final_samples) if final_samples else None,
         capacity=capacity,
-        errors=during.errors,
-        error_codes=during.error_codes,
-        is_failing_at_end=is_failing,
-        tool_down_s=sum(period.seconds for period in during.tool_downtimes),
+        errors=service.errors,
+        error_codes=service.error_codes,
+        is_failing_at_end=service.is_failing_at_end,
+        tool_down_s=sum(measure_overlap(period.span, fault) for period in downtimes),
+        tool_failure=next((period.tool_failure.summary for period in periods if period.tool_failure), ""),
     )
 
 
-def add_rejoin(measurement: ScenarioMeasurement, impact: ClientImpact, fault: Period) -> ScenarioMeasurement:
-    """Add the impact that began after the revert, and the samples for the chart."""
-    summary = _summarize(impact, fault)
-    periods = tuple(period for period in _list_workload_periods(summary) if period.began >= fault.ended)
-    after = replace(summary, periods=periods)
-    chart_samples = (sample for sample in _list_samples(impact) if sample.t >= fault.began - CHART_LEAD_S)
-    stalls = after.select(ImpactType.STALLED)
+def add_rejoin(
+    measurement: ScenarioMeasurement, impact: ClientImpact, fault: Period, *, is_finished: bool = True
+) -> ScenarioMeasurement:
+    """Add the impact since the revert, and the samples for the chart.
+
+    Args:
+        is_finished: Whether the rejoin was observed to its end. If not, its durations have no upper bound.
+    """
+    window = Period(fault.ended, impact.t)
+    service = measure_service(impact, window, UNEXPLAINED_SHARE * (measurement.baseline_ops or 0.0))
+    periods = tuple(period for period in list_client_periods(impact, window) if period.began >= window.began)
+    summary = replace(summarize_span(impact, fault.began, None), periods=periods)
+    chart_samples = (sample for sample in list_client_samples(impact) if sample.t >= fault.began - CHART_LEAD_S)
     return replace(
         measurement,
-        rejoin=summarize_impact(after, names_clients=False) if after.periods else "",
-        rejoin_outage_s=max((period.seconds for period in stalls), default=0.0),
+        rejoin=summarize_impact(summary, names_clients=False) if periods else "",
+        rejoin_outage=service.outage if is_finished else Bounds(service.outage.at_least_s),
+        rejoin_interruption=service.interruption if is_finished else Bounds(service.interruption.at_least_s),
         samples=tuple((round(sample.t - fault.began, 1), round(sample.ops, 1)) for sample in chart_samples),
     )
-
-
-def _summarize(impact: ClientImpact, fault: Period) -> ImpactSummary:
-    fault_id = ""  # There is only one fault, so it needs no name.
-    return summarize_faults(impact, [FaultSpan(fault_id, fault.began, is_exact=True)])[fault_id]
-
-
-def _list_workload_periods(summary: ImpactSummary) -> list[ImpactPeriod]:
-    """Return the impact periods observed by the workload, excluding those observed by read probes."""
-    return [period for period in summary.periods if period.source is not Source.PROBES]
-
-
-def _list_samples(impact: ClientImpact) -> Sequence[Interval]:
-    return impact.traffic.samples if impact.traffic is not None else ()
 
 
 def _find_expected_share(capacity: float, baseline: Sequence[Interval], final: Sequence[Interval]) -> float:
@@ -133,91 +110,25 @@ def _find_median_latency_ms(samples: Sequence[Interval]) -> float | None:
     return statistics.median(latencies_ms) if latencies_ms else None
 
 
-def _list_disruptions(
-    periods: Sequence[ImpactPeriod], samples: Sequence[Interval], required_ops: float, now: float
-) -> list[Period]:
-    """Return the periods of disrupted service: stalls, and throughput below `required_ops`."""
-    disruptions = []
-    for period in periods:
-        if period.type in (ImpactType.STALLED, ImpactType.NO_TRAFFIC):
-            disruptions.append(Period(period.began, now) if period.is_ongoing else period.span)
-        elif period.type is ImpactType.DEGRADED:
-            disruptions += _list_shortfalls(period, samples, required_ops)
-    return disruptions
-
-
-def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
-    """Return the intervals of a slowdown that are below `required_ops`, averaging neighbors to filter out noise."""
-    inside = [sample for sample in samples if period.began < sample.t <= period.ended]
-    shortfalls = []
-    for sample in inside:
-        nearby_ops = statistics.fmean(other.ops for other in inside if abs(other.t - sample.t) <= HOLD_S / 2)
-        if max(sample.ops, nearby_ops) < required_ops:
-            shortfalls.append(Period(sample.t - sample.seconds, sample.t))
-    return shortfalls
-
-
-def _list_error_spans(periods: Sequence[ImpactPeriod]) -> list[Period]:
-    """Return the periods in which errors were frequent, or kept recurring at any rate."""
-    failing = [period for period in periods if period.type is ImpactType.FAILING]
-    spans = [period.span for period in failing if _has_many_errors(period)]
-
-    all_series: list[list[ImpactPeriod]] = []
-    for period in failing:
-        if all_series and period.began - all_series[-1][-1].ended <= MAX_RECURRENCE_GAP_S:
-            all_series[-1].append(period)
-        else:
-            all_series.append([period])
-    for series in all_series:
-        span = Period(series[0].began, series[-1].ended)
-        if span.seconds >= MIN_RECURRENCE_S and sum(period.errors for period in series) >= MIN_UNEXPLAINED_ERRORS:
-            spans.append(span)
-    return spans
-
-
-def _is_still_failing(errors: Period, fault: Period) -> bool:
-    """Return whether the fault ended too soon after these errors to show that they had stopped."""
-    quiet_s = MAX_RECURRENCE_GAP_S if errors.seconds >= MIN_RECURRENCE_S else HOLD_S
-    return errors.ended >= fault.ended - quiet_s
-
-
-def _has_many_errors(period: ImpactPeriod) -> bool:
-    """Return whether a period has enough errors to be a disruption. A few stale pooled connections do not count."""
-    if period.errors < MIN_UNEXPLAINED_ERRORS:
-        return False
-    return period.errors >= MAX_TOLERATED_ERROR_SHARE * (period.baseline_ops or 0.0) * period.seconds
-
-
-def _find_recovery_s(disruptions: Sequence[Period], fault: Period, *, is_series: bool) -> float | None:
-    """Return the seconds until the last disruption ended, or None if it lasted until the revert."""
-    if not disruptions:
-        return 0.0
-    if is_series:
-        return max(period.seconds for period in disruptions)
-    if disruptions[-1].ended >= fault.ended - HOLD_S:
-        return None
-    return disruptions[-1].ended - fault.began
-
-
-def _find_longest(summary: ImpactSummary, impact_type: ImpactType, fault: Period) -> float:
-    spans = clip_periods((period.span for period in summary.select(impact_type)), fault)
-    return max((span.seconds for span in spans), default=0.0)
-
-
-def _is_measured(impact: ClientImpact, fault: Period, fault_samples: Sequence[Interval]) -> bool:
-    gaps = (period.span for period in impact.periods if period.type is ImpactType.UNKNOWN)
-    return bool(fault_samples) and sum(measure_overlap(gap, fault) for gap in gaps) <= HOLD_S
-
-
-def add_worst_restart(series: ScenarioMeasurement, restarts: Sequence[ScenarioMeasurement]) -> ScenarioMeasurement:
-    """Return the measurement of a rolling restart, updated with the worst durations of its individual restarts.
-
-    A long rolling restart outlasts the retained samples, so the overall measurement can miss its early restarts.
-    """
-    measurements = [series, *restarts]
+def add_restart(series: ScenarioMeasurement, restart: ScenarioMeasurement) -> ScenarioMeasurement:
+    """Add one restart to the measurement of a rolling restart, which can outlast the retained samples."""
+    lowest_rates = [each.lowest_ops for each in (series, restart) if each.lowest_ops is not None]
     return replace(
-        series,
-        outage_s=max(measurement.outage_s for measurement in measurements),
-        recovery_s=max(measurement.recovery_s or 0.0 for measurement in measurements),
-        blocked_s=max(measurement.blocked_s for measurement in measurements),
+        restart,
+        is_felt=series.is_felt or restart.is_felt,
+        outage=_find_worst(series.outage, restart.outage),
+        failover=_find_worst(series.failover, restart.failover),
+        recovery_s=max(series.recovery_s or 0.0, restart.recovery_s or 0.0),
+        blocked_s=max(series.blocked_s, restart.blocked_s),
+        unmeasured_s=series.unmeasured_s + restart.unmeasured_s,
+        reverted_s=series.reverted_s + restart.reverted_s,
+        lowest_ops=min(lowest_rates, default=None),
+        errors=series.errors + restart.errors,
+        error_codes=sum_error_codes([series.error_codes, restart.error_codes]),
+        tool_down_s=series.tool_down_s + restart.tool_down_s,
+        tool_failure=series.tool_failure or restart.tool_failure,
     )
+
+
+def _find_worst(first: Bounds, second: Bounds) -> Bounds:
+    return Bounds(max(first.at_least_s, second.at_least_s), max(first.at_most_s, second.at_most_s))

@@ -7,6 +7,7 @@ from xml.etree.ElementTree import Element
 from msgspec import Struct
 
 from console import __version__
+from console.model.checks import choose_exit_code
 from console.model.component import format_names
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
@@ -16,8 +17,9 @@ from console.reports.results import build_case, build_problem, build_suite
 from console.reports.run_plot import draw_fault_chart
 from console.util.formatting import format_utc
 
-from .results import ClusterReport, OverallVerdict, ScenarioResult, ScenarioVerdict, ServerRow
+from .results import STATUS_BY_VERDICT, ClusterReport, OverallVerdict, ScenarioResult, ScenarioVerdict, ServerRow
 from .summary import (
+    describe_assumption,
     format_verdict,
     list_details,
     list_figures,
@@ -30,7 +32,8 @@ MAX_LISTED_LOCATIONS = 12
 _COLUMNS = ("Scenario", "Target", "Outage", "Recovery", "Lowest", "Errors", "Rejoin", "Lost writes", "Result")
 _LEGEND = (
     "Outage: longest stall. Recovery: from injection until throughput was back, with the fault still active. "
-    "Lowest: throughput relative to the baseline. Rejoin: stall when the servers returned."
+    "Lowest: throughput relative to the baseline. Rejoin: stall when the servers returned. "
+    "≤ and +: the workload was not measured for part of the time."
 )
 _TONE_BY_VERDICT = {
     ScenarioVerdict.PASS: "good",
@@ -43,11 +46,6 @@ _HEADLINE_BY_VERDICT = {
     OverallVerdict.PARTIAL: ("warn", "The cluster survived the failures that could be tested"),
     OverallVerdict.INCONCLUSIVE: ("warn", "Some failures could not be judged"),
     OverallVerdict.FAIL: ("bad", "The cluster did not survive every failure"),
-}
-_EXIT_CODE_BY_SCENARIO_VERDICT = {
-    ScenarioVerdict.PASS: ExitCode.OK,
-    ScenarioVerdict.FAIL: ExitCode.CHECK_FAILED,
-    ScenarioVerdict.INCONCLUSIVE: ExitCode.NOT_RUN,
 }
 
 
@@ -69,16 +67,26 @@ def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
         sentences = (scenario.explanation, *list_details(scenario), scenario.next_step)
         message = " ".join(filter(None, sentences))
         if scenario.rollback is not Outcome.COMPLETE:
-            outcome = build_problem(ExitCode.ROLLBACK, report.stop_reason)
+            outcome = build_problem(ExitCode.ROLLBACK, message)
         elif scenario.verdict is ScenarioVerdict.SKIP or scenario.is_untestable:
             outcome = tag("skipped", message=message)
         else:
-            outcome = build_problem(_EXIT_CODE_BY_SCENARIO_VERDICT[scenario.verdict], message)
+            outcome = build_problem(choose_exit_code(STATUS_BY_VERDICT[scenario.verdict]), message)
         seconds = sum(run.duration_s for run in report.list_runs(scenario.name))
         cases.append(build_case(title, scenario.name, outcome, tag("system-out", message), seconds=seconds))
     summary = f"{report.verdict.label}: {report.stop_reason or summarize_counts(report)}"
     cases.append(build_case(title, "verdict", build_problem(report.exit_code, summary)))
-    return build_suite(title, cases)
+    suite = build_suite(title, cases)
+    if notes := _list_notes(report):
+        suite.append(tag("system-out", "\n".join(notes)))
+    return suite
+
+
+def _list_notes(report: ClusterReport) -> list[str]:
+    notes = [f"Warning: {warning}." for warning in report.warnings]
+    if assumption := describe_assumption(report):
+        notes.insert(0, f"Assumes that {assumption}.")
+    return notes
 
 
 def _build_article(report: ClusterReport) -> Element:
@@ -103,9 +111,10 @@ def _build_verdict(report: ClusterReport) -> Element:
     tone, headline = _HEADLINE_BY_VERDICT[report.verdict]
     sentences = [
         f"{summarize_counts(report).capitalize()}.",
-        f"A scenario passes if service returns within {report.rto_s:g}s while the fault is still active, and no "
-        "acknowledged write is lost.",
+        f"A scenario passes if service returns within {report.rto_s:g}s while the fault is still active "
+        "and after its revert, and no acknowledged write is lost.",
     ]
+    sentences += _list_notes(report)
     if report.stop_reason:
         sentences.append(f"The test stopped early: {report.stop_reason}.")
     title = tag("strong", f"{report.verdict.label}: {headline}")

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from enum import StrEnum
 
 from msgspec import Struct, field
 
+from console.impact.recovery import Bounds
+from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
 from console.model.error_codes import ErrorCodes
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
@@ -21,6 +24,14 @@ class ScenarioVerdict(StrEnum):
     PASS = "PASS"  # noqa: S105
     INCONCLUSIVE = "INCONCLUSIVE"
     FAIL = "FAIL"
+
+
+VERDICT_BY_STATUS = {
+    CheckStatus.PASS: ScenarioVerdict.PASS,
+    CheckStatus.UNKNOWN: ScenarioVerdict.INCONCLUSIVE,
+    CheckStatus.FAIL: ScenarioVerdict.FAIL,
+}
+STATUS_BY_VERDICT = {verdict: status for status, verdict in VERDICT_BY_STATUS.items()}
 
 
 class OverallVerdict(LabeledEnum):
@@ -47,16 +58,18 @@ class DataResult(Struct, frozen=True):
     detail: str = ""  # the violation, or why nothing was checked
     operations: int = 0
     history: str = ""  # the directory of the recorded history
+    write_gap_s: float = math.inf  # the longest time in which a checked key range committed no write
 
 
 class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     """The client impact of one run. Times are seconds since the injection."""
 
-    is_measured: bool  # the workload reported throughout the fault
     is_felt: bool  # the workload showed any impact
-    outage_s: float  # the longest stall during the fault
+    outage: Bounds  # the longest stall during the fault
+    failover: Bounds  # the time that is compared with the RTO
     recovery_s: float | None  # None if service did not return during the fault
     blocked_s: float  # the longest TSO outage
+    unmeasured_s: float  # the time that no report of the workload covers
     reverted_s: float
     baseline_ops: float | None
     lowest_ops: float | None
@@ -65,10 +78,18 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
     errors: int
     error_codes: ErrorCodes
     is_failing_at_end: bool  # requests still returned errors when the fault was reverted
-    tool_down_s: float  # the time in which the user's load tool had crashed
+    tool_down_s: float  # the time in which the user's load tool was restarting
+    tool_failure: str = ""  # why it was restarted
+    longest_wait_s: float | None = None  # of one SQL request; None if the connections were not observed
     rejoin: str = ""  # the impact after the revert, in a few words; empty if there was none
-    rejoin_outage_s: float = 0.0
+    rejoin_outage: Bounds = Bounds()
+    rejoin_interruption: Bounds = Bounds()  # includes errors and severe slowdowns
     samples: tuple[tuple[float, float], ...] = ()  # time and ops/s, for the chart
+
+    @property
+    def outage_s(self) -> float:
+        """The longest time during the fault in which clients were stalled or not measured."""
+        return self.outage.at_most_s
 
     @property
     def lowest_percent(self) -> float | None:
@@ -93,6 +114,8 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     rollback: Outcome = Outcome.COMPLETE
     is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
     duration_s: float = 0.0
+    checks: tuple[CheckResult, ...] = ()
+    repeated_for: tuple[str, ...] = ()  # the explanations of the inconclusive attempts before this one
 
 
 class ServerRow(Struct, frozen=True):
@@ -112,11 +135,14 @@ class ClusterReport(Struct, kw_only=True):
     mode: str
     began_wall: float
     rto_s: float
+    client_timeout_s: float | None = None  # assumed for SQL clients; None if they wait indefinitely
+    through_sql: bool = False
     servers: list[ServerRow] = field(default_factory=list)
     workload: str = ""
     runs: list[ScenarioResult] = field(default_factory=list)  # every repeat, in order
     stop_reason: str = ""  # why scenarios were left out
     record: str = ""  # the path of the recording
+    warnings: list[str] = field(default_factory=list)  # conditions that outlast the test
 
     @property
     def scenarios(self) -> list[ScenarioResult]:
@@ -133,33 +159,31 @@ class ClusterReport(Struct, kw_only=True):
         return sum(scenario.verdict is verdict for scenario in self.scenarios)
 
     @property
+    def status(self) -> CheckStatus:
+        """The merged status of the runs that could be tested. A test that stopped early cannot pass."""
+        tested = [run for run in self.runs if run.verdict is not ScenarioVerdict.SKIP and not run.is_untestable]
+        results = [CheckResult(run.name, STATUS_BY_VERDICT[run.verdict]) for run in tested]
+        if self.stop_reason:
+            results.append(CheckResult("test-completed", CheckStatus.UNKNOWN))
+        return merge_results(results).status
+
+    @property
     def verdict(self) -> OverallVerdict:
         """The overall verdict. Scenarios that do not apply to the topology do not affect it."""
-        if self.count(ScenarioVerdict.FAIL):
-            return OverallVerdict.FAIL
-        scenarios = self.scenarios
-        is_open = any(each.verdict is ScenarioVerdict.INCONCLUSIVE and not each.is_untestable for each in scenarios)
-        if is_open or self.stop_reason or not self.count(ScenarioVerdict.PASS):
-            return OverallVerdict.INCONCLUSIVE
-        if any(each.is_untestable for each in scenarios):
+        if self.status is CheckStatus.PASS and any(run.is_untestable for run in self.runs):
             return OverallVerdict.PARTIAL
-        return OverallVerdict.PASS
+        return OverallVerdict(VERDICT_BY_STATUS[self.status].value)
 
     @property
     def exit_code(self) -> ExitCode:
         """The exit code of a test that was not interrupted."""
-        if any(run.rollback is not Outcome.COMPLETE for run in self.runs):
-            return ExitCode.ROLLBACK
-        if self.verdict is OverallVerdict.FAIL:
-            return ExitCode.CHECK_FAILED
-        if self.verdict is OverallVerdict.INCONCLUSIVE:
-            return ExitCode.NOT_RUN
-        return ExitCode.OK
+        return choose_exit_code(self.status, (run.rollback for run in self.runs))
 
 
-def _rank_run(run: ScenarioResult) -> tuple[int, bool, float]:
-    """Return a sort key that is highest for the worst run: by verdict, then lost writes, then time to recover."""
+def _rank_run(run: ScenarioResult) -> tuple[int, bool, bool, float]:
+    """Return a sort key that is highest for the worst run: by verdict, revert, lost writes and recovery time."""
     recovery_s = 0.0
     if run.measurement is not None:
         recovery_s = run.measurement.recovery_s if run.measurement.recovery_s is not None else float("inf")
-    return list(ScenarioVerdict).index(run.verdict), run.data.verdict is DataVerdict.VIOLATED, recovery_s
+    is_unreverted = run.rollback is not Outcome.COMPLETE
+    return list(ScenarioVerdict).index(run.verdict), is_unreverted, run.data.verdict is DataVerdict.VIOLATED, recovery_s

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import Enum, auto
-from typing import NamedTuple
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster
+from console.impact.thresholds import MIN_CLIENT_OPS
+from console.model.cluster import EMPTY_MAPPING, Cluster
 from console.model.component import Role, natural_sort_key
 from console.model.domains import Domain, DomainType
 from console.model.fault import InjectionRequest
@@ -62,6 +62,15 @@ SCENARIOS = (
 )
 _ROLE_BY_SCOPE = {Scope.STORE: Role.STORE, Scope.PD_LEADER: Role.PD, Scope.TIDB: Role.TIDB}
 _DOMAIN_TYPE_BY_SCOPE = {Scope.HOST: DomainType.HOST, Scope.ZONE: DomainType.ZONE}
+# Load and leadership move between scenarios, so the plan names the target by its role.
+TARGET_ROLE_BY_SCOPE = {
+    Scope.STORE: "the busiest store",
+    Scope.PD_LEADER: "the PD leader",
+    Scope.TIDB: "the busiest TiDB server",
+    Scope.HOST: "the host that clients depend on most",
+    Scope.ZONE: "the zone that clients depend on most",
+    Scope.EVERY_SERVER: "every server",
+}
 ABSENCE_BY_SCOPE = {
     Scope.STORE: "the cluster has no stores",
     Scope.PD_LEADER: "PD has no leader",
@@ -81,15 +90,21 @@ class ScenarioTarget(Struct, frozen=True):
     unlocated: tuple[str, ...] = ()  # Servers that may also be in this host or zone, but have no known location.
 
 
-def list_targets(scenario: Scenario, cluster: Cluster) -> list[ScenarioTarget]:
-    """Return every possible target, starting with the one that the workload depends on most."""
+def list_targets(
+    scenario: Scenario, cluster: Cluster, rates: Mapping[str, float] = EMPTY_MAPPING
+) -> list[ScenarioTarget]:
+    """Return every possible target, starting with the one that the workload depends on most.
+
+    Args:
+        rates: The client requests per second of each server.
+    """
     if scenario.scope is Scope.EVERY_SERVER:
         servers = tuple(_list_all_servers(cluster))
         return [ScenarioTarget(f"{len(servers)} servers", "all", servers)] if servers else []
 
     if scenario.scope in _DOMAIN_TYPE_BY_SCOPE:
         domains = [domain for domain in list_domains(cluster) if domain.type is _DOMAIN_TYPE_BY_SCOPE[scenario.scope]]
-        domains.sort(key=lambda domain: _rank_domain(domain, cluster), reverse=True)
+        domains.sort(key=lambda domain: _rank_domain(domain, cluster, rates), reverse=True)
         unlocated = set(_list_all_servers(cluster))
         for domain in domains:
             unlocated -= domain.servers
@@ -100,7 +115,7 @@ def list_targets(scenario: Scenario, cluster: Cluster) -> list[ScenarioTarget]:
     names = _list_servers(cluster, _ROLE_BY_SCOPE[scenario.scope])
     if scenario.scope is Scope.PD_LEADER:
         names = [name for name in names if name == cluster.leader]
-    names.sort(key=lambda name: _measure_load(name, cluster), reverse=True)
+    names.sort(key=lambda name: (rates.get(name, 0.0), _count_leaders(name, cluster)), reverse=True)
     return [ScenarioTarget(name, name, (name,)) for name in names]
 
 
@@ -121,38 +136,27 @@ def _sort(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(names, key=natural_sort_key))
 
 
-class _ServerLoad(NamedTuple):
-    """How much the workload depends on a server. Compares by request rate first."""
-
-    requests_per_s: float = 0.0
-    leaders: int = 0
-
-
-def _measure_load(name: str, cluster: Cluster) -> _ServerLoad:
+def _count_leaders(name: str, cluster: Cluster) -> int:
     store = cluster.stores.get(name)
-    if store is not None:
-        rate = store.metrics.rates.get("grpc_n", 0.0) if store.metrics else 0.0
-        leaders = store.pd.leaders if store.pd else None
-        return _ServerLoad(rate, leaders or 0)
-    server = cluster.sql_servers.get(name)
-    if server is not None and server.metrics is not None:
-        return _ServerLoad(server.metrics.rates.get("sql_n", 0.0))
-    return _ServerLoad()
+    if store is None or store.pd is None:
+        return 0
+    return store.pd.leaders or 0
 
 
-def _rank_domain(domain: Domain, cluster: Cluster) -> tuple[bool, bool, bool, float]:
+def _rank_domain(domain: Domain, cluster: Cluster, rates: Mapping[str, float]) -> tuple[bool, bool, bool, float]:
     """Return a sort key that ranks highest the zone or host whose failure would be the most disruptive.
 
-    Domains are compared by whether they contain region leaders, a TiDB server and, in a cluster with TiDB, the PD
-    leader, and then by request rate.
+    Domains are compared by whether they contain region leaders, a TiDB server with clients and, in a cluster with
+    TiDB, the PD leader, and then by request rate.
     """
     stores = domain.servers & cluster.stores.keys()
     has_pd_leader = has_tidb(cluster) and cluster.leader in domain.servers
-    has_sql_server = not domain.servers.isdisjoint(list_components(cluster, Role.TIDB))
+    sql_servers = domain.servers.intersection(list_components(cluster, Role.TIDB))
+    has_sql_clients = any(rates.get(name, 0.0) >= MIN_CLIENT_OPS for name in sql_servers)
     # A store that PD has evicted as slow, for example after an earlier scenario, serves no requests.
-    has_leaders = any(_measure_load(name, cluster).leaders for name in stores)
-    requests_per_s = sum(_measure_load(name, cluster).requests_per_s for name in stores)
-    return has_leaders, has_sql_server, has_pd_leader, requests_per_s
+    has_leaders = any(_count_leaders(name, cluster) for name in stores)
+    requests_per_s = sum(rates.get(name, 0.0) for name in stores)
+    return has_leaders, has_sql_clients, has_pd_leader, requests_per_s
 
 
 def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float) -> list[InjectionRequest]:

@@ -1,16 +1,33 @@
-"""Prepares `cluster test`: describes the topology, and starts the workload."""
+"""Prepares `cluster test`: describes the cluster, checks the prerequisites, and starts the workload."""
 
 from __future__ import annotations
 
+import asyncio
+import shutil
+
+from console.application.command_line import uses_sql_endpoint
+from console.application.sql_probe import SqlProbe
+from console.consistency.sql_grants import require_grants
+from console.consistency.sql_identity import verify_cluster
 from console.experiments.runs.evidence import read_versions
 from console.experiments.runs.harness import RunHarness
 from console.faults.own_load import read_own_load
+from console.faults.pd.control import EVICT_SCHEDULER, list_evicted_stores
+from console.faults.pd.slow_store_eviction import describe_any_eviction
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
+from console.model.consistency import CheckRequest
 from console.model.domains import DomainType
+from console.model.health.membership import list_components
 from console.model.locations import map_locations
 from console.model.own_load import LoadRequest
+from console.model.platform import PlatformError
+from console.util.structs import replace
 
-from .results import ServerRow
+from .results import ClusterReport, ServerRow
+
+UNLIMITED_TIMEOUT_S = 900.0  # Longer than any fault, so that the built-in workload never ends a hung request.
+CONNECTIONS_PER_SQL_SERVER = 4  # Enough for a load balancer to use every server.
+WARNINGS_TIMEOUT_S = 10.0
 
 
 async def list_servers(harness: RunHarness) -> list[ServerRow]:
@@ -40,20 +57,65 @@ def find_running_workload(harness: RunHarness) -> str:
     return ""
 
 
+async def check_prerequisites(harness: RunHarness, report: ClusterReport) -> str:
+    """Check the load command, write consent, SQL login and grants, without writing. Return the first problem."""
+    session = harness.session
+    preview = await session.consistency.preview(CheckRequest())
+    report.through_sql = preview.through_sql
+    if preview.refusal:
+        return f"the data check cannot run: {preview.refusal}"
+    if session.load_tool is not None:
+        command = session.load_tool.command
+        if await asyncio.to_thread(shutil.which, command.words[0]) is None:
+            return f"--load: {command.redact(command.words[0])} was not found or is not executable; check PATH"
+        if not preview.sql_address and any(map(uses_sql_endpoint, command.words)):
+            return "--load: the command needs the SQL endpoint; pass --sql HOST:PORT"
+    if preview.through_sql:
+        lab = harness.actor.lab
+        try:
+            async with SqlProbe(lab, replace(harness.settings.sql, address=preview.sql_address)).inspect() as sql:
+                await verify_cluster(sql, lab.pd)
+                await require_grants(sql)
+        except PlatformError as error:
+            return f"the data check cannot run: {error}"
+    return ""
+
+
+async def list_warnings(harness: RunHarness) -> list[str]:
+    """Describe the stores whose leaders PD is evicting. They look healthy, but serve no requests."""
+    lab = harness.actor.lab
+    try:
+        async with asyncio.timeout(WARNINGS_TIMEOUT_S):
+            slow_store = await describe_any_eviction(lab)
+            evicted_ids = await list_evicted_stores(lab)
+    except (PlatformError, TimeoutError) as error:
+        return [f"PD did not report whether a store is evicted: {str(error) or 'timeout'}"]
+    warnings = [slow_store] if slow_store else []
+    for store in harness.session.cluster.stores.values():
+        if store.pd is not None and store.pd.id in evicted_ids:
+            remedy = f"pd-ctl scheduler remove {EVICT_SCHEDULER}-{store.pd.id}"
+            warnings.append(f"PD is evicting the leaders of {store.name}. To cancel: {remedy}")
+    return warnings
+
+
 def describe_workload(harness: RunHarness) -> str:
     """Describe the workload that the test will use."""
     tool = harness.session.load_tool
     if tool is not None:
-        return tool.command.redacted
+        return tool.command.without_time_limit().redacted
     return find_running_workload(harness) or "the built-in workload"
 
 
-async def start_workload(harness: RunHarness) -> str:
+async def start_workload(harness: RunHarness, client_timeout_s: float | None) -> str:
     """Start the workload unless one is running, and describe it. Raises RefusedError."""
     session = harness.session
     if session.load_tool is not None:
+        # A restart would leave a gap in the measurement, and release hung connections.
+        session.load_tool.command = session.load_tool.command.without_time_limit()
         session.load_tool.repeats = True
         await session.load_tool.start()
     elif not find_running_workload(harness):
-        return f"built-in {await session.own_load.start(LoadRequest())}"
+        min_threads = CONNECTIONS_PER_SQL_SERVER * len(list_components(session.cluster, Role.TIDB))
+        request = LoadRequest(sql_timeout_s=client_timeout_s or UNLIMITED_TIMEOUT_S, min_threads=min_threads)
+        return f"built-in {await session.own_load.start(request)}"
     return describe_workload(harness)

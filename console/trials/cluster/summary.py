@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 
+from console.impact.recovery import Bounds
+from console.model.checks import CheckStatus
 from console.model.error_codes import describe_error_codes
 from console.model.fault import Outcome
 from console.util.formatting import format_duration, pluralize
@@ -52,38 +55,63 @@ def list_figures(result: ScenarioResult) -> list[str]:
     if measurement is None:
         return [NO_VALUE] * 6
     lowest = measurement.lowest_percent
+    if lowest and measurement.unmeasured_s:  # It may have been lower in that time.
+        lowest = None
     return [
-        _format_outage(measurement),
+        _format_outage(measurement.outage),
         _format_recovery(measurement),
         NO_VALUE if lowest is None else f"{lowest:.0f}%",
-        f"{measurement.errors:,}",
+        f"{measurement.errors:,}{'+' if measurement.tool_down_s else ''}",
         _format_rejoin(measurement),
         result.data.verdict.label,
     ]
 
 
-def _format_outage(measurement: ScenarioMeasurement) -> str:
-    return format_duration(measurement.outage_s) if measurement.outage_s else "none"
+def _format_outage(outage: Bounds) -> str:
+    if math.isinf(outage.at_most_s):
+        return f">{outage.at_least_s:.0f}s" if outage.at_least_s else NO_VALUE
+    if not outage.at_most_s:
+        return "none"
+    return f"{'≤' if outage.at_least_s < outage.at_most_s else ''}{outage.at_most_s:.0f}s"
 
 
 def _format_recovery(measurement: ScenarioMeasurement) -> str:
     if measurement.recovery_s is None:
-        return f">{measurement.reverted_s:.0f}s"
+        return _format_outage(Bounds(max(measurement.failover.at_least_s, measurement.longest_wait_s or 0.0)))
     return f"{measurement.recovery_s:.0f}s"
 
 
 def _format_rejoin(measurement: ScenarioMeasurement) -> str:
-    if measurement.rejoin_outage_s:
-        return format_duration(measurement.rejoin_outage_s)
+    if measurement.rejoin_outage.at_most_s:
+        return _format_outage(measurement.rejoin_outage)
+    if measurement.rejoin_interruption.at_least_s:
+        return "partial"
     return "minor" if measurement.rejoin else "none"
 
 
 def list_details(result: ScenarioResult) -> list[str]:
-    """Return notes that are too long for a table cell: errors by code, and the impact of rejoining."""
+    """Return notes that do not fit in a table cell, such as further failed checks and errors by code."""
+    failures = [check for check in result.checks if check.status is CheckStatus.FAIL]
+    # Failures with the same fix are symptoms of one problem.
+    details = [failure.explanation for failure in failures if failure.next_step != result.next_step]
+    details += [f"An attempt was repeated: {reason}" for reason in result.repeated_for]
     measurement = result.measurement
-    details = []
-    if measurement is not None and (codes := describe_error_codes(measurement.error_codes)):
+    if measurement is None:
+        return details
+    if codes := describe_error_codes(measurement.error_codes):
         details.append(f"Failed requests ({codes}).")
-    if measurement is not None and measurement.rejoin:
+    if measurement.tool_failure:
+        downtime = format_duration(measurement.tool_down_s)
+        details.append(f"Not measured for {downtime}: {measurement.tool_failure}, and was restarted.")
+    if measurement.rejoin:
         details.append(f"On rejoin: {measurement.rejoin}.")
     return details
+
+
+def describe_assumption(report: ClusterReport) -> str:
+    """State the client timeout that the verdicts assume. Empty for RawKV, whose clients all have timeouts."""
+    if not report.through_sql:
+        return ""
+    if report.client_timeout_s is None:
+        return "SQL clients have no read timeout, like common drivers"
+    return f"SQL clients time out after {report.client_timeout_s:g}s (--client-timeout)"

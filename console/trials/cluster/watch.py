@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 
 from console.experiments.runs.harness import RunHarness
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
+from console.impact.recovery import list_client_samples, list_unmeasured
+from console.impact.sources import convert_tso_probe
 from console.impact.words import label_period, round_rate
 from console.model.application import Period
 from console.model.component import SERVER_ROLES
 from console.model.fault_record import list_injected_spans
 from console.model.health.component_health import evaluate_components
-from console.model.impact_periods import ImpactType, Source
+from console.model.impact_periods import ImpactType
 
 from .measurement import measure_fault
 
@@ -61,53 +62,55 @@ class ClusterWatch:
         await self._harness.wait_until(lambda: not self.find_unhealthy_server(), MAX_RECOVERY_S)
         return self.find_unhealthy_server()
 
-    async def wait_for_steady_state(self) -> str:
+    async def wait_for_steady_state(self, stable_s: float = STABLE_S, reported_after: float = 0.0) -> str:
         """Wait for healthy servers and normal throughput.
 
         Return the remaining problem on timeout, or an empty string.
-        """
-        await self._harness.wait_until(lambda: not self._find_unsteadiness(), MAX_RECOVERY_S)
-        return self._find_unsteadiness()
 
-    def _find_unsteadiness(self) -> str:
+        Args:
+            reported_after: Also wait until the workload's reports reach this time.
+        """
+        await self._harness.wait_until(lambda: not self._find_unsteadiness(stable_s, reported_after), MAX_RECOVERY_S)
+        return self._find_unsteadiness(stable_s, reported_after)
+
+    def is_workload_reporting(self, after: float = 0.0) -> bool:
+        impact = self.measure_impact()
+        samples = list_client_samples(impact)
+        return impact.is_traffic_live and bool(samples) and samples[-1].t >= after
+
+    def _find_unsteadiness(self, stable_s: float, reported_after: float) -> str:
         if problem := self.find_unhealthy_server():
             return problem
         impact = self.measure_impact()
         traffic = impact.traffic
-        if traffic is None or traffic.source is not Source.CLIENT or not impact.is_traffic_live:
+        if traffic is None or not self.is_workload_reporting(reported_after):
             return "the workload is not reporting"
         if not traffic.baseline_ops or traffic.span.seconds < STABLE_S:
             return "the workload has no baseline"
         for period in reversed(impact.periods):
-            if period.type in _HARMLESS_TYPES:
+            has_tool_finished = period.tool_failure is not None and period.tool_failure.is_finished
+            if period.type in _HARMLESS_TYPES or has_tool_finished:
                 continue
-            if period.is_ongoing or period.ended > impact.t - STABLE_S:
+            if period.is_ongoing or period.ended > impact.t - stable_s:
                 return f"{period.source.subject}: {label_period(period)}"
         return ""
 
-    async def watch_failover(
-        self, began: float, baseline_ops: float | None, capacity: float, is_stopped: Callable[[], bool]
-    ) -> None:
-        """Wait until service has recovered and is stable, or until well past the RTO."""
+    def has_failed_over(self, began: float, baseline_ops: float | None, capacity: float) -> bool:
+        """Return whether service has recovered from the fault that was injected at `began`, and is stable."""
+        impact = self.measure_impact(began)
+        if impact.traffic is None or not impact.is_traffic_live or impact.find_ongoing(ImpactType.BLOCKED):
+            return False
+        measured = Period(began, impact.traffic.span.ended)
+        errors = [period for period in impact.periods if period.type is ImpactType.FAILING]
+        if errors and errors[-1].ended > measured.ended - STABLE_S:
+            return False  # Even a single error may be the first of a series.
+        recovery_s = measure_fault(impact, measured, baseline_ops, capacity).recovery_s
+        return recovery_s is not None and measured.seconds >= max(MIN_HOLD_S, recovery_s + STABLE_S)
 
-        def has_failed_over() -> bool:
-            impact = self.measure_impact(began)
-            if impact.traffic is None or impact.find_ongoing(ImpactType.BLOCKED) is not None:
-                return False
-            measured = Period(began, impact.traffic.span.ended)
-            errors = [period for period in impact.periods if period.type is ImpactType.FAILING]
-            if errors and errors[-1].ended > measured.ended - STABLE_S:
-                return False  # Even a single error may be the first of a series.
-            recovery_s = measure_fault(impact, measured, baseline_ops, capacity).recovery_s
-            return recovery_s is not None and measured.seconds >= max(MIN_HOLD_S, recovery_s + STABLE_S)
-
-        timeout_s = began + self.rto_s + OVERTIME_S - self._session.now()
-        await self._harness.wait_until(lambda: is_stopped() or has_failed_over(), timeout_s)
-
-    async def watch_rejoin(self) -> str:
-        """Wait for the reverted servers to rejoin. Return the remaining problem if the cluster does not recover."""
-        await self._harness.clock.sleep(MIN_REJOIN_S)
-        return await self.wait_for_steady_state()
+    def is_tso_probed(self, window: Period) -> bool:
+        """Return whether the TSO probe ran throughout the window."""
+        gaps = list_unmeasured(convert_tso_probe(self._session.cluster.reads.rounds), window)
+        return all(gap.seconds <= STABLE_S for gap in gaps)
 
     def is_storage_available(self) -> bool:
         """Return whether the read probes and the TSO probe currently succeed."""

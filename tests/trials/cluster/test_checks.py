@@ -5,35 +5,25 @@ from __future__ import annotations
 from xml.etree.ElementTree import fromstring
 
 import pytest
+from console.trials.cluster.verdict import ScenarioEvidence, judge_run, judge_unfinished_run
 
-from console.impact.measurement import measure_impact
-from console.model.application import Period
+from types import SimpleNamespace
+
+from console.model.load_tool import ToolDowntime, ToolFailure
 from console.reports.result_page import build_page
 from console.reports.results import Results, build_junit
-from console.trials.cluster.measurement import add_rejoin, add_worst_restart, measure_fault
+from console.trials.cluster.hung_requests import RequestWaits
+from console.trials.cluster.measurement import add_restart
 from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import ClusterReport, DataResult, DataVerdict, ScenarioResult, ScenarioVerdict
-from console.trials.cluster.scenarios import SCENARIOS
-from console.trials.cluster.verdict import ScenarioEvidence, judge_run, judge_unfinished_run
-from tests.impact.clusters import DURING_FAULT, FAULT_AT, build_cluster
+from console.trials.cluster.summary import list_figures
+from console.util.structs import replace
+from tests.impact.clusters import FAULT_AT
+from tests.trials.cluster.builders import INTACT, judge, measure
 
-TIDB_KILL = next(each for each in SCENARIOS if each.name == "tidb-kill")
-INTACT = DataResult(DataVerdict.INTACT)
-
-
-def measure(percents, errors=(), capacity=0.5, fault_s=None, latency_ms=1.0):
-    cluster = build_cluster(percents, errors=errors, latencies_ms=[latency_ms] * len(percents))
-    impact = measure_impact(cluster, DURING_FAULT)
-    fault = Period(FAULT_AT, FAULT_AT + (fault_s or len(percents)))
-    return add_rejoin(measure_fault(impact, fault, 100.0, capacity), impact, fault)
-
-
-def judge(measurement, data=INTACT, scenario=TIDB_KILL, **facts):
-    return judge_run(
-        ScenarioEvidence(
-            scenario=scenario, target="tidb0", rto_s=30, measurement=measurement, data=data, has_tidb=True, **facts
-        )
-    )
+CRASHES = (SimpleNamespace(summary="tikv1 crashed"),)
+TIME_LIMIT = ToolFailure("sysbench finished too early", is_finished=True)
+SEGFAULT = ToolFailure("sysbench failed with signal SIGSEGV")
 
 
 @pytest.mark.parametrize(("capacity", "verdict"), [(0.5, "PASS"), (0.9, "FAIL")])
@@ -60,20 +50,20 @@ def test_zone_with_unlocated_servers_is_not_a_plain_pass() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "crash", "unrecovered", "verdict"),
+    ("data", "crashes", "unrecovered", "verdict"),
     [
-        (INTACT, "", "", "INCONCLUSIVE"),
-        (DataResult(DataVerdict.VIOLATED, "7 is missing"), "", "", "FAIL"),
-        (INTACT, "tikv1 crashed", "", "FAIL"),
-        (INTACT, "", "tikv1 is down", "FAIL"),
+        (INTACT, (), "", "INCONCLUSIVE"),
+        (DataResult(DataVerdict.VIOLATED, "7 is missing"), (), "", "FAIL"),
+        (INTACT, CRASHES, "", "FAIL"),
+        (INTACT, (), "tikv1 is down", "FAIL"),
     ],
 )
-def test_unfinished_run_fails_if_it_did_damage(data, crash, unrecovered, verdict) -> None:
-    assert judge_unfinished_run("tikv1 did not restart", data, crash, unrecovered).verdict == verdict
+def test_unfinished_run_fails_if_it_did_damage(data, crashes, unrecovered, verdict) -> None:
+    assert judge(None, is_complete=False, data=data, crashes=crashes, unrecovered=unrecovered).verdict == verdict
 
 
 def test_rolling_restart_keeps_an_outage_that_left_the_sample_history() -> None:
-    merged = add_worst_restart(measure([100] * 30), [measure([0] * 40 + [100] * 20)])
+    merged = add_restart(measure([0] * 40 + [100] * 20), measure([100] * 30))
     assert (round(merged.outage_s), judge(merged).verdict) == (40, "FAIL")
 
 
@@ -98,21 +88,21 @@ def test_one_late_error_does_not_delay_recovery() -> None:
 
 
 def test_service_that_returns_only_with_the_revert_fails() -> None:
-    measurement = measure([0] * 20 + [100] * 30, fault_s=20)
+    measurement = measure([0] * 40 + [100] * 30, fault_s=40)
     assert (measurement.recovery_s, judge(measurement).verdict) == (None, "FAIL")
 
 
 def test_rejoin_is_reported_apart_from_the_outage() -> None:
     measurement = measure([0] * 10 + [100] * 25 + [0] * 4 + [100] * 20, fault_s=30)
-    assert (round(measurement.outage_s), round(measurement.rejoin_outage_s)) == (10, 4)
+    assert (round(measurement.outage_s), round(measurement.rejoin_outage.at_most_s)) == (10, 4)
 
 
 @pytest.mark.parametrize(
     ("percents", "facts", "verdict", "words"),
     [
-        ([100] * 30, {}, "INCONCLUSIVE", "did not depend on tidb0"),
+        ([100] * 30, {"target_requests_per_s": 0}, "INCONCLUSIVE", "did not depend on tidb0"),
         ([0] * 5 + [100] * 25, {"data": DataResult(detail="no consent")}, "INCONCLUSIVE", "not checked: no consent"),
-        ([0] * 5 + [100] * 25, {"crash": "tikv1 crashed"}, "FAIL", "tikv1 crashed"),
+        ([0] * 5 + [100] * 25, {"crashes": CRASHES}, "FAIL", "tikv1 crashed"),
         ([0] * 5 + [100] * 25, {"unrecovered": "tidb0 is down"}, "FAIL", "did not recover"),
         ([100] * 30, {"data": DataResult(DataVerdict.VIOLATED, "7 is missing")}, "FAIL", "7 is missing"),
     ],
@@ -122,18 +112,75 @@ def test_timely_recovery_alone_is_not_a_pass(percents, facts, verdict, words) ->
     assert (judgment.verdict, words in judgment.explanation) == (verdict, True)
 
 
+@pytest.mark.parametrize("stall_s", [0, 10])
+@pytest.mark.parametrize(("requests_per_s", "verdict"), [(20, "PASS"), (0, "INCONCLUSIVE"), (None, "INCONCLUSIVE")])
+def test_requests_decide_whether_the_workload_depended_on_the_target(stall_s, requests_per_s, verdict) -> None:
+    measurement = measure([0] * stall_s + [100] * 30)
+    assert judge(measurement, "store-disk-hang", target_requests_per_s=requests_per_s).verdict == verdict
+
+
+def test_error_before_the_fault_does_not_hide_later_ones() -> None:
+    measurement = measure([0] * 10 + [85] * 50, errors=[15] * 60, early_errors=1)
+    assert (measurement.errors, judge(measurement).verdict) == (900, "FAIL")
+
+
 @pytest.mark.parametrize(
-    ("name", "covers_all_stores", "verdict"),
+    ("rejoin", "verdict"),
     [
-        ("store-disk-hang", True, "PASS"),
-        ("store-disk-hang", False, "INCONCLUSIVE"),
-        ("store-kill", True, "INCONCLUSIVE"),
+        ([0] * 20, "PASS"),
+        ([0] * 40, "FAIL"),
+        ([0] * 20 + [100] * 5 + [0] * 20, "FAIL"),
+        ([20] * 40, "FAIL"),
+        ([None] * 40, "INCONCLUSIVE"),
     ],
 )
-def test_only_a_hung_disk_under_the_workload_can_pass_without_impact(name, covers_all_stores, verdict) -> None:
-    scenario = next(each for each in SCENARIOS if each.name == name)
-    judgment = judge(measure([100] * 30), scenario=scenario, covers_all_stores=covers_all_stores)
-    assert judgment.verdict == verdict
+def test_rto_applies_to_the_rejoin(rejoin, verdict) -> None:
+    assert judge(measure([0] * 10 + [100] * 25 + rejoin + [100] * 15, fault_s=30)).verdict == verdict
+
+
+@pytest.mark.parametrize("restart_s", [8, 24])
+def test_tool_restart_does_not_change_the_recovery_time(restart_s) -> None:
+    percents = [0] * 19 + [100] * 21
+    percents[restart_s : restart_s + 2] = [None, None]
+    restart = ToolDowntime(FAULT_AT + restart_s + 0.2, TIME_LIMIT, ended=FAULT_AT + restart_s + 3)
+    measurement = measure(percents, downtimes=[restart])
+    assert (measurement.outage_s, measurement.recovery_s, judge(measurement).verdict) == (19, 19, "PASS")
+
+
+def test_silent_tool_is_inconclusive() -> None:
+    result = judge(measure([0] * 21 + [100] * 6 + [None] * 33))
+    assert (result.verdict, "did not report for 33s" in result.explanation) == ("INCONCLUSIVE", True)
+
+
+@pytest.mark.parametrize(("down_s", "verdict"), [(13, "PASS"), (45, "FAIL")])
+def test_tool_crash_is_shown_as_a_possible_outage(down_s, verdict) -> None:
+    crash = ToolDowntime(FAULT_AT + 0.5, SEGFAULT, ended=FAULT_AT + down_s + 1, error_codes=(("2013", 7),))
+    result = judge(measure([None] * down_s + [100] * 15, downtimes=[crash]))
+    outage, recovery, lowest, errors, *_ = list_figures(result)
+    assert (result.verdict, outage, recovery, lowest, errors) == (verdict, f"≤{down_s}s", f"{down_s}s", "-", "7+")
+
+
+@pytest.mark.parametrize(("write_gap_s", "verdict"), [(8, "PASS"), (60, "FAIL")])
+def test_committed_sql_overrides_a_blocked_tso_probe(write_gap_s, verdict) -> None:
+    measurement = replace(measure([0] * 8 + [100] * 52), blocked_s=60)
+    assert judge(measurement, "zone-partition", data=replace(INTACT, write_gap_s=write_gap_s)).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("waits", "client_timeout_s", "verdict", "recovery_s"),
+    [
+        (RequestWaits(is_observed=True, longest_s=12), None, "PASS", 12),
+        (RequestWaits(is_observed=True, longest_s=60, hung_count=4), None, "FAIL", None),
+        (RequestWaits(is_observed=True, longest_s=60, hung_count=4), 10, "PASS", 10),
+        (RequestWaits(is_observed=True, longest_s=60, hung_count=4), 45, "FAIL", None),
+        (RequestWaits(is_observed=True, longest_s=20, ended_by="a restart"), None, "INCONCLUSIVE", 20),
+        (RequestWaits(is_observed=False), None, "INCONCLUSIVE", 0),
+    ],
+)
+def test_hung_connections_count_at_full_throughput(waits, client_timeout_s, verdict, recovery_s) -> None:
+    facts = {"sql_targets": ("tidb0",), "waits": waits, "client_timeout_s": client_timeout_s}
+    result = judge(measure([100] * 60), "tidb-pause", **facts)
+    assert (result.verdict, result.measurement.recovery_s) == (verdict, recovery_s)
 
 
 def test_reports_keep_outside_text_as_text() -> None:

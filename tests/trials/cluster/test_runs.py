@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from pathlib import Path
 
 import pytest
+from console.trials.cluster.series import run_scenarios
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.demo.tape.world_lab import _WorldControl
+from console.consistency.coverage import FaultCoverage
+from console.session.check_controller import CheckController
+from console.trials.cluster.summary import list_figures
 from console.experiments.runs.harness import RunHarness
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
@@ -19,22 +25,31 @@ from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.trials.cluster.plan import plan_test
 from console.trials.cluster.results import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict
 from console.trials.cluster.scenarios import SCENARIOS
-from console.trials.cluster.steps import run_scenarios
 
 pytestmark = pytest.mark.thorough
 SLOW_ELECTIONS = RaftSettings(election_ticks=60, min_election_ticks=60, max_election_ticks=120)
 
 
-def run_test(*names: str, rto_s: float = 30.0, repeats: int = 1, **cluster) -> ClusterReport:
+def run_test(*names: str, rto_s: float = 30.0, repeats: int = 1, on_step=None, is_clean=True, **cluster) -> ClusterReport:
+    """Run scenarios. `on_step(step, lab, task)` can interfere, and canceling the task is Ctrl+C."""
     async def run() -> ClusterReport:
         async with open_virtual_session(1, cluster=ClusterSpec(seed=1, **cluster)) as session:
             await asyncio.sleep(15)
             harness = RunHarness(session, Path())
             plan = await plan_test(harness, [each for each in SCENARIOS if each.name in names], 120)
             report = ClusterReport(project="lab", mode="SIMULATED", began_wall=0.0, rto_s=rto_s)
-            await run_scenarios(harness, plan, report, repeats, lambda step, detail: None)
-            assert not harness.actor.live
-            assert not await list_evicted_stores(harness.actor.lab)
+
+            def listen(event) -> None:
+                if on_step is not None:
+                    on_step(event.step, harness.actor.lab, task)
+
+            task = asyncio.create_task(run_scenarios(harness, plan, report, repeats, listen))
+            with contextlib.suppress(asyncio.CancelledError):
+                await task
+            if is_clean:
+                assert not harness.actor.live
+                assert not await list_evicted_stores(harness.actor.lab)
+                assert not report.warnings
             return report
 
     return run_in_virtual_time(run())
@@ -78,10 +93,92 @@ def test_lost_write_fails_although_service_returns() -> None:
     assert result.measurement.recovery_s < 30
 
 
-def test_fault_that_no_traffic_needs_is_not_a_pass() -> None:
-    alone = run_test("pd-leader-kill")
-    assert (alone.scenarios[0].verdict, alone.exit_code) == (ScenarioVerdict.INCONCLUSIVE, 6)
-    assert run_test("store-kill", "pd-leader-kill").verdict is OverallVerdict.PARTIAL
+@pytest.mark.parametrize(("rto_s", "verdict"), [(30, "PASS"), (2, "FAIL")])
+def test_tso_probe_judges_a_pd_fault_under_a_rawkv_workload(rto_s, verdict) -> None:
+    (result,) = run_test("pd-leader-kill", rto_s=rto_s).scenarios
+    assert (result.verdict, result.measurement.outage_s) == (verdict, 0)
+    assert "transactions" in result.explanation.lower()
+
+
+def interrupt_after(step_name: str, delay_s: float):
+    def on_step(step, lab, task) -> None:
+        if step == step_name:
+            asyncio.get_running_loop().call_later(delay_s, task.cancel)
+
+    return on_step
+
+
+def test_interrupt_keeps_a_lost_write() -> None:
+    report = run_test("store-partition", on_step=interrupt_after("reverting", 19), bug=PlantedBug.LOST_WRITE)
+    (result,) = report.scenarios
+    assert (report.stop_reason, report.verdict, result.data.verdict) == ("interrupted", "FAIL", DataVerdict.VIOLATED)
+
+
+def test_interrupt_keeps_a_failed_revert(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def fail(*_: object) -> None:
+        raise PlatformError("start failed")
+
+    monkeypatch.setattr(_WorldControl, "start", fail)
+    report = run_test("zone-kill", on_step=interrupt_after("injected", 5), is_clean=False, stores=6, zones=3)
+    (result,) = report.scenarios
+    assert (result.verdict, result.rollback, report.exit_code) == ("FAIL", Outcome.FAILED, 4)
+
+
+def test_interrupt_during_a_normal_failover_is_inconclusive() -> None:
+    interrupted, unreached = run_test("store-kill", "store-pause", on_step=interrupt_after("injected", 5)).scenarios
+    assert (interrupted.verdict, unreached.verdict) == ("INCONCLUSIVE", "SKIP")
+    assert "none" not in list_figures(interrupted)[:-1]
+
+
+def test_outage_on_rejoin_fails() -> None:
+    def pause_all_stores(step, lab, task) -> None:
+        if step == "reverting":
+            for store in map(lab.world.find_container, ("tikv0", "tikv1", "tikv2")):
+                asyncio.get_running_loop().call_later(15, lab.world.calls.pause, store)
+                asyncio.get_running_loop().call_later(75, lab.world.calls.unpause, store)
+
+    (result,) = run_test("store-pause", on_step=pause_all_stores).scenarios
+    assert (result.verdict, "after the revert" in result.explanation) == ("FAIL", True)
+    assert result.measurement.rejoin_outage.at_least_s >= 59
+
+
+@pytest.mark.parametrize(("misses", "verdict", "repeats"), [(1, "PASS", 1), (9, "INCONCLUSIVE", 2)])
+def test_scenario_is_repeated_if_the_checked_keys_missed_the_target(monkeypatch, misses, verdict, repeats) -> None:
+    checks = []
+
+    def finish(coverage: FaultCoverage) -> None:
+        checks.append(coverage)
+        if len(checks) <= misses:
+            coverage.unmet.append("kill on tikv0")
+
+    monkeypatch.setattr(FaultCoverage, "finish", finish)
+    (result,) = run_test("store-kill").runs
+    assert (result.verdict, len(result.repeated_for)) == (verdict, repeats)
+
+
+def test_nothing_is_injected_if_the_data_check_cannot_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(*_: object) -> None:
+        raise RefusedError("access denied")
+
+    monkeypatch.setattr(CheckController, "start", refuse)
+    steps = []
+    report = run_test("store-kill", "store-pause", on_step=lambda step, *_: steps.append(step))
+    assert (report.exit_code, "access denied" in report.stop_reason, "injected" in steps) == (6, True, False)
+
+
+def test_eviction_that_outlasts_the_test_is_reported() -> None:
+    requests = []
+
+    async def evict(lab) -> None:
+        body = {"name": "evict-leader-scheduler", "store_id": await lab.pd_queries.find_store_id("tikv2")}
+        await lab.pd.request_any("POST", "/schedulers", body)
+
+    def on_step(step, lab, task) -> None:
+        if step == "reverting":
+            requests.append(asyncio.create_task(evict(lab)))
+
+    (warning,) = run_test("store-kill", on_step=on_step, is_clean=False).warnings
+    assert warning.startswith("PD is evicting the leaders of tikv2")
 
 
 def test_rolling_restart_evicts_leaders_and_has_no_outage() -> None:

@@ -1,0 +1,47 @@
+"""Checks, without writing, that the SQL user can create, use and drop the console's test databases."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+
+from console.model.consistency import DATABASE_PREFIX, format_database
+from console.util.formatting import join_words
+
+from .sql_errors import SqlSetupError
+from .sql_pool import SqlSession
+
+REQUIRED_PRIVILEGES = ("CREATE", "DROP", "SELECT", "INSERT", "UPDATE")
+MAX_GRANTS = 10_000
+_GRANT = re.compile(r"""GRANT (?P<privileges>[A-Z_, ]{1,2000}) ON [`"]?(?P<database>[^`"]{1,128})[`"]?\.\* TO """)
+_LIKE_TOKEN = re.compile(r"\\.|.")
+_GLOB_BY_WILDCARD = {"%": "*", "_": "?"}
+
+
+async def require_grants(session: SqlSession) -> None:
+    """Raise SqlSetupError if the user lacks a privilege. TiDB's list includes those of the active roles."""
+    rows = await session.execute("SHOW GRANTS")
+    if missing := list_missing_privileges(str(row[0]) for row in rows[:MAX_GRANTS]):
+        remedy = f"run: GRANT ALL ON `{DATABASE_PREFIX}%`.* TO the user"
+        raise SqlSetupError(f"the SQL user is denied {join_words(missing)} on the test databases; {remedy}")
+
+
+def list_missing_privileges(grants: Iterable[str]) -> list[str]:
+    """Return the required privileges that the output of `SHOW GRANTS` lacks.
+
+    Every user has at least `USAGE ON *.*`. Output without such a line proves nothing, so the result is then empty.
+    """
+    granted = set[str]()
+    for grant in grants:
+        match = _GRANT.match(grant)
+        if match and _covers_test_databases(match["database"]):
+            granted.update(privilege.strip() for privilege in match["privileges"].split(","))
+    if not granted or "ALL PRIVILEGES" in granted:
+        return []
+    return [privilege for privilege in REQUIRED_PRIVILEGES if privilege not in granted]
+
+
+def _covers_test_databases(pattern: str) -> bool:
+    glob = "".join(_GLOB_BY_WILDCARD.get(token, token[-1]) for token in _LIKE_TOKEN.findall(pattern.lower()))
+    return fnmatchcase(format_database("run"), glob)

@@ -1,0 +1,219 @@
+"""Decides when service was disrupted during a time window, and when it was not measured.
+
+A disruption is a stall, a lasting throughput shortfall or a series of errors. Unmeasured time is neither a disruption
+nor service, so each duration has a lower and an upper bound.
+"""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from console.model.application import Period
+from console.model.cluster import Interval
+from console.model.error_codes import ErrorCodes, count_errors, sum_error_codes
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap
+
+from .measurement import ClientImpact
+from .thresholds import (
+    HOLD_S,
+    IMMEDIATE_ONSET_S,
+    MAX_ERROR_GAP_S,
+    MAX_RECURRENCE_GAP_S,
+    MAX_TOLERATED_ERROR_SHARE,
+    MIN_MISSED_S,
+    MIN_RECURRENCE_S,
+    MIN_UNEXPLAINED_ERRORS,
+)
+
+
+class Bounds(NamedTuple):
+    """A duration that is known only within limits."""
+
+    at_least_s: float = 0.0  # If service was normal whenever it was not measured.
+    at_most_s: float = math.inf  # If it was disrupted then. Infinite if no recovery was observed.
+
+
+class _Errors(NamedTuple):
+    """The failed requests in one report."""
+
+    span: Period
+    total: int
+    codes: ErrorCodes
+
+
+class ServiceRecord(Struct, frozen=True, kw_only=True):
+    """What a workload experienced during a window. All periods are clipped to it."""
+
+    window: Period
+    stalls: list[Period]
+    disruptions: list[Period]  # Includes the stalls.
+    unmeasured: list[Period]
+    errors: int
+    error_codes: ErrorCodes
+    is_failing_at_end: bool
+
+    @property
+    def outage(self) -> Bounds:
+        """The longest stall."""
+        return self._find_longest(self.stalls, MIN_MISSED_S)
+
+    @property
+    def interruption(self) -> Bounds:
+        """The longest series of disruptions without stable service between them."""
+        return self._find_longest(self.disruptions, MAX_RECURRENCE_GAP_S)
+
+    @property
+    def recovery(self) -> Bounds:
+        """The time from the start of the window until the last disruption ended."""
+        measured_s = self._find_end_s(self.disruptions)
+        possible_s = max(measured_s, self._find_end_s(self.unmeasured))
+        is_open = self.is_failing_at_end or possible_s >= self.window.seconds - HOLD_S
+        return Bounds(measured_s, math.inf if is_open else possible_s)
+
+    @property
+    def resumed_s(self) -> float | None:
+        """The time until service was seen to be back, or None if it was not.
+
+        Unlike the upper bound of `recovery`, this ignores an unmeasured period between two periods of normal service.
+        """
+        if math.isinf(self.recovery.at_most_s):
+            return None
+        latest_start = self.window.began + max(self.recovery.at_least_s, IMMEDIATE_ONSET_S)
+        spans = _join_periods([*self.disruptions, *self.unmeasured], MIN_MISSED_S)
+        return self._find_end_s(span for span in spans if span.began <= latest_start)
+
+    def _find_end_s(self, spans: Iterable[Period]) -> float:
+        return max((span.ended - self.window.began for span in spans), default=0.0)
+
+    def _find_longest(self, spans: Sequence[Period], max_gap_s: float) -> Bounds:
+        measured = _join_periods(spans, max_gap_s)
+        possible = _join_periods([*spans, *self.unmeasured], max_gap_s)
+        return Bounds(find_longest_s(measured), find_longest_s(possible))
+
+
+def measure_service(impact: ClientImpact, window: Period, required_ops: float) -> ServiceRecord:
+    """Return what the workload experienced. A slowdown is a disruption while it is below `required_ops`."""
+    samples = list_client_samples(impact)
+    if samples and window.began < samples[-1].t < window.ended <= samples[-1].t + samples[-1].seconds + HOLD_S:
+        window = Period(window.began, samples[-1].t)  # The next report is not due yet.
+    periods = list_client_periods(impact, window)
+    stalls = [period.span for period in periods if period.type is ImpactType.STALLED]
+    errors = _list_errors(periods, samples, window)
+    baseline_ops = max((period.baseline_ops or 0.0 for period in periods), default=0.0)
+    error_spans = [*_list_error_bursts(errors, baseline_ops), *_list_error_series(errors)]
+
+    disruptions = [*stalls, *error_spans]
+    for period in periods:
+        if period.type is ImpactType.DEGRADED:
+            disruptions += _list_shortfalls(period, samples, required_ops)
+        elif period.tool_failure is not None and period.errors and period.seconds >= MIN_RECURRENCE_S:
+            disruptions.append(period.span)  # The database keeps the restarted tool from completing any request.
+    error_count = sum(each.total for each in errors)
+    return ServiceRecord(
+        window=window,
+        stalls=clip_periods(stalls, window),
+        disruptions=clip_periods(disruptions, window),
+        unmeasured=list_unmeasured(samples, window),
+        errors=error_count,
+        error_codes=sum_error_codes((each.codes for each in errors), total=error_count),
+        is_failing_at_end=any(_is_still_failing(span, window) for span in error_spans),
+    )
+
+
+def list_client_samples(impact: ClientImpact) -> Sequence[Interval]:
+    """Return the workload's own reports. Server counters and the consistency check are no substitute."""
+    traffic = impact.traffic
+    return traffic.samples if traffic is not None and traffic.source is Source.CLIENT else ()
+
+
+def list_client_periods(impact: ClientImpact, window: Period) -> list[ImpactPeriod]:
+    """Return the workload's impact periods that overlap the window."""
+    return [each for each in impact.periods if each.source is Source.CLIENT and measure_overlap(each.span, window)]
+
+
+def list_unmeasured(samples: Sequence[Interval], window: Period) -> list[Period]:
+    """Return the parts of the window that no sample covers, and that are long enough to hide a stall."""
+    gaps = []
+    covered_until = -math.inf
+    for sample in samples:
+        gaps.append(Period(covered_until, sample.t - sample.seconds))
+        covered_until = sample.t
+    gaps.append(Period(covered_until, math.inf))
+    return clip_periods((gap for gap in gaps if gap.seconds > MIN_MISSED_S), window)
+
+
+def find_longest_s(spans: Iterable[Period]) -> float:
+    """Return the duration of the longest period, or 0 if there is none."""
+    return max((span.seconds for span in spans), default=0.0)
+
+
+def _join_periods(spans: Iterable[Period], max_gap_s: float) -> list[Period]:
+    joined = list[Period]()
+    for span in sorted(spans):
+        if joined and span.began - joined[-1].ended <= max_gap_s:
+            joined[-1] = Period(joined[-1].began, max(joined[-1].ended, span.ended))
+        else:
+            joined.append(span)
+    return joined
+
+
+def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
+    """Return the intervals of a slowdown that are below `required_ops`, averaging neighbors to filter out noise."""
+    inside = [sample for sample in samples if period.began < sample.t <= period.ended]
+    shortfalls = []
+    for sample in inside:
+        nearby_ops = statistics.fmean(other.ops for other in inside if abs(other.t - sample.t) <= HOLD_S / 2)
+        if max(sample.ops, nearby_ops) < required_ops:
+            shortfalls.append(Period(sample.t - sample.seconds, sample.t))
+    return shortfalls
+
+
+def _list_errors(periods: Sequence[ImpactPeriod], samples: Sequence[Interval], window: Period) -> list[_Errors]:
+    """Return the reports with more errors than the baseline, and the errors that crashed the tool, oldest first."""
+    errors = []
+    for period in periods:
+        if period.type is ImpactType.FAILING:
+            for sample in samples:
+                if period.began < sample.t <= period.ended:
+                    total = max(sample.errors, count_errors(sample.error_codes))
+                    errors.append(_Errors(Period(sample.t - sample.seconds, sample.t), total, sample.error_codes))
+        elif period.tool_failure is not None:
+            crash = Period(period.began, min(period.ended, period.began + MIN_MISSED_S))
+            errors.append(_Errors(crash, period.errors, period.error_codes))
+    return sorted(each for each in errors if each.total and window.began < each.span.ended <= window.ended)
+
+
+def _list_error_bursts(errors: Sequence[_Errors], baseline_ops: float) -> list[Period]:
+    """Return the periods in which errors were frequent. A few stale pooled connections do not count."""
+    bursts = []
+    for index, first in enumerate(errors):
+        total = 0
+        for last in errors[index:]:
+            if last.span.began - first.span.ended >= MAX_ERROR_GAP_S:
+                break
+            total += last.total
+            span = Period(first.span.began, last.span.ended)
+            if total >= max(MIN_UNEXPLAINED_ERRORS, MAX_TOLERATED_ERROR_SHARE * baseline_ops * span.seconds):
+                bursts.append(span)
+    return bursts
+
+
+def _list_error_series(errors: Sequence[_Errors]) -> list[Period]:
+    """Return the periods in which errors kept recurring, at any rate."""
+    series = []
+    for span in _join_periods((each.span for each in errors), MAX_RECURRENCE_GAP_S):
+        total = sum(each.total for each in errors if measure_overlap(each.span, span))
+        if span.seconds >= MIN_RECURRENCE_S and total >= MIN_UNEXPLAINED_ERRORS:
+            series.append(span)
+    return series
+
+
+def _is_still_failing(errors: Period, window: Period) -> bool:
+    """Return whether the window ended too soon after these errors to show that they had stopped."""
+    quiet_s = MAX_RECURRENCE_GAP_S if errors.seconds >= MIN_RECURRENCE_S else HOLD_S
+    return errors.ended >= window.ended - quiet_s

@@ -1,0 +1,204 @@
+"""The checks of a `cluster test` scenario. A run passes only if every check that applies to it passes."""
+
+from __future__ import annotations
+
+import math
+
+from console.impact.thresholds import MIN_CLIENT_OPS
+from console.model.checks import CheckResult, CheckStatus, merge_results
+from console.model.component import format_names
+from console.model.vocabulary import FaultWord
+from console.trials.checks import check_lifecycle
+from console.util.formatting import format_duration, join_words, pluralize
+from console.util.structs import replace
+
+from .evidence import ScenarioEvidence
+from .explanation import REPLAY_STEP, diagnose_delay, explain_pass
+from .hung_requests import MIN_HUNG_S
+from .results import VERDICT_BY_STATUS, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
+from .scenarios import Scope
+
+TARGET_CHECK = "target-in-use"
+_STATUS_STEP = "Run `chaos-console status`, and read the server logs."
+_WORKLOAD_STEP = "Keep the workload running: remove its time limit, and make it ignore errors."
+
+
+def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
+    """Run the checks, and return the result with the explanation of the check that decided it."""
+    checks = [*check_lifecycle(evidence), _check_data(evidence.data)]
+    if evidence.data.verdict is DataVerdict.VIOLATED:
+        checks.insert(0, checks.pop())  # No other failure may hide a lost write.
+    checks += _check_service(evidence)
+    setup_checks = _check_setup(evidence)
+
+    decisive = merge_results([*checks, *setup_checks])
+    has_passed = decisive.status is CheckStatus.PASS
+    return ScenarioResult(
+        name=evidence.scenario.name,
+        title=evidence.scenario.title,
+        verdict=VERDICT_BY_STATUS[decisive.status],
+        explanation=explain_pass(evidence) if has_passed else decisive.explanation,
+        next_step=decisive.next_step,
+        target=evidence.target,
+        servers=evidence.servers,
+        measurement=_add_waits(evidence),
+        data=evidence.data,
+        rollback=evidence.rollback,
+        is_untestable=decisive in setup_checks,
+        checks=(*checks, *setup_checks),
+    )
+
+
+def _add_waits(evidence: ScenarioEvidence) -> ScenarioMeasurement | None:
+    """Return the measurement with a recovery time that includes hung requests, which throughput may not show."""
+    measurement = evidence.measurement
+    if measurement is None or not evidence.waits.is_observed:
+        return measurement
+    recovery_s = measurement.recovery_s
+    if evidence.waits.hung_count and not evidence.has_timely_timeout:
+        recovery_s = None
+    elif recovery_s is not None and evidence.longest_wait_s >= MIN_HUNG_S:
+        recovery_s = max(recovery_s, evidence.longest_wait_s)
+    return replace(measurement, recovery_s=recovery_s, longest_wait_s=evidence.waits.longest_s)
+
+
+def _check_service(evidence: ScenarioEvidence) -> list[CheckResult]:
+    checks = [_check_failover(evidence), _check_transactions(evidence)]
+    if evidence.waits.is_observed:
+        checks.append(_check_hung_requests(evidence))
+    checks.append(_check_rejoin(evidence))
+    if evidence.scenario.scope is not Scope.PD_LEADER:  # The TSO probe always depends on the PD leader.
+        checks.append(_check_target_use(evidence))
+    return checks
+
+
+def _check_setup(evidence: ScenarioEvidence) -> list[CheckResult]:
+    """Return an unknown result for each thing that this setup cannot test, however often it is repeated."""
+    checks = []
+    if evidence.unlocated:
+        servers = format_names(evidence.unlocated)
+        explanation = f"Servers with an unknown location were left out: {servers}."
+        next_step = "Set the `zone` label of every PD member and TiDB server, and run the scenario again."
+        checks.append(CheckResult("servers-located", CheckStatus.UNKNOWN, explanation, next_step))
+    if _can_hang_connections(evidence) and not evidence.waits.is_observed:
+        explanation = "The workload's SQL connections are not visible, so some of them may have hung."
+        next_step = "Use the built-in workload, or run the tool directly on this Linux host against the --sql endpoint."
+        checks.append(CheckResult("no-hung-requests", CheckStatus.UNKNOWN, explanation, next_step))
+    return checks
+
+
+def _can_hang_connections(evidence: ScenarioEvidence) -> bool:
+    leaves_connections_open = bool(evidence.sql_targets) and evidence.scenario.kind is not FaultWord.KILL
+    return leaves_connections_open and not evidence.has_timely_timeout
+
+
+def _check_data(data: DataResult) -> CheckResult:
+    name = "data-intact"
+    detail = data.detail.removesuffix(".") or "the check did not finish"
+    if data.verdict is DataVerdict.INTACT:
+        return CheckResult(name, CheckStatus.PASS)
+    if data.verdict is DataVerdict.VIOLATED:
+        next_step = f"Keep the server logs and the history in {data.history}, and report this to PingCAP."
+        return CheckResult(name, CheckStatus.FAIL, f"Acknowledged writes were lost or reordered: {detail}.", next_step)
+    return CheckResult(name, CheckStatus.UNKNOWN, f"The data was not checked: {detail}.", _STATUS_STEP)
+
+
+def _check_failover(evidence: ScenarioEvidence) -> CheckResult:
+    name = "failover-within-rto"
+    measurement = evidence.measurement
+    if measurement is None or not measurement.baseline_ops:
+        return CheckResult(name, CheckStatus.UNKNOWN, "The workload was not measured.", _WORKLOAD_STEP)
+    if measurement.failover.at_most_s <= evidence.rto_s:
+        return CheckResult(name, CheckStatus.PASS)
+    if measurement.failover.at_least_s > evidence.rto_s:
+        return _fail_rto(name, _describe_delay(evidence, measurement), evidence)
+    if not measurement.unmeasured_s:
+        return CheckResult(name, CheckStatus.UNKNOWN, "The fault ended before service had returned.")
+    silence = format_duration(measurement.unmeasured_s)
+    explanation = f"The workload did not report for {silence} during the fault, so its recovery time is unknown."
+    return CheckResult(name, CheckStatus.UNKNOWN, explanation, _WORKLOAD_STEP)
+
+
+def _describe_delay(evidence: ScenarioEvidence, measurement: ScenarioMeasurement) -> str:
+    delay = format_duration(measurement.failover.at_least_s)
+    if evidence.scenario.scope is Scope.EVERY_SERVER:
+        return f"One restart interrupted service for {delay}"
+    if measurement.is_failing_at_end:
+        return f"Requests still failed after {format_duration(measurement.reverted_s)} without {evidence.target}"
+    if measurement.recovery_s is None:
+        return f"Service had not returned after {delay} without {evidence.target}"
+    return f"Service took {delay} to return"
+
+
+def _fail_rto(name: str, symptom: str, evidence: ScenarioEvidence) -> CheckResult:
+    cause, next_step = diagnose_delay(evidence)
+    return CheckResult(name, CheckStatus.FAIL, f"{symptom} (RTO {evidence.rto_s:g}s){cause}.", next_step)
+
+
+def _check_transactions(evidence: ScenarioEvidence) -> CheckResult:
+    """Check that PD issued timestamps. The workload alone cannot show that, because RawKV and some reads need none."""
+    name = "transactions-within-rto"
+    measurement = evidence.measurement
+    if measurement is None:
+        return CheckResult(name, CheckStatus.UNKNOWN, "Transactions were not measured.")
+
+    # If the data check kept committing SQL transactions, only the console had lost PD.
+    write_gap_s = evidence.data.write_gap_s if evidence.has_tidb else math.inf
+    if write_gap_s <= evidence.rto_s:
+        return CheckResult(name, CheckStatus.PASS)
+    if measurement.blocked_s > evidence.rto_s:
+        return _fail_rto(name, f"Transactions were blocked for {format_duration(measurement.blocked_s)}", evidence)
+    if evidence.scenario.scope is Scope.PD_LEADER and not evidence.is_tso_probed:
+        explanation = "The TSO probe did not run throughout the fault, so the PD failover was not measured."
+        return CheckResult(name, CheckStatus.UNKNOWN, explanation, "Run `chaos-console doctor`.")
+    return CheckResult(name, CheckStatus.PASS)
+
+
+def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
+    name = "no-hung-requests"
+    waits = evidence.waits
+    if evidence.longest_wait_s > evidence.rto_s:
+        subject = pluralize(waits.hung_count, "connection") if waits.hung_count else "A request"
+        return _fail_rto(name, f"{subject} hung for up to {format_duration(waits.longest_s)}", evidence)
+    if waits.hung_count and not evidence.has_timely_timeout:
+        return CheckResult(name, CheckStatus.UNKNOWN, "A request was still waiting when the fault ended.", REPLAY_STEP)
+    if waits.ended_by and _can_hang_connections(evidence):
+        explanation = f"A hung request may have been ended by {waits.ended_by}, instead of a failover."
+        next_step = "Let the test start the workload, without a time limit."
+        return CheckResult(name, CheckStatus.UNKNOWN, explanation, next_step)
+    return CheckResult(name, CheckStatus.PASS)
+
+
+def _check_rejoin(evidence: ScenarioEvidence) -> CheckResult:
+    name = "rejoin-within-rto"
+    if evidence.unrecovered:
+        explanation = f"The cluster did not recover after the revert: {evidence.unrecovered}."
+        return CheckResult(name, CheckStatus.FAIL, explanation, _STATUS_STEP)
+    if evidence.measurement is None:
+        return CheckResult(name, CheckStatus.UNKNOWN, "The rejoin was not measured.")
+    interruption = evidence.measurement.rejoin_interruption
+    if interruption.at_least_s > evidence.rto_s:
+        duration = format_duration(interruption.at_least_s)
+        explanation = f"Service was interrupted for {duration} after the revert (RTO {evidence.rto_s:g}s)."
+        return CheckResult(name, CheckStatus.FAIL, explanation, REPLAY_STEP)
+    if interruption.at_most_s > evidence.rto_s:
+        return CheckResult(name, CheckStatus.UNKNOWN, "The workload was not measured after the revert.", _WORKLOAD_STEP)
+    return CheckResult(name, CheckStatus.PASS)
+
+
+def _check_target_use(evidence: ScenarioEvidence) -> CheckResult:
+    """Check that the workload sent requests to the target. Otherwise, surviving its loss proves nothing."""
+    if evidence.is_tool_external:
+        has_stalled = evidence.measurement is not None and evidence.measurement.outage.at_least_s > 0
+        is_used = has_stalled or evidence.scenario.scope is Scope.EVERY_SERVER
+    elif evidence.target_requests_per_s is None:
+        explanation = f"The workload's requests were not counted: {evidence.requests_error or 'the run ended early'}."
+        return CheckResult(TARGET_CHECK, CheckStatus.UNKNOWN, explanation, "Run `chaos-console doctor`.")
+    else:
+        is_used = evidence.target_requests_per_s >= MIN_CLIENT_OPS
+    if is_used:
+        return CheckResult(TARGET_CHECK, CheckStatus.PASS)
+    target = join_words(evidence.sql_targets) if evidence.sql_targets else evidence.target
+    explanation = f"The workload did not depend on {target}: it sent almost no requests there."
+    next_step = "Use a workload that writes to regions on every store, and connects to every TiDB server."
+    return CheckResult(TARGET_CHECK, CheckStatus.UNKNOWN, explanation, next_step)

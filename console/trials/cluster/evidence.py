@@ -1,0 +1,49 @@
+"""The evidence of one `cluster test` scenario."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from console.model.election_settings import PdSettings, RaftSettings
+from console.trials.evidence import Evidence
+
+from .hung_requests import RequestWaits
+from .results import DataResult, ScenarioMeasurement
+from .scenarios import Scenario
+
+
+@dataclass(kw_only=True)
+class ScenarioEvidence(Evidence):
+    """Adds the client impact, the data check, and the facts that explain a slow failover."""
+
+    scenario: Scenario
+    rto_s: float
+    client_timeout_s: float | None = None  # The read timeout that the user's applications are assumed to have.
+    has_tidb: bool = False
+    is_scratch: bool = False
+    is_tool_external: bool = False  # A real load tool runs beside the simulator, which cannot count its requests.
+
+    target: str = ""
+    servers: tuple[str, ...] = ()
+    sql_targets: tuple[str, ...] = ()  # The TiDB servers among the targets.
+    unlocated: tuple[str, ...] = ()  # See `ScenarioTarget`.
+    raft: RaftSettings | None = None  # Set if a store was targeted.
+    pd: PdSettings | None = None  # Set if the PD leader was targeted.
+
+    target_requests_per_s: float | None = None  # The client requests that needed the target just before the fault.
+    requests_error: str = ""  # Why they could not be counted.
+    measurement: ScenarioMeasurement | None = None
+    waits: RequestWaits = field(default_factory=RequestWaits)
+    data: DataResult = field(default_factory=DataResult)
+    is_tso_probed: bool = False  # The TSO probe ran throughout the fault.
+    is_storage_available: bool = False  # Read probes succeeded at the end of the fault.
+
+    @property
+    def longest_wait_s(self) -> float:
+        """The longest wait of a request, limited by the assumed client timeout."""
+        return min(self.waits.longest_s, self.client_timeout_s or self.waits.longest_s)
+
+    @property
+    def has_timely_timeout(self) -> bool:
+        """Whether the assumed client timeout ends any hung request within the RTO."""
+        return self.client_timeout_s is not None and self.client_timeout_s <= self.rto_s

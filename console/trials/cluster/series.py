@@ -1,0 +1,116 @@
+"""Runs the planned scenarios of `cluster test` one after another, and fills in the report."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from console.experiments.runs.harness import RunHarness
+from console.model.checks import CheckStatus
+from console.model.session_api import RefusedError
+from console.observe.supervised_source import run_meanwhile
+from console.trials.progress import Phase, Progress, ProgressListener
+from console.util.structs import replace
+
+from .checks import TARGET_CHECK, judge_run
+from .plan import PlannedScenario
+from .results import ClusterReport, ScenarioResult, ScenarioVerdict
+from .scenarios import Scenario
+from .setup import list_warnings
+from .trial import ScenarioTrial
+from .watch import ClusterWatch
+
+MAX_ATTEMPTS = 3
+
+
+async def run_scenarios(
+    harness: RunHarness,
+    plan: Sequence[PlannedScenario],
+    report: ClusterReport,
+    repeats: int,
+    listener: ProgressListener,
+) -> None:
+    """Run the plan. The report is complete when this ends, even if it is canceled."""
+    progress = Progress(harness, listener)
+    watch = ClusterWatch(harness, report.rto_s)
+    total = repeats * sum(planned.result is None for planned in plan)
+    number = 0
+    harness.session.stuck_client.is_measuring_rejoin = True
+    try:
+        async with run_meanwhile("progress", progress.report_periodically(watch.describe_state)):
+            for planned in plan:
+                if planned.result is not None:
+                    report.runs.append(planned.result)
+                    continue
+                for _ in range(repeats):
+                    number += 1
+                    progress.enter_phase(planned.scenario.name, Phase.PREPARE)
+                    progress.report(f"{number} of {total}", planned.scenario.name)
+                    await _run_scenario(harness, progress, planned.scenario, report)
+                    if report.stop_reason:
+                        return
+    except asyncio.CancelledError:
+        report.stop_reason = "interrupted"
+        raise
+    except Exception as error:
+        report.stop_reason = f"{type(error).__name__}: {error}"
+        raise
+    finally:
+        harness.session.stuck_client.is_measuring_rejoin = False
+        _complete_report(report, plan)
+        report.warnings = await list_warnings(harness)
+
+
+async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scenario, report: ClusterReport) -> None:
+    """Add one run to the report. An attempt that lacks evidence is repeated, but a failure never is."""
+    began = harness.clock.now()
+    index = len(report.runs)
+    repeated_for: tuple[str, ...] = ()
+    for attempt in range(1, MAX_ATTEMPTS + 1):
+        trial = ScenarioTrial(scenario, harness, progress, report)
+        try:
+            await trial.run()
+        finally:
+            duration_s = harness.clock.now() - began
+            result = replace(judge_run(trial.evidence), duration_s=duration_s, repeated_for=repeated_for)
+            has_started = bool(trial.evidence.injections) or result.verdict is ScenarioVerdict.FAIL
+            if has_started or not trial.evidence.is_interrupted:
+                report.runs[index:] = [result]
+        report.stop_reason = trial.find_stop_reason()
+
+        lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not result.is_untestable
+        if report.stop_reason or attempt == MAX_ATTEMPTS or not (lacks_evidence and trial.evidence.is_complete):
+            break
+        progress.report("repeating", result.explanation)
+        repeated_for += (result.explanation,)
+        if any(check.name == TARGET_CHECK and check.status is CheckStatus.UNKNOWN for check in result.checks):
+            report.stop_reason = await _reconnect_tool(harness)
+            if report.stop_reason:
+                break
+    progress.report(result.verdict.value, result.explanation)
+
+
+async def _reconnect_tool(harness: RunHarness) -> str:
+    """Restart the load tool, whose connections stay where the last failover moved them. Return any error."""
+    tool = harness.session.load_tool
+    if tool is not None:
+        await tool.stop()
+        try:
+            await tool.start()
+        except RefusedError as error:
+            return f"failed to restart the workload: {error}"
+    return ""
+
+
+def _complete_report(report: ClusterReport, plan: Sequence[PlannedScenario]) -> None:
+    """Add results for the scenarios that were not reached because the test stopped early."""
+    for planned in plan:
+        scenario = planned.scenario
+        if not report.list_runs(scenario.name):
+            skipped = ScenarioResult(
+                name=scenario.name,
+                title=scenario.title,
+                verdict=ScenarioVerdict.SKIP,
+                explanation="Not run: the test stopped early.",
+            )
+            report.runs.append(planned.result or skipped)

@@ -1,0 +1,224 @@
+"""One attempt at a `cluster test` scenario: what it waits for, and what it measures."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from console.experiments.runs.harness import RunHarness
+from console.model.application import Period
+from console.model.component import Role
+from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
+from console.model.fault import Injection, InjectionRequest, Outcome
+from console.model.platform import PlatformError
+from console.model.session_api import RefusedError
+from console.observe.supervised_source import run_meanwhile
+from console.tikv.names import find_role
+from console.trials.progress import Progress
+from console.trials.runner import InconclusiveError, Trial
+from console.trials.server_requests import measure_request_rates
+
+from . import data_check
+from .evidence import ScenarioEvidence
+from .hung_requests import HangWatch
+from .measurement import add_rejoin, add_restart, measure_fault
+from .results import ClusterReport
+from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
+from .watch import MIN_REJOIN_S, OVERTIME_S, STABLE_S, ClusterWatch
+
+REQUEST_SAMPLE_S = 3.0
+MIN_REMAINING_SHARE = 0.5  # If the target's request rate falls below this before the fault, its load has moved.
+
+
+class ScenarioTrial(Trial):
+    """Starts the data check, holds the fault until clients have failed over, and waits for the rejoin."""
+
+    evidence: ScenarioEvidence
+    revert_reason = "scenario finished"
+
+    def __init__(self, scenario: Scenario, harness: RunHarness, progress: Progress, report: ClusterReport) -> None:
+        super().__init__(scenario.name, harness, progress)
+        self.evidence = ScenarioEvidence(
+            scenario=scenario,
+            rto_s=report.rto_s,
+            client_timeout_s=report.client_timeout_s,
+            has_tidb=report.through_sql,
+            is_tool_external=harness.is_embedded and self.session.load_tool is not None,
+        )
+        self._scenario = scenario
+        self._is_restart = scenario.scope is Scope.EVERY_SERVER
+        self._watch = ClusterWatch(harness, report.rto_s)
+        self._hangs = HangWatch(harness)
+        self._baseline_ops: float | None = None
+        self._capacity = 1.0
+        self._measured: Period | None = None  # The time that `evidence.measurement` covers.
+        self._has_check = False
+        self._blocker = ""  # A problem that would also prevent later scenarios.
+
+    def find_stop_reason(self) -> str:
+        """Return why no further scenario can run, or an empty string."""
+        evidence = self.evidence
+        if evidence.rollback is not Outcome.COMPLETE:
+            return f"the revert is {evidence.rollback.value} on {evidence.describe_rollback()}"
+        if evidence.unrecovered:
+            return f"the cluster did not recover from {self.name}: {evidence.unrecovered}"
+        return "the kill switch was used" if self.harness.actor.disarmed else self._blocker
+
+    async def prepare(self) -> Sequence[InjectionRequest]:
+        try:
+            target = await self._prepare_target()
+        except RefusedError as error:
+            self._blocker = f"the data check cannot run: {error}"
+            raise InconclusiveError(self._blocker) from error
+        except PlatformError as error:
+            raise InconclusiveError(str(error)) from error
+        self._baseline_ops = self._watch.baseline_ops
+        self._capacity = measure_capacity(self._scenario, target, self.session.cluster)
+        if self._is_restart:
+            self._report_next_restart()
+        return build_requests(self._scenario, target, self._watch.fault_duration_s)
+
+    async def _prepare_target(self) -> ScenarioTarget:
+        evidence = self.evidence
+        evidence.is_scratch = await self.harness.find_scratch() is not None
+        await self._hangs.prepare()
+        await self._require_steady_state()
+        workload_rates = await self._measure_rates()  # Before the check adds its own requests.
+
+        await data_check.start_check(self.harness, self._watch.baseline_ops or 0.0)
+        self._has_check = True
+        latest_rates = await self._measure_rates()
+        rates = {}
+        for name, rate in workload_rates.items():
+            if latest_rates.get(name, 0.0) >= MIN_REMAINING_SHARE * rate:
+                rates[name] = rate
+        await data_check.wait_for_check(self.harness, () if self._is_restart else self._choose_target(rates).servers)
+        await self._require_steady_state()
+
+        target = self._choose_target(rates)  # The PD leader may have changed during the wait.
+        self._record_target(target)
+        if not evidence.requests_error:
+            evidence.target_requests_per_s = sum(rates.get(name, 0) for name in evidence.sql_targets or target.servers)
+        return target
+
+    async def _require_steady_state(self) -> None:
+        if problem := await self._watch.wait_for_steady_state():
+            self._blocker = f"the cluster is not steady: {problem}"
+            raise InconclusiveError(self._blocker)
+
+    async def _measure_rates(self) -> Mapping[str, float]:
+        if self._scenario.scope is Scope.PD_LEADER:
+            return {}
+        try:
+            return await measure_request_rates(self.harness, REQUEST_SAMPLE_S)
+        except PlatformError as error:  # The run cannot pass, but it can still find a failure.
+            self.evidence.requests_error = str(error)
+            return {}
+
+    def _choose_target(self, rates: Mapping[str, float]) -> ScenarioTarget:
+        targets = list_targets(self._scenario, self.session.cluster, rates)
+        if not targets:
+            raise InconclusiveError("it no longer has a target")
+        return targets[0]
+
+    def _record_target(self, target: ScenarioTarget) -> None:
+        """Record the target, and the settings that determine its failover time. A rolling restart has no election."""
+        evidence = self.evidence
+        cluster = self.session.cluster
+        evidence.target = target.title
+        evidence.servers = target.servers
+        if self._is_restart:
+            return
+        evidence.unlocated = target.unlocated
+        evidence.sql_targets = tuple(name for name in target.servers if find_role(cluster, name) is Role.TIDB)
+        if any(name in cluster.stores for name in target.servers):
+            evidence.raft = find_slowest(read_raft_settings(cluster))
+        if cluster.leader in target.servers:
+            evidence.pd = read_pd_settings(cluster)
+
+    async def hold(self, _injections: Sequence[Injection]) -> None:
+        if self._is_restart:
+            return
+        evidence = self.evidence
+        assert evidence.fault is not None
+        began = evidence.fault.began
+        servers = f" ({', '.join(evidence.servers)})" if len(evidence.servers) > 1 else ""
+        self.progress.report("injected", f"{self._scenario.kind} on {evidence.target}{servers}")
+
+        def is_decided() -> bool:
+            if self.has_fault_ended():
+                return True
+            if self._hangs.waits.hung_count and not evidence.has_timely_timeout:
+                return False
+            return self._watch.has_failed_over(began, self._baseline_ops, self._capacity)
+
+        try:
+            async with run_meanwhile("hung requests", self._hangs.run(began)):
+                await self.harness.wait_until(is_decided, began + evidence.rto_s + OVERTIME_S - self.session.now())
+        finally:
+            self._measure_fault()
+        if self.has_fault_ended():
+            raise InconclusiveError("the fault was reverted before the scenario finished")
+        self.progress.report("reverting", self._watch.describe_state())
+
+    def _measure_fault(self) -> None:
+        """Measure the fault until now. In a rolling restart, this adds the time since the previous call."""
+        evidence = self.evidence
+        assert evidence.fault is not None
+        began = evidence.fault.began
+        window = Period(began if self._measured is None else self._measured.ended, self.session.now())
+        impact = self._watch.measure_impact(began)
+        measurement = measure_fault(impact, window, self._baseline_ops, self._capacity, is_series=self._is_restart)
+        if evidence.measurement is not None:
+            measurement = add_restart(evidence.measurement, measurement)
+        self._measured = Period(began, window.ended)
+        evidence.measurement = measurement
+        evidence.waits = self._hangs.waits
+        evidence.is_tso_probed = self._watch.is_tso_probed(window)
+        evidence.is_storage_available = self._watch.is_storage_available()
+
+    async def recover(self) -> str:
+        if self.evidence.refusal is not None:
+            return await self._watch.wait_for_servers()
+        if self._is_restart:
+            # Wait for clients too, so that one outage is not split between two restarts.
+            problem = await self._wait_for_recovery(stable_s=0.0, min_wait_s=0.0)
+            self._measure_fault()
+            if problem:
+                return problem
+            if len(self.evidence.injections) < len(self.evidence.servers):
+                self._report_next_restart()
+                return ""
+        return await self._wait_for_recovery(stable_s=STABLE_S, min_wait_s=MIN_REJOIN_S)
+
+    async def _wait_for_recovery(self, *, stable_s: float, min_wait_s: float) -> str:
+        """Return what has not recovered. Raises InconclusiveError if only the workload's reports are missing."""
+        await self.harness.clock.sleep(min_wait_s)
+        problem = await self._watch.wait_for_steady_state(stable_s, reported_after=self.session.now())
+        if problem and not self._watch.find_unhealthy_server() and not self._watch.is_workload_reporting():
+            self._blocker = problem
+            raise InconclusiveError(problem)
+        return problem
+
+    def _report_next_restart(self) -> None:
+        servers = self.evidence.servers
+        index = len(self.evidence.injections)
+        self.progress.report("restarting", f"{servers[index]} ({index + 1} of {len(servers)})")
+
+    async def collect(self) -> None:
+        evidence = self.evidence
+        if self._is_restart and evidence.fault is not None and not evidence.is_complete:
+            self._measure_fault()
+        if evidence.measurement is not None and self._measured is not None:
+            impact = self._watch.measure_impact(self._measured.began)
+            is_finished = evidence.is_complete and not evidence.unrecovered
+            evidence.measurement = add_rejoin(evidence.measurement, impact, self._measured, is_finished=is_finished)
+        if not self._has_check:
+            return
+        if evidence.is_interrupted:
+            self.progress.report("interrupted", "finishing the data check; press Ctrl+C again to skip it")
+        check = self.session.consistency
+        try:
+            await check.stop()
+        finally:
+            assert check.state is not None
+            evidence.data = data_check.read_result(check.state, evidence.fault)

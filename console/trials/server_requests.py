@@ -1,0 +1,53 @@
+"""Measures which servers receive client requests, so that a trial can tell whether its fault reaches the clients."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+
+from console.experiments.runs.harness import RunHarness
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.observe.instance_facts import InstanceFacts
+from console.observe.tikv_metrics import count_store_requests, reduce_sql_metrics
+
+METRICS_DEADLINE_S = 8.0
+
+
+async def measure_request_rates(harness: RunHarness, seconds: float) -> dict[str, float]:
+    """Return the client requests per second of each store and TiDB server, by name. Raises PlatformError.
+
+    With TiDB, this takes `seconds` and uses TiDB's counters, because those of the stores include its internal requests.
+    """
+    servers = [each for each in await harness.actor.lab.list_reachable() if each.role is Role.TIDB and each.running]
+    if not servers:
+        stores = harness.session.cluster.stores.values()
+        return {store.name: store.metrics.rates.get("grpc_n", 0.0) for store in stores if store.metrics}
+
+    async def count_all() -> Counter[str]:
+        return sum(await asyncio.gather(*(_count_requests(harness, server) for server in servers)), Counter[str]())
+
+    before = await count_all()
+    await harness.clock.sleep(seconds)
+    requests = await count_all() - before
+    return {name: count / seconds for name, count in requests.items()}
+
+
+async def _count_requests(harness: RunHarness, server: InstanceFacts) -> Counter[str]:
+    """Return the statements that a TiDB server has received, and the requests that it has sent to each store."""
+    lab = harness.actor.lab
+    url = lab.build_url(server, server.role.health_port)
+    if url is None:
+        return Counter()
+    response = await lab.pd.request_member(
+        server.service, url, "GET", "/metrics", deadline_s=METRICS_DEADLINE_S, as_text=True
+    )
+    if not response.ok:
+        raise PlatformError(f"failed to read the metrics of {server.service} ({response.failure})")
+    text = str(response.body)
+    counts = Counter({server.service: int(reduce_sql_metrics(text)["sql_n"])})
+    counts_by_store_id = count_store_requests(text)
+    for store in harness.session.cluster.stores.values():
+        if store.pd is not None:
+            counts[store.name] = counts_by_store_id[store.pd.id]
+    return counts

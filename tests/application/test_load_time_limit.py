@@ -1,0 +1,23 @@
+"""Removing a load tool's time limit."""
+
+import pytest
+
+from console.application.load_command import LoadCommand
+
+
+@pytest.mark.parametrize(
+    ("text", "added"),
+    [
+        ("sysbench --config-file=a.conf run", ["--time=0"]),
+        ("sysbench --report-interval=1 --time=60 --mysql-password=hunter2 run", ["--time=0"]),
+        ("sysbench --report-interval=1 --time=0 run", []),
+        ("go-tpc tpcc run --time 10m -phunter2", ["--time=8760h"]),
+        ("go-tpc tpcc run", []),
+        ("./bench.sh --time=60", []),
+    ],
+)
+def test_time_limit_is_overridden_only_for_known_tools(text, added) -> None:
+    command = LoadCommand(text)
+    unlimited = command.without_time_limit()
+    assert unlimited.words == [*command.words, *added]
+    assert unlimited.redacted == " ".join([command.redacted, *added])

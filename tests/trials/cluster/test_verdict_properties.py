@@ -1,0 +1,98 @@
+"""Seeded properties: making a run worse, or removing evidence from it, never turns another verdict into PASS."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from random import Random
+
+import pytest
+
+from console.trials.cluster.hung_requests import RequestWaits
+from console.trials.cluster.results import DataResult, DataVerdict
+from tests.trials.cluster.builders import judge, measure
+
+FAULT_S = 60
+TOTAL_S = 120
+MISSING_FACTS = [
+    {"crashes": None},
+    {"data": DataResult()},
+    {"is_complete": False},
+    {"target_requests_per_s": None},
+    {"waits": RequestWaits(is_observed=False)},
+]
+BAD_FACTS = [
+    {"data": DataResult(DataVerdict.VIOLATED, "7 is missing")},
+    {"target_requests_per_s": 0},
+    {"unrecovered": "tidb0 is down"},
+    {"waits": RequestWaits(is_observed=True, longest_s=60, hung_count=1)},
+]
+
+
+@dataclass
+class Run:
+    percents: list
+    errors: list
+    early_errors: int = 0
+    facts: dict = field(default_factory=dict)
+
+    def judge(self) -> str:
+        measurement = measure(self.percents, errors=self.errors, early_errors=self.early_errors, fault_s=FAULT_S)
+        return judge(measurement, "tidb-pause", sql_targets=("tidb0",), **self.facts).verdict
+
+
+def choose_seconds(random: Random) -> range:
+    began = random.choice([0, random.randrange(TOTAL_S - 50)])
+    return range(began, began + random.randint(4, 45))
+
+
+def add_errors(run: Run, random: Random) -> None:
+    run.early_errors = max(run.early_errors, random.randint(0, 1))
+    count = random.choice([1, 3, 50])
+    for second in choose_seconds(random)[:: random.randint(1, 8)]:
+        run.errors[second] += count
+
+
+def add_outage(run: Run, random: Random) -> None:
+    percent = random.choice([0, 0, 20, 40])
+    for second in choose_seconds(random):
+        if run.percents[second] is not None:
+            run.percents[second] = min(percent, run.percents[second])
+
+
+def drop_reports(run: Run, random: Random) -> None:
+    for second in choose_seconds(random):
+        run.percents[second] = None
+
+
+def drop_fact(run: Run, random: Random) -> None:
+    run.facts |= random.choice(MISSING_FACTS)
+
+
+def interrupt(run: Run, random: Random) -> None:
+    run.facts["is_interrupted"] = True
+
+
+def build_run(random: Random) -> Run:
+    run = Run(percents=[random.randint(95, 105) for _ in range(TOTAL_S)], errors=[0] * TOTAL_S)
+    for change in random.choices([add_errors, add_outage, drop_reports], k=random.randint(1, 2)):
+        change(run, random)
+    if random.random() < 0.15:
+        run.facts |= random.choice(BAD_FACTS + MISSING_FACTS)
+    return run
+
+
+@pytest.mark.parametrize("seeds", [40, pytest.param(1500, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("worsen", [add_errors, add_outage, drop_reports, drop_fact, interrupt])
+def test_worse_run_never_becomes_a_pass(worsen, seeds) -> None:
+    verdicts = set()
+    for seed in range(seeds):
+        random = Random(seed)
+        run = build_run(random)
+        before = run.judge()
+        worsen(run, random)
+        after = run.judge()
+        assert after != "PASS" or before == "PASS", f"seed {seed}"
+        if worsen is interrupt:
+            assert after == ("FAIL" if before == "FAIL" else "INCONCLUSIVE"), f"seed {seed}"
+        verdicts.add(before)
+    assert verdicts == {"PASS", "FAIL", "INCONCLUSIVE"}
