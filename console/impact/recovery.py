@@ -53,6 +53,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     stalls: list[Period]
     disruptions: list[Period]  # Includes the stalls.
     unmeasured: list[Period]
+    possible_disruptions: list[Period]  # The unmeasured periods, and the errors that may form a series with them.
     errors: int
     error_codes: ErrorCodes
     is_failing_at_end: bool
@@ -60,18 +61,18 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     @property
     def outage(self) -> Bounds:
         """The longest stall."""
-        return self._find_longest(self.stalls, MIN_MISSED_S)
+        return _find_longest(self.stalls, self.unmeasured, MIN_MISSED_S)
 
     @property
     def interruption(self) -> Bounds:
         """The longest series of disruptions without stable service between them."""
-        return self._find_longest(self.disruptions, MAX_RECURRENCE_GAP_S)
+        return _find_longest(self.disruptions, self.possible_disruptions, MAX_RECURRENCE_GAP_S)
 
     @property
     def recovery(self) -> Bounds:
         """The time from the start of the window until the last disruption ended."""
         measured_s = self._find_end_s(self.disruptions)
-        possible_s = max(measured_s, self._find_end_s(self.unmeasured))
+        possible_s = max(measured_s, self._find_end_s(self.possible_disruptions))
         is_open = self.is_failing_at_end or possible_s >= self.window.seconds - HOLD_S
         return Bounds(measured_s, math.inf if is_open else possible_s)
 
@@ -89,11 +90,6 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
 
     def _find_end_s(self, spans: Iterable[Period]) -> float:
         return max((span.ended - self.window.began for span in spans), default=0.0)
-
-    def _find_longest(self, spans: Sequence[Period], max_gap_s: float) -> Bounds:
-        measured = _join_periods(spans, max_gap_s)
-        possible = _join_periods([*spans, *self.unmeasured], max_gap_s)
-        return Bounds(find_longest_s(measured), find_longest_s(possible))
 
 
 def measure_service(impact: ClientImpact, window: Period, required_ops: float) -> ServiceRecord:
@@ -113,12 +109,17 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
             disruptions += _list_shortfalls(period, samples, required_ops)
         elif period.tool_failure is not None and period.errors and period.seconds >= MIN_RECURRENCE_S:
             disruptions.append(period.span)  # The database keeps the restarted tool from completing any request.
+
+    unmeasured = list_unmeasured(samples, window)
+    chains = _join_periods([*unmeasured, *(each.span for each in errors)], MAX_RECURRENCE_GAP_S)
+    possible_disruptions = [chain for chain in chains if any(measure_overlap(chain, gap) for gap in unmeasured)]
     error_count = sum(each.total for each in errors)
     return ServiceRecord(
         window=window,
         stalls=clip_periods(stalls, window),
         disruptions=clip_periods(disruptions, window),
-        unmeasured=list_unmeasured(samples, window),
+        unmeasured=unmeasured,
+        possible_disruptions=clip_periods(possible_disruptions, window),
         errors=error_count,
         error_codes=sum_error_codes((each.codes for each in errors), total=error_count),
         is_failing_at_end=any(_is_still_failing(span, window) for span in error_spans),
@@ -150,6 +151,11 @@ def list_unmeasured(samples: Sequence[Interval], window: Period) -> list[Period]
 def find_longest_s(spans: Iterable[Period]) -> float:
     """Return the duration of the longest period, or 0 if there is none."""
     return max((span.seconds for span in spans), default=0.0)
+
+
+def _find_longest(measured: Sequence[Period], possible: Sequence[Period], max_gap_s: float) -> Bounds:
+    at_least_s = find_longest_s(_join_periods(measured, max_gap_s))
+    return Bounds(at_least_s, find_longest_s(_join_periods([*measured, *possible], max_gap_s)))
 
 
 def _join_periods(spans: Iterable[Period], max_gap_s: float) -> list[Period]:

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from xml.etree.ElementTree import fromstring
 
 import pytest
-from console.trials.cluster.verdict import ScenarioEvidence, judge_run, judge_unfinished_run
-
-from types import SimpleNamespace
 
 from console.model.load_tool import ToolDowntime, ToolFailure
 from console.reports.result_page import build_page

@@ -7,13 +7,10 @@ import contextlib
 from pathlib import Path
 
 import pytest
-from console.trials.cluster.series import run_scenarios
 
+from console.consistency.coverage import FaultCoverage
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.demo.tape.world_lab import _WorldControl
-from console.consistency.coverage import FaultCoverage
-from console.session.check_controller import CheckController
-from console.trials.cluster.summary import list_figures
 from console.experiments.runs.harness import RunHarness
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
@@ -21,17 +18,23 @@ from console.model.election_settings import RaftSettings
 from console.model.fault import InjectionRequest, Outcome
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
+from console.session.check_controller import CheckController
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.trials.cluster.plan import plan_test
 from console.trials.cluster.results import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict
 from console.trials.cluster.scenarios import SCENARIOS
+from console.trials.cluster.series import run_scenarios
+from console.trials.cluster.summary import list_figures
 
 pytestmark = pytest.mark.thorough
 SLOW_ELECTIONS = RaftSettings(election_ticks=60, min_election_ticks=60, max_election_ticks=120)
 
 
-def run_test(*names: str, rto_s: float = 30.0, repeats: int = 1, on_step=None, is_clean=True, **cluster) -> ClusterReport:
+def run_test(
+    *names: str, rto_s: float = 30.0, repeats: int = 1, on_step=None, is_clean=True, **cluster
+) -> ClusterReport:
     """Run scenarios. `on_step(step, lab, task)` can interfere, and canceling the task is Ctrl+C."""
+
     async def run() -> ClusterReport:
         async with open_virtual_session(1, cluster=ClusterSpec(seed=1, **cluster)) as session:
             await asyncio.sleep(15)
