@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import click
 from msgspec import Struct
 
 from console.application.interface import asks_for_sql
-from console.experiments.application_faults import APPLICATION_FAULTS, ApplicationFault
-from console.experiments.application_verdict import FaultTrial
 from console.faults.api_version import USES_API_V2, requests_api_v2, uses_api_v2
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
@@ -23,11 +21,15 @@ from console.model.run_values import RunEvent
 from console.model.scratch import ScratchSpec
 from console.reports.results import Results
 from console.session.options import Options
-from console.storage import StorageError
+from console.storage import Database, StorageError
 from console.storage.runs import find_run
+from console.trials.app.faults import APPLICATION_FAULTS, ApplicationFault
+from console.trials.app.report import ApplicationResult, to_data
+from console.trials.app.result import FaultTrial
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 
-from .app_result import ApplicationResult, print_result, to_data
+from .app_result import print_result
 from .application_options import (
     ApplicationArgs,
     ApplicationCommand,
@@ -46,9 +48,10 @@ from .common import (
 )
 from .help_text import CommandGroup
 from .option_groups import ClusterArgs, group_options
-from .result_output import collect_results, result_options
+from .result_output import collect_results, describe_ending, result_options
 from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab
+from .standard_streams import set_exit_code
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
 DEFAULT_TIDB_SERVERS = 2  # The minimum needed for failover.
@@ -130,7 +133,19 @@ def _test_and_print(
         raise CommandError("READ_ONLY: cannot inject faults in read-only mode", ExitCode.REFUSED)
     needs_sql = bool(args.only) and any(fault.needs_sql for fault in faults)
     lab = _request_lab(options, lab_args, needs_sql=needs_sql, has_endpoint=cluster_args.sql is not None)
-    result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only)))
+    kept: list[ApplicationResult] = []
+    try:
+        run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only), keep_result=kept.append))
+    except (KeyboardInterrupt, SystemExit) as ending:
+        if kept:
+            _, code = describe_ending(ending)
+            _print_result(replace(kept[0], interrupt_code=code), args)
+        raise
+    return _print_result(kept[0], args)
+
+
+def _print_result(result: ApplicationResult, args: _TestArgs) -> int:
+    set_exit_code(result.exit_code)
     if args.as_json:
         emit_json(to_data(result))
     else:
@@ -193,10 +208,16 @@ async def _run_test(
     results: Results,
     *,
     is_chosen: bool,
-) -> ApplicationResult:
-    """Run the test, in a new scratch lab if `lab` is set. Raises CommandError."""
-    from console.experiments.runs.application_runner import ApplicationTest
+    keep_result: Callable[[ApplicationResult], None],
+) -> None:
+    """Run the test, in a new scratch lab if `lab` is set. Raises CommandError.
+
+    Args:
+        keep_result: Receives the result before the session closes, even after an interrupt.
+    """
     from console.session.application_controller import NotReadyError
+    from console.trials.app.series import ApplicationTest
+    from console.trials.progress import ProgressEvent
 
     async with contextlib.AsyncExitStack() as stack:
         if lab is not None:
@@ -207,38 +228,35 @@ async def _run_test(
             raise CommandError(f"DISARMED: {describe_disarmed(disarmed)}", ExitCode.REFUSED)
         await _refuse_api_v2(harness.actor.lab)
 
-        def print_step(step: str, detail: str) -> None:
-            minutes, seconds = divmod(int(session.now()), 60)
-            click.echo(f"{minutes:3}:{seconds:02}  {RunEvent.find_label(step):<12} {clean_line(detail, 300)}", err=True)
+        def print_step(event: ProgressEvent) -> None:
+            if event.step:
+                minutes, seconds = divmod(int(session.now()), 60)
+                label = RunEvent.find_label(event.step)
+                click.echo(f"{minutes:3}:{seconds:02}  {label:<12} {clean_line(event.detail, 300)}", err=True)
 
         test = ApplicationTest(harness, print_step)
-        trials = list[FaultTrial]()
         try:
-            print_step("waiting", f"for the app on the {harness.mode.value} cluster")
             await test.prepare()
-            async for trial in test.run_faults(faults, is_chosen=is_chosen):
-                print_step("verdict", f"{trial.verdict.label}: {trial.reason}")
-                trials.append(trial)
-                if trial.run and (stored_run := await find_run(harness.db, trial.run)):
-                    results.add_run(stored_run, trial.fault)
-                else:
-                    _add_skipped_trial(results, trial)
+            try:
+                await test.run_faults(faults, is_chosen=is_chosen)
+            finally:
+                result = test.build_result()
+                keep_result(result)
+                await _add_trials(results, harness.db, result.trials)
         except NotReadyError as error:
             if lab is not None and not lab.spec.tidb:
                 click.echo("this lab has no TiDB; for a SQL app, use {sql} in its command, or pass --tidb 2", err=True)
             raise await report_unready(session, options.home, error) from error
         except (StorageError, OSError) as error:
             raise CommandError(f"failed to save the test: {error}", ExitCode.NOT_RUN) from error
-        assert options.application is not None
-        return ApplicationResult(
-            application=options.application,
-            trials=trials,
-            regions=test.coverage.regions,
-            regions_text=test.coverage.describe(),
-            probe_uses_cluster=test.probe_uses_cluster,
-            tables=test.tables,
-            view=session.view(),
-        )
+
+
+async def _add_trials(results: Results, db: Database, trials: Sequence[FaultTrial]) -> None:
+    for trial in trials:
+        if trial.run and (stored_run := await find_run(db, trial.run)):
+            results.add_run(stored_run, trial.fault)
+        else:
+            _add_skipped_trial(results, trial)
 
 
 def _add_skipped_trial(results: Results, trial: FaultTrial) -> None:

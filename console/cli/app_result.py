@@ -1,20 +1,18 @@
-"""Formats the result of `app test` as text or JSON."""
+"""Prints the result of `app test` for a terminal."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 import click
-from msgspec import Struct, to_builtins
 
-from console.experiments.application_advice import list_advice
-from console.experiments.application_verdict import FaultTrial, Survival, choose_exit_code
 from console.model.application import MAX_QUOTED_ERROR_LENGTH, DataStatus
 from console.model.exit_codes import ExitCode
-from console.model.view import Mode, View
-from console.settings import ApplicationSettings
+from console.model.view import Mode
 from console.tikv.server_ends import list_seen_crashes
+from console.trials.app.advice import list_advice
+from console.trials.app.report import ApplicationResult, format_result
+from console.trials.app.result import FaultTrial, Survival
 from console.util.formatting import elide_middle, join_words, pluralize
 from console.util.safe_output import clean_line
 
@@ -24,69 +22,7 @@ from .wrapped_text import wrap_text
 BRIEF_OUTPUT_LINES = 5  # Shown for an app that did not crash, whose output is mostly routine.
 LABEL_WIDTH = 9
 MAX_FACT_LENGTH = 150
-_RESULT_BY_CODE = {ExitCode.OK: "PASS", ExitCode.CHECK_FAILED: "FAIL"}
 _DATA_CELLS = {DataStatus.PASSED: "ok", DataStatus.FAILED: "FAIL"}
-
-
-class ApplicationResult(Struct, frozen=True, kw_only=True):
-    """The complete result of one `app test` invocation."""
-
-    application: ApplicationSettings
-    trials: Sequence[FaultTrial]
-    regions: int | None
-    regions_text: str
-    probe_uses_cluster: bool | None
-    tables: Sequence[str] | None = None  # None for a KV app.
-    view: View  # The session's final view.
-
-    @property
-    def exit_code(self) -> ExitCode:
-        return choose_exit_code(self.trials)
-
-    @property
-    def overall(self) -> str:
-        """PASS, FAIL or INCONCLUSIVE."""
-        is_app_at_fault = any(trial.verdict.is_blame for trial in self.trials)
-        if is_app_at_fault:  # Even if a failed revert determines the exit code.
-            return "FAIL"
-        return _RESULT_BY_CODE.get(self.exit_code, "INCONCLUSIVE")
-
-    @property
-    def reported_verification_trial(self) -> FaultTrial | None:
-        """The trial whose data verification is reported: the first that failed, or else the last that ran."""
-        verified = [trial for trial in self.trials if trial.data.status is not DataStatus.NOT_CHECKED]
-        for trial in verified:
-            if trial.data.status is DataStatus.FAILED:
-                return trial
-        return verified[-1] if verified else None
-
-
-def to_data(result: ApplicationResult) -> dict[str, Any]:
-    """Return the object that `--json` prints."""
-    return {
-        "project": result.view.project,
-        "mode": result.view.mode.value,
-        "application": to_builtins(result.application),
-        "result": result.overall,
-        "data": _verification_to_data(result.reported_verification_trial),
-        "regions": result.regions,
-        "tables": result.tables,
-        "probe_uses_cluster": result.probe_uses_cluster,
-        "faults": [
-            {**to_builtins(trial), "longest_stall_s": round(trial.longest_stall_s, 1), "result": _format_result(trial)}
-            for trial in result.trials
-        ],
-        "advice": list_advice(result.trials),
-        "record": result.view.record_path or None,
-        "exit_code": result.exit_code,
-    }
-
-
-def _verification_to_data(trial: FaultTrial | None) -> dict[str, Any]:
-    status = DataStatus.NOT_CHECKED if trial is None else trial.data.status
-    if trial is None or status is not DataStatus.FAILED:
-        return {"status": status.value, "first_failed_after": None, "output": []}
-    return {"status": status.value, "first_failed_after": trial.fault, "output": list(trial.data.output)}
 
 
 def print_result(result: ApplicationResult) -> None:
@@ -123,21 +59,14 @@ def _print_problems(trials: Sequence[FaultTrial]) -> None:
         seen_panics.update(trial.panics)
 
 
-def _format_result(trial: FaultTrial) -> str:
-    """Return the result label: FAIL if the app is to blame, SKIP if nothing was injected, else PASS or ERROR."""
-    if trial.verdict.is_blame:
-        return "FAIL"
-    if trial.verdict is Survival.NOT_PLAYED:
-        return "SKIP"
-    return _RESULT_BY_CODE.get(trial.exit_code, "ERROR")
-
-
 def _build_row(trial: FaultTrial) -> tuple[str, ...]:
     times = ("-", "-", "-")
-    if trial.reverted_s is not None:
+    if trial.is_cut_short:
+        times = ("-", "-", f"{trial.longest_stall_s:.0f}s+" if trial.stalls else "-")
+    elif trial.reverted_s is not None:
         stall = f"{trial.longest_stall_s:.0f}s" if trial.stalls else "none"
         times = (_format_recovery_time(trial.cluster_back_s), _format_recovery_time(trial.application_back_s), stall)
-    return trial.fault, *times, trial.verdict.label, _DATA_CELLS.get(trial.data.status, "-"), _format_result(trial)
+    return trial.fault, *times, trial.verdict.label, _DATA_CELLS.get(trial.data.status, "-"), format_result(trial)
 
 
 def _format_recovery_time(seconds: float | None) -> str:
@@ -160,7 +89,7 @@ def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
     if result.probe_uses_cluster is None and result.exit_code is ExitCode.OK:
         facts.append(("Warning", "no cluster outage interrupted the probe; make sure that it uses the cluster"))
     facts += [("Crash", crash.summary) for crash in list_seen_crashes(result.view.cluster, result.view.incidents)]
-    passed = sum(_format_result(trial) == "PASS" for trial in result.trials)
+    passed = sum(format_result(trial) == "PASS" for trial in result.trials)
     cluster = "the simulator" if result.view.mode is Mode.SIMULATED else "a live cluster"
     return [
         *facts,

@@ -70,26 +70,25 @@ def fold_verification(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_sql_round(cluster: Cluster, obs: Observation) -> Cluster:
-    """Record a SQL probe round, noting whether TiDB had lock waits at the time."""
+    """Record a SQL probe round, with TiDB's rate of lock waits at the time."""
     try:
         sql_round = msgspec.convert(obs.data, SqlRound)
     except msgspec.ValidationError:
         return cluster
     if cluster.application is None or not 0 <= sql_round.seconds < math.inf:
         return cluster
-    has_lock_waits = _has_lock_waits(cluster, obs.t)
-    rounds = (*cluster.application.sql_rounds, replace(sql_round, t=obs.t, has_lock_waits=has_lock_waits))
+    lock_waits = _sum_lock_waits(cluster, obs.t)
+    rounds = (*cluster.application.sql_rounds, replace(sql_round, t=obs.t, lock_waits=lock_waits))
     return replace(cluster, application=replace(cluster.application, sql_rounds=rounds[-MAX_SQL_ROUNDS:]))
 
 
-def _has_lock_waits(cluster: Cluster, t: float) -> bool:
+def _sum_lock_waits(cluster: Cluster, t: float) -> float:
+    rate = 0.0
     for server in cluster.sql_servers.values():
         metrics = server.metrics
-        if metrics is None or t - metrics.at > MAX_METRICS_AGE_S:
-            continue
-        if metrics.rates.get("sql_lock_waits"):
-            return True
-    return False
+        if metrics is not None and t - metrics.at <= MAX_METRICS_AGE_S:
+            rate += metrics.rates.get("sql_lock_waits", 0.0)
+    return rate
 
 
 def keep_application_count(before: Cluster, after: Cluster) -> Cluster:

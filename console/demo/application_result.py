@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from console.experiments.application_advice import list_advice
-from console.experiments.application_faults import ApplicationFault
-from console.experiments.application_verdict import FaultTrial, Survival, evaluate_trial
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.fault_record import FaultRecord
 from console.model.vocabulary import FaultWord
+from console.trials.app.advice import list_advice
+from console.trials.app.faults import ApplicationFault
+from console.trials.app.recovery import evaluate_trial
+from console.trials.app.result import FaultTrial, Survival
 
 
 def evaluate_application(cluster: Cluster, record: FaultRecord) -> FaultTrial | None:
@@ -23,7 +24,7 @@ def describe_verdict(trial: FaultTrial) -> str:
     """Return one sentence, such as `FAIL: the app stayed down until the revert, 17s after the cluster recovered.`"""
     if trial.verdict is Survival.SURVIVED:
         return f"PASS: {trial.reason}."
-    result = "FAIL" if trial.verdict.is_blame else "INCONCLUSIVE"
+    result = "FAIL" if trial.verdict.is_failure else "INCONCLUSIVE"
     return f"{result}: {trial.reason}."
 
 

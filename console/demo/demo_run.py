@@ -16,8 +16,6 @@ from pathlib import Path
 from msgspec import Struct
 
 from console import __version__
-from console.experiments.application_advice import list_advice
-from console.experiments.application_verdict import FaultTrial
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import parse_criterion
 from console.experiments.criterion_metrics import RunMeasures
@@ -36,6 +34,8 @@ from console.model.run_values import RunEvent
 from console.model.view import View
 from console.session.live import Session
 from console.storage import Database, runs
+from console.trials.app.advice import list_advice
+from console.trials.app.result import FaultTrial
 from console.util.formatting import compact_units
 
 DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to steady state."
@@ -151,7 +151,7 @@ def _decide_status(demo_end: DemoEnd, verdicts: Sequence[CriterionVerdict]) -> t
         return Status.FAILED, "; ".join([*demo_end.deviations, *unmet])
     if demo_end.code:
         return Status.FAILED, f"exited with code {demo_end.code}"
-    if demo_end.app_trial is not None and demo_end.app_trial.verdict.is_blame:
+    if demo_end.app_trial is not None and demo_end.app_trial.verdict.is_failure:
         return Status.REJECTED, demo_end.app_trial.reason
     return Status.CONFIRMED, "demo completed"
 

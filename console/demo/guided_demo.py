@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from console.cluster.own_load import has_client, is_serving_load
-from console.experiments.application_verdict import FaultTrial
 from console.faults.write_consent import suggest_config_remedy
 from console.impact.cluster_status import build_cluster_status
 from console.impact.fault_outcome import build_outcome
@@ -30,6 +29,7 @@ from console.model.session_events import Noted
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
 from console.session.load_tool_controller import LoadToolError
+from console.trials.app.result import FaultTrial
 
 from . import captions
 from .application_result import describe_advice, describe_verdict, evaluate_application
@@ -464,7 +464,7 @@ class GuidedDemo:
         if self._app_trial is not None:
             summary = f"{describe_verdict(self._app_trial)} {describe_advice(self._app_trial)}".strip()
             self._stage.print_line(summary)
-            if self._app_trial.verdict.is_blame:
+            if self._app_trial.verdict.is_failure:
                 self._stage.mark_failed()
         self._stage.show_caption(summary)
 

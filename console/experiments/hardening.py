@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from console.model.application import Verification
 from console.model.election_advice import (
     ElectionSettings,
     advise_on_leases,
@@ -15,7 +16,6 @@ from console.model.experiment import ERROR_CLASSES, TIMED_OUT, CriterionVerdict
 from console.model.impact_periods import ImpactPeriod, ImpactType
 from console.model.impact_summary import ImpactSummary
 
-from .application_advice import advise_on_data
 from .outage import find_outage
 from .run_state import RunState
 
@@ -47,6 +47,10 @@ _ADVICE_BY_METRIC = {
 
 _ELECTION_METRICS = ("throughput_min", "write_gap")
 _TUNE_HINT = "To measure gain and cost first, use `chaos-console experiment tune`"
+_DATA_ADVICE = (
+    "start with the verify output. If writes are duplicated, make retries idempotent; if they are lost, acknowledge "
+    "only after the commit; if reads fail, look for an unresolved lock or a client library bug."
+)
 
 
 def list_advice(
@@ -157,3 +161,12 @@ def _advise_on_stop(state: RunState) -> list[str]:
     if state.failure_reason:
         return [f"fix the failed activity and rerun: {state.failure_reason}"]
     return []
+
+
+def advise_on_data(failure: Verification) -> str:
+    """Return the suggested next step after a failed data verification."""
+    if failure.was_app_down:
+        return "the app was down during verification. Check the data directly, to rule out corruption."
+    if failure.has_timed_out:
+        return "the verify command timed out. Find out whether it is blocked or slow; if slow, raise --verify-timeout."
+    return _DATA_ADVICE

@@ -199,7 +199,7 @@ class Execution:
         fault_times = list_fault_times(incidents, [Period(began, math.inf)])
         if not self._is_impact_final:
             state.impact = summarize_span(measure_impact(cluster, fault_times), began, is_exact=True)
-        if cluster.workload.by_application and cluster.reads.find_present_round(cluster.t) is not None:
+        if cluster.workload.by_application and cluster.reads.rounds:
             state.application_lag_s = measure_lag(cluster, Period(began, cluster.t))
 
     def _check_abort_conditions(self, cluster: Cluster) -> None:

@@ -17,13 +17,11 @@ from console.model.election_settings import RaftSettings, read_raft_settings
 from console.model.impact_periods import ImpactType, clip_periods, merge_periods
 from console.util.formatting import format_duration
 
+from .lock_waits import list_lock_outages
 from .measurement import classify_application, classify_probes
 from .thresholds import MAX_APP_SILENCE_S, MAX_ERROR_GAP_S, MAX_MISSING_SAMPLES
 
 LEASE_MARGIN_S = 1.0  # one round of read probes
-ORPHANED_LOCK_S = 24.0  # TiDB's lock TTL of 20s, plus one retry of the waiter and the delay of its metrics
-STUCK_TRANSACTION_S = 34.0  # TiDB's 30s timeout for a request to a hung store, plus the same margin
-MIN_LOCK_WAIT_ROUNDS = 3  # a blocked client waits for a lock every second, TiDB's background jobs only occasionally
 MAX_SQL_ROUND_GAP_S = 3.0  # a longer gap between two rounds counts as unmeasured
 SQL_ROUND_S = 3.5  # maximum duration of a round while a server hangs
 
@@ -59,68 +57,60 @@ def is_serving(application: ApplicationState) -> bool:
 
 
 def list_cluster_outages(cluster: Cluster) -> list[Period]:
-    """Return the periods in which the cluster was unavailable or not measured, oldest first."""
-    rounds = cluster.reads.rounds
-    if not rounds:
-        return [Period(-math.inf, cluster.t)]
-    outages = [Period(-math.inf, rounds[0].t)]
+    """Return the periods in which the cluster was unavailable or not measured, oldest first.
+
+    These give a lower bound for the lag, which can fail an app. A pass needs `list_observed_outages`.
+    """
+    return merge_periods([*list_observed_outages(cluster), *_list_unmeasured(cluster)])
+
+
+def list_observed_outages(cluster: Cluster) -> list[Period]:
+    """Return the periods in which the cluster is known to have been unavailable, oldest first."""
+    outages: list[Period] = []
     storage_outages = []
-    for period in classify_probes(rounds):
-        outages += period.gaps or [period.span]
+    for period in classify_probes(cluster.reads.rounds):
+        if period.type is not ImpactType.UNKNOWN:
+            outages += period.gaps or [period.span]
         if period.type is ImpactType.STALLED:
             storage_outages.append(period.span)
-    if cluster.t - rounds[-1].t > MAX_MISSING_SAMPLES * rounds[-1].seconds:
-        outages.append(Period(rounds[-1].t, cluster.t))
     if cluster.application is not None:
         outages += _list_sql_outages(cluster.application.sql_rounds, cluster.t)
-        outages += _list_lock_outages(cluster.application.sql_rounds, storage_outages)
+        outages += list_lock_outages(cluster.application.sql_rounds, storage_outages, find_lease(cluster))
     return merge_periods(outages)
 
 
-def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period]:
-    """Yield the periods in which the SQL probe failed or did not run. A failure lasts until the probe's next round."""
-    for current, following in pairwise(rounds):
-        next_began = following.t - following.seconds
-        if current.error:
-            ended = following.t if following.error else next_began
-            yield Period(current.t - current.seconds, ended)
-        elif next_began - current.t > MAX_SQL_ROUND_GAP_S:
-            yield Period(current.t, next_began)
-
+def _list_unmeasured(cluster: Cluster) -> Iterator[Period]:
+    """Yield the periods in which the read probes or the SQL probe did not run."""
+    rounds = cluster.reads.rounds
     if not rounds:
+        yield Period(-math.inf, cluster.t)
         return
-    last = rounds[-1]
-    if last.error:
-        yield Period(last.t - last.seconds, now)
-    elif now - last.t > MAX_SQL_ROUND_GAP_S + SQL_ROUND_S:
-        yield Period(last.t, now)
+    yield Period(-math.inf, rounds[0].t)
+    yield from (period.span for period in classify_probes(rounds) if period.type is ImpactType.UNKNOWN)
+    if cluster.t - rounds[-1].t > MAX_MISSING_SAMPLES * rounds[-1].seconds:
+        yield Period(rounds[-1].t, cluster.t)
+
+    sql_rounds = () if cluster.application is None else cluster.application.sql_rounds
+    for _, gap, is_measured in _list_sql_gaps(sql_rounds, cluster.t):
+        if not is_measured:
+            yield gap
 
 
-def _list_lock_windows(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:
-    """Yield the periods after each failure in which rows can stay locked through no fault of the app.
-
-    A failed TiDB server leaves locks until they expire. A transaction that waits for a failed store keeps its locks
-    until TiDB gives up on that request, even if its client has disconnected.
-    """
-    for outage in storage_outages:
-        yield Period(outage.began, outage.began + STUCK_TRANSACTION_S)
-    for previous, current in pairwise(rounds):
-        if set(current.failed_servers) - set(previous.failed_servers):
-            failed_at = current.t - current.seconds
-            yield Period(failed_at, failed_at + ORPHANED_LOCK_S)
+def _list_sql_gaps(rounds: Sequence[SqlRound], now: float) -> Iterator[tuple[SqlRound, Period, bool]]:
+    """Yield each round, the gap that follows it, and whether that gap is short enough to count as measured."""
+    for current, following in pairwise(rounds):
+        gap = Period(current.t, following.t - following.seconds)
+        yield current, gap, gap.seconds <= MAX_SQL_ROUND_GAP_S
+    if rounds:
+        gap = Period(rounds[-1].t, now)
+        yield rounds[-1], gap, gap.seconds <= MAX_SQL_ROUND_GAP_S + SQL_ROUND_S
 
 
-def _list_lock_outages(rounds: Sequence[SqlRound], storage_outages: Sequence[Period]) -> Iterator[Period]:
-    """Yield the periods in which rows were probably still locked because of a server failure.
-
-    Each period lasts from the failure to the last lock wait within its window from `_list_lock_windows`. It counts as a
-    cluster outage, because no client can use the locked rows. Later waits are attributed to the app.
-    """
-    waiting_rounds = [each for each in rounds if each.has_lock_waits]
-    for window in _list_lock_windows(rounds, storage_outages):
-        waits = [each.t for each in waiting_rounds if window.began <= each.t - each.seconds <= window.ended]
-        if len(waits) >= MIN_LOCK_WAIT_ROUNDS:
-            yield Period(window.began, waits[-1])
+def _list_sql_outages(rounds: Sequence[SqlRound], now: float) -> Iterator[Period]:
+    """Yield the periods in which the SQL probe failed. A failure lasts until the next round, if that follows soon."""
+    for sql_round, gap, is_measured in _list_sql_gaps(rounds, now):
+        if sql_round.error:
+            yield Period(sql_round.t - sql_round.seconds, gap.ended if is_measured else sql_round.t)
 
 
 def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> float:
@@ -153,24 +143,29 @@ def find_lag(cluster_outages: Iterable[Period], outage: Period, lease_s: float) 
     return max(available, key=lambda part: (part.seconds, part.began))
 
 
-def measure_lag(cluster: Cluster, period: Period) -> float:
-    """Return the longest lag within a period, or 0 if there is no application."""
-    if cluster.application is None:
-        return 0.0
-    cluster_outages = list_cluster_outages(cluster)
-    outages = clip_periods(list_outages(cluster.application), period)
-    lease_s = find_lease(cluster)
+def measure_lag(cluster: Cluster, period: Period) -> float | None:
+    """Return the longest lag within a period, or None if unmeasured time could hide a missed deadline."""
+    application = cluster.application
+    if application is None:
+        return None
+    outages = clip_periods(list_outages(application), period)
+    lowest_s = find_longest_lag(list_cluster_outages(cluster), outages, find_lease(cluster))
+    highest_s = find_longest_lag(list_observed_outages(cluster), outages, find_lease(cluster))
+    return None if lowest_s <= application.within_s < highest_s else lowest_s
+
+
+def find_longest_lag(cluster_outages: Sequence[Period], outages: Iterable[Period], lease_s: float) -> float:
+    """Return the longest lag of these app outages, in seconds."""
     return max((find_lag(cluster_outages, outage, lease_s).seconds for outage in outages), default=0.0)
 
 
-def find_worst_hang(cluster: Cluster, period: Period) -> tuple[Period, float] | None:
+def find_worst_hang(cluster: Cluster, cluster_outages: Sequence[Period], period: Period) -> tuple[Period, float] | None:
     """Return the hung request with the longest lag within a period, and that lag in seconds. None if none hung."""
     if cluster.application is None:
         return None
     hangs = clip_periods(cluster.application.hangs, period)
     if not hangs:
         return None
-    cluster_outages = list_cluster_outages(cluster)
     lags = [(hang, find_lag(cluster_outages, hang, find_lease(cluster)).seconds) for hang in hangs]
     return max(lags, key=lambda pair: pair[1])
 

@@ -133,13 +133,13 @@ class ApplicationReport(Struct, frozen=True, omit_defaults=True):
 
 
 class SqlRound(Struct, frozen=True, omit_defaults=True):
-    """One round of the SQL probe (`application/sql_probe.py`). The fold sets `t` and `has_lock_waits`."""
+    """One round of the SQL probe (`application/sql_probe.py`). The fold sets `t` and `lock_waits`."""
 
     seconds: float = 0.0  # how long it took
     error: str = ""  # why SQL was unavailable; empty if it was available
     failed_servers: tuple[str, ...] = ()  # servers that rejected logins; not an outage in itself
     t: float = 0.0  # when it finished
-    has_lock_waits: bool = False  # a TiDB server was waiting for another transaction's lock
+    lock_waits: float = 0.0  # waits for another transaction's lock per second, on all TiDB servers
 
 
 class Panic(Struct, frozen=True):

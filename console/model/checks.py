@@ -11,6 +11,8 @@ from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
 
+CRASH_CHECK = "no-crashes"
+
 
 class CheckStatus(StrEnum):
     """The outcome of a check, best first."""
@@ -30,6 +32,13 @@ class CheckResult(Struct, frozen=True):
     status: CheckStatus
     explanation: str = ""  # One sentence. May be empty for a pass.
     next_step: str = ""
+
+    @property
+    def clause(self) -> str:
+        """The explanation, for use within a sentence."""
+        text = self.explanation.removesuffix(".")
+        first_word = text.partition(" ")[0]
+        return text[0].lower() + text[1:] if first_word.istitle() else text
 
 
 def merge_results(results: Iterable[CheckResult]) -> CheckResult:
@@ -61,7 +70,7 @@ def check_rollback(rollback: Outcome, detail: str = "") -> CheckResult:
 
 def check_crashes(crashes: Sequence[Crash] | None) -> CheckResult:
     """Check that no server exited unexpectedly. `crashes` is None if they were not collected."""
-    name = "no-crashes"
+    name = CRASH_CHECK
     if crashes is None:
         return CheckResult(name, CheckStatus.UNKNOWN, "The servers were not checked for crashes.")
     if crashes:

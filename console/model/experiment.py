@@ -10,6 +10,7 @@ from msgspec import Struct, field
 
 from console.util.structs import replace
 
+from .checks import CheckStatus, choose_exit_code
 from .cluster import EMPTY_MAPPING
 from .consistency import CheckState
 from .crash import Crash
@@ -95,6 +96,14 @@ class Status(StrEnum):
     CONFIRMED = "HYPOTHESIS_CONFIRMED"
     REJECTED = "HYPOTHESIS_REJECTED"
     FAILED = "EXPERIMENT_FAILED"
+
+
+STATUS_BY_CHECK = {
+    CheckStatus.PASS: Status.CONFIRMED,
+    CheckStatus.FAIL: Status.REJECTED,
+    CheckStatus.UNKNOWN: Status.FAILED,
+}
+_CHECK_BY_STATUS = {status: check for check, status in STATUS_BY_CHECK.items()}
 
 
 def shorten_status(status: str) -> str:
@@ -435,13 +444,6 @@ class Run(Struct, frozen=True):
     @property
     def exit_code(self) -> ExitCode:
         """The exit code of the command that ran the experiment."""
-        if self.rollback is not Outcome.COMPLETE:
-            return ExitCode.ROLLBACK
-        if self.refused:
+        if self.refused and self.rollback is Outcome.COMPLETE:
             return ExitCode.REFUSED
-        codes = {
-            Status.CONFIRMED: ExitCode.OK,
-            Status.REJECTED: ExitCode.CHECK_FAILED,
-            Status.FAILED: ExitCode.NOT_RUN,
-        }
-        return codes[self.status]
+        return choose_exit_code(_CHECK_BY_STATUS[self.status], [self.rollback])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 
 from console.detect.crashes import list_ordered_ends
 from console.experiments.runs.harness import RunHarness
@@ -18,6 +18,16 @@ from .progress import Phase, Progress
 
 class InconclusiveError(Exception):
     """The trial cannot measure what it set out to measure. The message gives the reason."""
+
+
+async def defer_interrupt(work: Awaitable[None]) -> None:
+    """Finish `work` before re-raising a cancellation. A second cancellation stops it."""
+    task = asyncio.ensure_future(work)
+    try:
+        await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await task
+        raise
 
 
 class Trial(ABC):

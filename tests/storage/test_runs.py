@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from console.experiments import library
-from console.experiments.application_faults import APPLICATION_FAULTS
 from console.experiments.parser import ExperimentDocument, read_document
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
 from console.model.experiment_titles import _TITLES_BY_FORMER_TITLE, resolve_title
 from console.storage import Database, runs
+from console.trials.app.faults import APPLICATION_FAULTS
 
 FORMER_TITLE = "N-1: one store is removed"
 

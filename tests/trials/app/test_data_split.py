@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 
 from console.consistency.keys import format_prefix
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.experiments.runs.application_regions import RegionSpreader
 from console.experiments.runs.harness import RunHarness
 from console.faults.scratch.data_split import TARGET_REGIONS, KeySample, choose_split_keys, sample_keys
 from console.model.consistency import OperationOutcome
 from console.tikv.key_encoding import encode_key, find_encoded_prefix
 from console.tikv.raw_client import RawResult
+from console.trials.app.regions import RegionSpreader
 
 TIMESTAMP = bytes.fromhex("f99c5a3b2c7fffff")
 KEYS = st.lists(st.binary(min_size=1, max_size=20) | st.binary(max_size=3).map(b"bank/account/".__add__), max_size=40)

@@ -4,22 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Container
+from random import Random
 
 import pytest
 
 from console.cluster.fold import fold, fold_all
-from console.experiments.application_advice import list_advice
-from console.experiments.application_faults import APPLICATION_FAULTS
-from console.experiments.application_verdict import (
-    FaultTrial,
-    ProbeBaseline,
-    Survival,
-    add_verification,
-    choose_exit_code,
-    evaluate_trial,
-    withhold_untested_pass,
-)
-from console.impact.lag import describe_lag
+from console.impact.lag import describe_lag, measure_lag
 from console.impact.words import summarize_impact
 from console.model.application import (
     APPLICATION,
@@ -34,10 +24,21 @@ from console.model.cluster import Cluster
 from console.model.fault import Outcome
 from console.model.observation import YCSB, Observation
 from console.model.reads import READER, ROUND_KIND
+from console.trials.app.advice import list_advice
+from console.trials.app.checks import judge_trial
+from console.trials.app.faults import APPLICATION_FAULTS
+from console.trials.app.recovery import ProbeBaseline, evaluate_trial
+from console.trials.app.result import FaultTrial, Survival, choose_exit_code
+from console.trials.evidence import Evidence
 from tests.impact.clusters import summarize
 
 PAUSE, RESTART = (next(f for f in APPLICATION_FAULTS if f.name == n) for n in ("pd-leader-pause", "cluster-restart"))
 INJECTED = Period(20.0, 70.0)
+
+
+def judge(trial: FaultTrial, *, uses_cluster=True, are_stores_idle=False, **changes: object) -> FaultTrial:
+    evidence = Evidence(**{"is_complete": True, "crashes": (), **changes})
+    return judge_trial(trial, evidence, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle)
 
 
 def build_report(t: float, **fields: object) -> Observation:
@@ -78,7 +79,7 @@ def fold_seconds(
         ({"no_timestamps": range(30, 35), "silent": range(21, 40)}, Survival.SURVIVED, 14, 20),  # a lease
         ({"no_timestamps": {*range(21, 35), 60, 61}, "silent": range(21, 36)}, Survival.SURVIVED, 14, 16),
         ({"failing": (25, 40, 41, 60)}, Survival.SURVIVED, 0, 0),
-        ({"unread": range(21, 45), "silent": range(21, 45)}, Survival.SURVIVED, 25, 25),
+        ({"unread": range(21, 45), "silent": range(21, 45)}, Survival.NOT_JUDGED, 25, 25),
         ({"no_timestamps": range(21, 35), "silent": range(21, 50)}, Survival.LATE, 14, 30),
         ({"no_timestamps": range(21, 35), "failing": range(21, 55)}, Survival.LATE, 14, 33.5),
         ({"silent": range(72, 90)}, Survival.LATE, 0, 70),
@@ -103,7 +104,7 @@ def test_verdict(seconds: dict, verdict: Survival, cluster_back_s: float, applic
         cluster_back_s,
         application_back_s,
     )
-    assert bool(list_advice([trial])) == verdict.is_blame
+    assert bool(list_advice([trial])) == verdict.is_failure
 
 
 def test_a_cluster_that_did_not_recover_blames_nobody() -> None:
@@ -178,7 +179,7 @@ def test_a_probe_that_passes_while_the_whole_cluster_is_down_proves_nothing(sile
     cluster = fold_seconds(no_timestamps=range(21, 81), silent=silent)
     trial = evaluate_trial(RESTART, cluster, INJECTED, cluster_down=Period(65, 70))
     assert trial.probe_uses_cluster is uses_cluster
-    assert withhold_untested_pass(trial, uses_cluster=uses_cluster, are_stores_idle=False).verdict is verdict
+    assert judge(trial, uses_cluster=uses_cluster, are_stores_idle=False).verdict is verdict
 
 
 @pytest.mark.parametrize(
@@ -186,7 +187,7 @@ def test_a_probe_that_passes_while_the_whole_cluster_is_down_proves_nothing(sile
 )
 def test_idle_stores_withhold_a_pass_until_an_outage_reaches_the_probe(uses_cluster, are_stores_idle, code) -> None:
     trial = FaultTrial("a", Survival.SURVIVED)
-    assert withhold_untested_pass(trial, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle).exit_code == code
+    assert judge(trial, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle).exit_code == code
 
 
 @pytest.mark.parametrize(
@@ -220,11 +221,11 @@ def test_an_outage_that_the_probes_may_have_caused_is_not_blamed(kind, latency_s
     ],
 )
 def test_only_new_damage_fails_a_fault(before: Survival, status: DataStatus, after: Survival) -> None:
-    assert add_verification(FaultTrial("a", before), Verification(status, "exit code 1")).verdict is after
+    assert judge(FaultTrial("a", before, data=Verification(status, "exit code 1"))).verdict is after
 
 
 @pytest.mark.parametrize("kind", ProbeErrorKind)
-@pytest.mark.parametrize("verdict", [verdict for verdict in Survival if verdict.is_blame])
+@pytest.mark.parametrize("verdict", [verdict for verdict in Survival if verdict.is_failure])
 def test_advice_to_retry_always_warns_about_idempotency(verdict: Survival, kind: ProbeErrorKind) -> None:
     text = " ".join(list_advice([FaultTrial("a", verdict, error_kind=kind)])).lower()
     assert ("idempotent" in text) is ("retry" in text or "retries" in text)
@@ -245,3 +246,40 @@ def test_advice_names_only_causes_with_evidence() -> None:
 @pytest.mark.parametrize("data", [{"status": "other"}, {"status": "passed", "output": 3}, "passed"])
 def test_an_invalid_verification_is_ignored(data: object) -> None:
     assert not fold(fold_seconds(3), Observation(3, APPLICATION, VERIFY_KIND, data)).application.verifications
+
+
+def draw_seconds(random: Random, max_length: int) -> set[int]:
+    began = random.randint(21, 100)
+    return set(range(began, began + random.randint(1, max_length)))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("worsened", ["failing", "silent", "unread"])
+def test_more_errors_longer_outage_or_less_evidence_never_gives_pass(worsened: str) -> None:
+    random = Random(worsened)
+    for _ in range(100):
+        seconds = {
+            "no_timestamps": range(21, random.randint(21, 40)),
+            "silent": set(range(21, random.randint(21, 60))),
+            "failing": set(sorted(draw_seconds(random, 90))[:: random.randint(1, 8)]),
+            "unread": set(),
+        }
+        if judge(evaluate_trial(PAUSE, fold_seconds(**seconds), INJECTED)).verdict is Survival.SURVIVED:
+            continue
+        seconds[worsened] |= draw_seconds(random, 40)
+        assert judge(evaluate_trial(PAUSE, fold_seconds(**seconds), INJECTED)).verdict is not Survival.SURVIVED, seconds
+
+
+@pytest.mark.parametrize("gap", [{"is_interrupted": True}, {"is_complete": False}, {"crashes": None}])
+def test_unfinished_trial_keeps_failure_and_never_passes(gap: dict) -> None:
+    for verdict in Survival:
+        for status in DataStatus:
+            trial = FaultTrial("a", verdict, data=Verification(status))
+            finished = judge(trial).verdict
+            assert judge(trial, **gap).verdict is (finished if finished.is_failure else Survival.NOT_JUDGED)
+
+
+def test_experiment_lag_is_unknown_if_cluster_was_not_measured() -> None:
+    outage = range(21, 45)
+    assert measure_lag(fold_seconds(silent=outage), INJECTED) == 25
+    assert measure_lag(fold_seconds(silent=outage, unread=outage), INJECTED) is None

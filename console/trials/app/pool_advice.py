@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from console.model.application import ProbeErrorKind
 from console.model.sql_activity import SqlDriver
 
-from .application_verdict import FaultTrial, Survival
+from .result import FaultTrial, Survival
 
 _HANG_FAULTS = ("tidb-pause", "tidb-partition")
 _DISCONNECT_FAULTS = ("cluster-restart", "tidb-kill", "tidb-restart", "rolling-restart")

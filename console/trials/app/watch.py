@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from console.experiments.application_verdict import ProbeBaseline
+from console.experiments.runs.harness import POLL_S, RunHarness
 from console.impact.lag import (
     find_cluster_return,
     is_serving,
@@ -22,8 +22,9 @@ from console.model.health.cluster_level import list_open
 from console.model.health.component_health import evaluate_components
 from console.model.impact_periods import clip_periods
 from console.model.probe_errors import count_probes, discount_baseline_errors
+from console.trials.runner import InconclusiveError
 
-from .harness import POLL_S, RunHarness
+from .recovery import ProbeBaseline
 
 CALM_S = 10.0  # Availability required around a fault. Longer than a partitioned leader's lease.
 STEADY_S = 20.0  # For the baseline and a restarted app. 80 probes are enough to detect a 5% error rate.
@@ -34,10 +35,6 @@ MAX_RECOVERY_S = 120.0  # Time allowed for the cluster to become available or st
 MAX_SETTLING_S = 20.0  # Time for the previous incident to end, so that the next fault gets its own.
 MAX_BASELINE_ERROR_RATE = 0.2
 MAX_LATENCY_GROWTH_S = 1.0  # More growth between the two halves of the baseline means probes are queuing.
-
-
-class UnsteadyError(Exception):
-    """The app or the cluster is not steady enough to evaluate a fault. The message gives the reason."""
 
 
 class ApplicationWatch:
@@ -64,7 +61,7 @@ class ApplicationWatch:
         await self._harness.wait_until(lambda: bool(self._measured.end), CALM_S)
 
     async def measure_baseline(self) -> None:
-        """Measure the probes with no active fault. Raises UnsteadyError if they are too slow or too unreliable."""
+        """Measure the probes with no active fault. Raises InconclusiveError if they are too slow or too unreliable."""
         began = self._session.now()
         store_rates = deque[float](maxlen=int(CALM_S / POLL_S))  # Earlier rates include the key scan.
 
@@ -79,7 +76,7 @@ class ApplicationWatch:
         await self._harness.wait_until(is_finished, MAX_STEADYING_S)
         window = self._find_last_window(began) or Period(began, self._measured.t)
         if problem := self._find_baseline_problem(window):
-            raise UnsteadyError(problem)
+            raise InconclusiveError(problem)
         self.baseline = ProbeBaseline(
             counts=count_probes(self._measured, window),
             latency_s=self._measure_latency(window),
@@ -143,7 +140,7 @@ class ApplicationWatch:
         return is_steady()
 
     async def wait_for_steady_state(self) -> None:
-        """Wait until all servers are healthy and the app is available. Raises UnsteadyError."""
+        """Wait until all servers are healthy and the app is available. Raises InconclusiveError."""
         session = self._session
         await self._harness.wait_until(lambda: not list_open(session.view().incidents), MAX_SETTLING_S)
         since = session.now() - CALM_S
@@ -151,7 +148,7 @@ class ApplicationWatch:
             lambda: not self._find_unsteadiness(since) or bool(self._measured.end), MAX_RECOVERY_S
         )
         if reason := self._find_unsteadiness(since):
-            raise UnsteadyError(f"nothing was injected because {reason}")
+            raise InconclusiveError(f"nothing was injected because {reason}")
 
     def _find_unsteadiness(self, since: float) -> str:
         cluster = self._session.cluster

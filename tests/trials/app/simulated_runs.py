@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from console.demo.tape.virtual_session import open_virtual_session
-from console.experiments.application_faults import APPLICATION_FAULTS
-from console.experiments.application_verdict import FaultTrial
-from console.experiments.runs.application_runner import ApplicationTest
 from console.experiments.runs.harness import RunHarness
 from console.settings import ApplicationSettings
 from console.storage.runs import list_runs
+from console.trials.app.faults import APPLICATION_FAULTS
+from console.trials.app.result import FaultTrial
+from console.trials.app.series import ApplicationTest
 
 
 async def play_faults(home: Path, url: str, *names: str, verify: str = "", on_start=lambda _: None) -> list[FaultTrial]:
@@ -20,7 +20,8 @@ async def play_faults(home: Path, url: str, *names: str, verify: str = "", on_st
         test = ApplicationTest(RunHarness(session, home), lambda *_: None)
         await test.prepare()
         faults = [fault for fault in APPLICATION_FAULTS if fault.name in names]
-        trials = [trial async for trial in test.run_faults(faults, is_chosen=False)]
+        await test.run_faults(faults, is_chosen=False)
+        trials = test.build_result().trials
         assert not session.resources.actor.live
         codes = {run.id: run.facts["exit_code"] for run in await list_runs(db)}
         assert codes == {trial.run: trial.exit_code for trial in trials if trial.run}

@@ -10,7 +10,6 @@ import pytest
 
 from console.demo.script import find_script
 from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
-from console.experiments.application_verdict import Survival
 from console.impact.cluster_status import build_cluster_status
 from console.model.application import ProbeResult
 from console.model.fault import InjectionRequest
@@ -18,6 +17,7 @@ from console.model.fault_record import align_periods
 from console.session.application_controller import NotReadyError
 from console.settings import ApplicationSettings
 from console.sim.application import SimulatedApplication
+from console.trials.app.result import Survival
 from console.ui.closing_card import ClosingCard
 from tests.ui.map_reading import read_map
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from console.demo.tape.virtual_session import run_in_virtual_time
-from console.experiments.application_verdict import FaultTrial, Survival
 from console.model.application import ProbeErrorKind, ProbeOutcome, ProbeResult
 from console.model.probe_errors import ProbeCounts
 from console.session.application_controller import NotReadyError
 from console.sim.application import SimulatedApplication
+from console.trials.app.result import FaultTrial, Survival
 from tests.marks import parametrize_first_quick
 
 from .simulated_runs import play_faults

@@ -6,26 +6,27 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 
-from console.experiments.application_advice import list_advice
-from console.experiments.application_faults import ApplicationFault
-from console.experiments.application_verdict import FaultTrial, Survival
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import Criterion, evaluate_verification, take_sample
 from console.experiments.criterion_metrics import CRITERION_METRICS, LAG_METRIC
+from console.experiments.runs.evidence import map_roles, read_versions
+from console.experiments.runs.experiment import create_run_id, store_run
+from console.experiments.runs.harness import RunHarness
+from console.experiments.runs.rerun_command import describe_conditions, list_cluster_options
+from console.experiments.runs.run_files import write_run_files
+from console.experiments.runs.session_application import list_application_options
 from console.faults.scratch.record import ScratchRecord
 from console.model.application import DataStatus
-from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
+from console.model.experiment import STATUS_BY_CHECK, CriterionVerdict, Experiment, Run, RunMark, Sample
 from console.model.fault import Injection, Revert
 from console.model.fault_catalogue import FAULTS
 from console.model.run_values import RunEvent
+from console.trials.evidence import Evidence
 from console.util.structs import replace
 
-from .evidence import map_roles, read_versions
-from .experiment import create_run_id, store_run
-from .harness import RunHarness
-from .rerun_command import describe_conditions, list_cluster_options
-from .run_files import write_run_files
-from .session_application import list_application_options
+from .advice import list_advice
+from .faults import ApplicationFault
+from .result import FaultTrial, Survival
 
 SAMPLE_PERIOD_S = 1.0
 
@@ -43,12 +44,17 @@ class TrialRecord:
         self.fault = fault
         self.began_wall = time.time()
         self.run_id = create_run_id(self.began_wall)
-        self.samples = [self._take_sample("baseline")]
+        self.samples: list[Sample] = []
         self.marks: list[RunMark] = []
         self.injections: Sequence[Injection] = ()
         self.reverts: Sequence[Revert] = ()
         self._report = report
         self._phase = "fault"
+
+    def begin(self) -> None:
+        """Take the baseline sample, just before the injection."""
+        self.began_wall = time.time()
+        self.samples.append(self._take_sample("baseline"))
 
     def _take_sample(self, phase: str) -> Sample:
         view = self.session.view()
@@ -81,14 +87,14 @@ class TrialRecord:
         self.add_mark(RunEvent.REVERT_FINISHED, ", ".join(dict.fromkeys(revert.outcome.value for revert in reverts)))
 
 
-async def store_trial(record: TrialRecord, trial: FaultTrial) -> FaultTrial:
+async def store_trial(record: TrialRecord, trial: FaultTrial, evidence: Evidence) -> FaultTrial:
     """Save the trial as a run, with its files, and return it with the run ID. Raises StorageError or OSError."""
     session = record.session
     harness = record.harness
     record.marks.append(RunMark(session.now(), trial.verdict.value, trial.reason))
     run = _build_run(record, trial, await harness.find_scratch())
     versions = await read_versions(harness.actor.lab)
-    run = replace(run, versions=versions, roles=map_roles(session.cluster, versions))
+    run = replace(run, versions=versions, roles=map_roles(session.cluster, versions), crashes=evidence.crashes or ())
     folder = harness.home / "experiments" / run.id
     journal = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, journal, harness.record_path, (run.start, session.now()))
@@ -111,7 +117,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
     return Run(
         id=record.run_id,
         experiment=_build_experiment(record, trial, application.within),
-        status=_find_status(trial.verdict),
+        status=STATUS_BY_CHECK[trial.verdict.status],
         rollback=trial.rollback,
         why=_explain_verdict(trial),
         project=harness.project,
@@ -133,7 +139,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
         record=str(harness.record_path or ""),
         rerun_command=" ".join([*command, *list_application_options(application)]),
         how=describe_conditions(harness),
-        outage_s=round(trial.longest_stall_s, 1),
+        outage_s=trial.outage_s,
         outage=stall if trial.stalls else "",
     )
 
@@ -182,12 +188,6 @@ def _explain_verdict(trial: FaultTrial) -> str:
     return "; ".join(filter(None, (f"{trial.verdict.label}: {trial.reason}", trial.control, data_note)))
 
 
-def _find_status(verdict: Survival) -> Status:
-    if verdict.is_blame:
-        return Status.REJECTED
-    return Status.CONFIRMED if verdict is Survival.SURVIVED else Status.FAILED
-
-
 def _build_lag_verdict(trial: FaultTrial, within_s: float) -> CriterionVerdict:
     criterion = str(Criterion(LAG_METRIC, "<=", within_s))
     meaning = CRITERION_METRICS[LAG_METRIC].help
@@ -196,7 +196,7 @@ def _build_lag_verdict(trial: FaultTrial, within_s: float) -> CriterionVerdict:
     actual = f"{trial.lag_s:g}s"
     if trial.application_back_s is None:
         actual += " or more"
-    if trial.verdict is Survival.VERIFY_FAILED:  # This verdict is about the data, so judge the lag separately.
+    if trial.verdict in (Survival.VERIFY_FAILED, Survival.SERVER_CRASHED):  # These say nothing about the lag.
         is_in_time = trial.lag_s <= within_s
     else:
         is_in_time = trial.verdict is Survival.SURVIVED

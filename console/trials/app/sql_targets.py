@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from console.application import sql_catalog
+from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.platform import PlatformError
 from console.model.probe_errors import count_probes
@@ -19,8 +20,6 @@ from console.tikv.address import find_component_at
 from console.tikv.key_encoding import KeyRange, encode_table_range
 from console.tikv.region_route import list_regions_in
 from console.util.formatting import join_words
-
-from .harness import RunHarness
 
 if TYPE_CHECKING:
     from console.application.sql_probe import SqlProbe

@@ -5,16 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from console.model.application import DataStatus, ProbeErrorKind, Verification
+from console.experiments.hardening import advise_on_data
+from console.model.application import DataStatus, ProbeErrorKind
 from console.util.formatting import join_words
 
-from .application_pool_advice import advise_on_pool
-from .application_verdict import FaultTrial, Survival
+from .pool_advice import advise_on_pool
+from .result import FaultTrial, Survival
 
-_DATA_ADVICE = (
-    "start with the verify output. If writes are duplicated, make retries idempotent; if they are lost, acknowledge "
-    "only after the commit; if reads fail, look for an unresolved lock or a client library bug."
-)
 _IDEMPOTENCY_WARNING = (
     "A commit that failed or timed out may have been applied. Retry only idempotent transactions, for example by "
     "storing a request ID in the same transaction."
@@ -40,18 +37,11 @@ def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
     return [*advice, _IDEMPOTENCY_WARNING] if suggests_retries else advice
 
 
-def advise_on_data(failure: Verification) -> str:
-    """Return the suggested next step after a failed data verification."""
-    if failure.was_app_down:
-        return "the app was down during verification. Check the data directly, to rule out corruption."
-    if failure.has_timed_out:
-        return "the verify command timed out. Find out whether it is blocked or slow; if slow, raise --verify-timeout."
-    return _DATA_ADVICE
-
-
 def _advise(trial: FaultTrial) -> Iterator[str]:
     if trial.data.status is DataStatus.FAILED:
         yield advise_on_data(trial.data)
+    if trial.crashes:
+        yield "a cluster server crashed. Save its log, and report the crash."
     if trial.panics:
         yield _PANIC_ADVICE
     if trial.data.shows_damage:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Sequence
+from random import Random
 
 import pytest
 
 from console.cluster.fold import fold_all
-from console.experiments.application_advice import list_advice
-from console.experiments.application_faults import APPLICATION_FAULTS
-from console.experiments.application_verdict import FaultTrial, Survival, evaluate_trial
 from console.model.application import APPLICATION, REPORT_KIND, SQL_ROUND_KIND, Period, ProbeErrorKind
 from console.model.cluster import SQL_METRICS_KIND, Cluster, SqlServer
 from console.model.observation import Observation
@@ -17,6 +15,10 @@ from console.model.reads import READER, ROUND_KIND
 from console.model.sql_activity import SqlDriver
 from console.observe.tikv_metrics import count_store_requests, reduce_sql_metrics
 from console.tikv.key_encoding import encode_table_range
+from console.trials.app.advice import list_advice
+from console.trials.app.faults import APPLICATION_FAULTS
+from console.trials.app.recovery import evaluate_trial
+from console.trials.app.result import FaultTrial, Survival
 
 PAUSE = next(fault for fault in APPLICATION_FAULTS if fault.name == "tidb-pause")
 INJECTED = Period(20.0, 80.0)
@@ -30,7 +32,7 @@ def evaluate(
     store_down: range = range(0),
     sql_down: Container[int] = (),
     unprobed: Container[int] = (),
-    lock_waits: Container[int] = (),
+    lock_waits: Sequence[int] = (),
     failed: Container[int] = range(21, 81),
     hangs: tuple[range, ...] = (),
 ) -> FaultTrial:
@@ -38,7 +40,7 @@ def evaluate(
     observations = []
     waits = 0
     for t in range(1, 121):
-        waits += t in lock_waits
+        waits += lock_waits.count(t)
         hung_s = next((t - hang.start for hang in hangs if t in hang[10:]), 0)
         report = {"phase": "running", "seconds": 1, "within_s": 10, "passed": [] if t in silent else PASS_AGES}
         sql = {"seconds": 0.1, "error": "refused" * (t in sql_down), "failed_servers": ["tidb0"] * (t in failed)}
@@ -58,7 +60,13 @@ def evaluate(
         ({"silent": range(21, 36)}, Survival.LATE),
         ({"silent": range(21, 36), "sql_down": range(21, 28)}, Survival.SURVIVED),  # the proxy's failover
         ({"silent": range(21, 45), "sql_down": range(21, 28)}, Survival.LATE),
-        ({"silent": range(21, 45), "unprobed": range(21, 45)}, Survival.SURVIVED),
+        ({"silent": range(21, 45), "unprobed": range(21, 45)}, Survival.NOT_JUDGED),
+        ({"silent": range(21, 45), "sql_down": (21,), "unprobed": range(22, 45)}, Survival.NOT_JUDGED),
+        ({"silent": range(21, 52), "lock_waits": range(121)}, Survival.LATE),  # another client's contention
+        ({"silent": range(21, 52), "lock_waits": range(0, 121, 5)}, Survival.LATE),
+        ({"hangs": (range(21, 52),), "lock_waits": range(121)}, Survival.LATE),
+        ({"silent": range(21, 51), "store_down": range(21, 34), "lock_waits": range(121)}, Survival.LATE),
+        ({"silent": range(21, 42), "lock_waits": [*range(121), *[*range(25, 41)] * 3]}, Survival.SURVIVED),
         ({"silent": range(21, 82), "sql_down": range(21, 23)}, Survival.AFTER_REVERT),
         ({"silent": range(21, 42)}, Survival.LATE),
         ({"silent": range(21, 42), "lock_waits": range(25, 41)}, Survival.SURVIVED),  # an orphaned lock
@@ -145,3 +153,16 @@ def test_table_range_matches_the_region_boundaries_of_tidb() -> None:
         "7480000000000000FF6E00000000000000F8",
         "7480000000000000FF6F00000000000000F8",
     )
+
+
+@pytest.mark.thorough
+def test_periodic_lock_waits_and_missing_rounds_never_excuse_late_app() -> None:
+    random = Random(1)
+    for _ in range(60):
+        seconds = {
+            "silent": range(21, random.randint(36, 60)),
+            "sql_down": range(21, 23),
+            "lock_waits": [*range(random.randint(0, 5), 121, random.randint(1, 12))] * random.randint(1, 5),
+            "unprobed": range(random.randint(21, 50), random.randint(21, 60)),
+        }
+        assert evaluate(**seconds).verdict is not Survival.SURVIVED, seconds

@@ -1,4 +1,4 @@
-"""Judges how the application handled each fault of `app test`. This module performs no I/O.
+"""Judges how the app recovered from one fault, compared with the cluster. This module performs no I/O.
 
 See docs/applications.md.
 """
@@ -14,58 +14,35 @@ from console.impact.lag import (
     find_cluster_return,
     find_lag,
     find_lease,
+    find_longest_lag,
     find_worst_hang,
     is_serving,
     list_cluster_outages,
+    list_observed_outages,
     list_outages,
     list_stalls,
-    measure_lag,
 )
 from console.impact.thresholds import MAX_APP_SILENCE_S
-from console.model.application import NOT_VERIFIED, ApplicationState, DataStatus, Period, ProbeErrorKind, Verification
+from console.model.application import ApplicationState, Period, ProbeErrorKind
 from console.model.cluster import Cluster
-from console.model.exit_codes import ExitCode
-from console.model.fault import Outcome
 from console.model.impact_periods import clip_periods
-from console.model.labeled_enum import LabeledEnum
 from console.model.probe_errors import ProbeCounts, count_probes, discount_baseline_errors, has_sustained_errors
-from console.model.sql_activity import SqlDriver
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
-from .application_faults import ApplicationFault
+from .faults import ApplicationFault
+from .result import FaultTrial, Survival
 
 MAX_QUOTED_PANICS = 3
 MIN_ERROR_WINDOW_S = 15.0  # Shorter error periods count as bursts.
 MAX_SERIAL_LATENCY_S = 1.0  # Slower probes overlap, so an outage creates a backlog.
 MAX_UNDELAYED_GAP_S = 0.5  # Twice the probe interval.
-_PROBE_IGNORES_CLUSTER = (
-    "the probe kept passing while the whole cluster was down, so either it does not use the cluster, or the app "
-    "acknowledges writes before they commit"
-)
+_CLUSTER_UNMEASURED = "the app was failing while the cluster's availability was not measured"
 _FAULT_MISSED_APP = "no probe failed or slowed down, so none of them used the hung TiDB server"
 _REJECTION_BY_ERROR_KIND = {
     ProbeErrorKind.RATE_LIMITED: "the app rate-limits the probes; allow four requests per second",
     ProbeErrorKind.UNAUTHORIZED: "the app rejects the probe's credentials; use a token that outlasts the test",
 }
-
-
-class Survival(LabeledEnum):
-    """The verdict on how the application handled one fault."""
-
-    SURVIVED = "survived"
-    LATE = "late"  # The app recovered, but later than `--within` allows.
-    AFTER_REVERT = "only after the revert", "only after revert"  # The app missed the cluster's failover.
-    NEVER = "never"  # The app did not recover.
-    CRASHED = "crashed"
-    VERIFY_FAILED = "verify failed"
-    NOT_JUDGED = "not judged", "inconclusive"  # The cluster did not recover, or the fault ended early.
-    NOT_PLAYED = "not played", "skipped"  # The fault was not injected.
-
-    @property
-    def is_blame(self) -> bool:
-        """Whether this verdict blames the app, and so fails the test."""
-        return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.NOT_PLAYED)
 
 
 class ProbeBaseline(Struct, frozen=True):
@@ -77,62 +54,6 @@ class ProbeBaseline(Struct, frozen=True):
 
 
 NO_BASELINE = ProbeBaseline()
-
-
-class FaultTrial(Struct, frozen=True):
-    """The result of testing the application against one fault. Times are in seconds since the fault began."""
-
-    fault: str  # The fault name.
-    verdict: Survival
-    reason: str = ""  # A single clause.
-    target: str = ""
-    began_wall: float | None = None
-    reverted_s: float | None = None
-    cluster_back_s: float | None = None  # 0 if the cluster did not stall, None if it did not recover.
-    application_back_s: float | None = None  # 0 if the app did not stall, None if it did not recover.
-    lag_s: float | None = None  # The longest time that the app was down while the cluster was serving.
-    stalls: tuple[Period, ...] = ()  # Periods in which no probe passed.
-    error: str = ""  # The error of the last failed probe.
-    panics: tuple[str, ...] = ()
-    output: tuple[str, ...] = ()  # The last output lines, if the app crashed or stayed down.
-    control: str = ""  # The result of the control run with a restarted app, if there was one.
-    refused: str = ""  # The guard's refusal code.
-    rollback: Outcome = Outcome.COMPLETE
-    run: str = ""  # The stored run ID.
-    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER  # The category of `error`.
-    control_output: tuple[str, ...] = ()  # The last output lines of a failed control run.
-    data: Verification = NOT_VERIFIED
-    probe_uses_cluster: bool | None = None  # None if this fault gives no evidence either way.
-    logs: tuple[str, ...] = ()  # Log file paths.
-    hung_s: float = 0.0  # How long a request hung after its probe timed out. TiDB faults only.
-    driver: SqlDriver | None = None  # Set only for SQL apps.
-    has_missed_app: bool = False  # No probe reached the hung TiDB server, so the fault must be repeated.
-
-    @property
-    def longest_stall_s(self) -> float:
-        """The duration of the longest stall, or 0 if there was none."""
-        return max((stall.seconds for stall in self.stalls), default=0.0)
-
-    @property
-    def exit_code(self) -> ExitCode:
-        """The exit code if this were the only fault tested."""
-        if self.rollback is not Outcome.COMPLETE:
-            return ExitCode.ROLLBACK
-        if self.refused:
-            return ExitCode.REFUSED
-        if self.verdict.is_blame:
-            return ExitCode.CHECK_FAILED
-        return ExitCode.NOT_RUN if self.verdict is Survival.NOT_JUDGED else ExitCode.OK
-
-
-def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
-    """Return the most severe exit code. A test in which no fault was judged counts as not run."""
-    codes = {trial.exit_code for trial in trials}
-    for code in (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED, ExitCode.REFUSED, ExitCode.NOT_RUN):
-        if code in codes:
-            return code
-    has_survived = any(trial.verdict is Survival.SURVIVED for trial in trials)
-    return ExitCode.OK if has_survived else ExitCode.NOT_RUN
 
 
 class _Downtime(Struct, frozen=True, kw_only=True):
@@ -180,8 +101,14 @@ def evaluate_trial(
     # Outages are measured without the errors that the app also has when nothing is injected.
     discounted_app = discount_baseline_errors(raw_app, baseline.counts)
     start = injected.began
-    downtime = _measure_downtime(cluster, discounted_app, start)
+    downtime = _measure_downtime(cluster, discounted_app, start, list_cluster_outages(cluster))
     judgment = _judge_recovery(fault, cluster, discounted_app, injected, baseline, downtime)
+
+    # Unmeasured time never counts against the app, but a pass must hold even if the cluster was available then.
+    observed = _measure_downtime(cluster, discounted_app, start, list_observed_outages(cluster))
+    if not doubt and judgment.verdict is Survival.SURVIVED:
+        worst_case = _judge_recovery(fault, cluster, discounted_app, injected, baseline, observed)
+        doubt = "" if worst_case.verdict is Survival.SURVIVED else _CLUSTER_UNMEASURED
 
     # Any doubt about the evidence makes the trial inconclusive.
     has_passed = not doubt and judgment.verdict is Survival.SURVIVED
@@ -208,21 +135,23 @@ def evaluate_trial(
         stalls=_list_relative_stalls(discounted_app, Period(start, cluster.t)),
         error=raw_app.error if has_failed_probe else "",
         error_kind=raw_app.error_kind if has_failed_probe else ProbeErrorKind.OTHER,
-        probe_uses_cluster=_infer_probe_uses_cluster(raw_app, downtime, cluster_down),
+        probe_uses_cluster=_infer_probe_uses_cluster(raw_app, observed, cluster_down),
         panics=tuple(panics)[:MAX_QUOTED_PANICS],
         hung_s=round(downtime.hang.seconds, 1),
         has_missed_app=has_missed_app,
     )
 
 
-def _measure_downtime(cluster: Cluster, discounted_app: ApplicationState, start: float) -> _Downtime:
+def _measure_downtime(
+    cluster: Cluster, discounted_app: ApplicationState, start: float, outages: Sequence[Period]
+) -> _Downtime:
     watched = Period(start, cluster.t)
-    cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
+    cluster_outages = clip_periods(outages, watched)
     app_outages = clip_periods(list_outages(discounted_app), watched)
     lease_s = find_lease(cluster)
     lag_s_by_outage = {outage: find_lag(cluster_outages, outage, lease_s).seconds for outage in app_outages}
     reported_outage = _choose_reported_outage(lag_s_by_outage, discounted_app.within_s)
-    hang, hang_lag_s = find_worst_hang(cluster, watched) or (Period(start, start), 0.0)
+    hang, hang_lag_s = find_worst_hang(cluster, cluster_outages, watched) or (Period(start, start), 0.0)
     return _Downtime(
         cluster_outages=cluster_outages,
         app_outages=app_outages,
@@ -248,7 +177,7 @@ def _judge_recovery(
     than the allowed time, that request decides the verdict instead.
     """
     within_s = discounted_app.within_s
-    verdict, reason = _judge_probes(fault, cluster, discounted_app, injected, baseline, downtime.lag_s)
+    verdict, reason = _judge_probes(fault, cluster, discounted_app, injected, baseline, downtime)
     is_hang_worse = downtime.hang_lag_s > max(downtime.lag_s, within_s)
     if is_hang_worse and verdict in (Survival.SURVIVED, Survival.LATE):
         hang_verdict, hang_reason = _judge_hang(fault, downtime.hang, downtime.hang_lag_s, injected, within_s)
@@ -316,26 +245,29 @@ def _judge_probes(
     discounted_app: ApplicationState,
     injected: Period,
     baseline: ProbeBaseline,
-    lag_s: float,
+    downtime: _Downtime,
 ) -> tuple[Survival, str]:
     """Return the verdict and reason based on the app's probe results.
 
     The verdict comes from the app's outages, unless probes kept failing after the cluster recovered and that is worse.
     """
-    verdict, reason = _judge_lag(fault, replace(cluster, application=discounted_app), injected, lag_s)
+    verdict, reason = _judge_lag(fault, replace(cluster, application=discounted_app), injected, downtime)
     if verdict in (Survival.SURVIVED, Survival.LATE, Survival.NOT_JUDGED):
-        by_error_rate = _judge_error_rate(fault, cluster, injected, baseline.counts)
+        by_error_rate = _judge_error_rate(fault, cluster, injected, baseline.counts, downtime.cluster_outages)
         if by_error_rate is not None:
             return by_error_rate
     return verdict, reason
 
 
-def _judge_lag(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_s: float) -> tuple[Survival, str]:
-    """Judge by `lag_s`, the longest time that the app was down while the cluster was serving."""
+def _judge_lag(
+    fault: ApplicationFault, cluster: Cluster, injected: Period, downtime: _Downtime
+) -> tuple[Survival, str]:
+    """Judge by the longest time that the app was down while the cluster was serving."""
     application = cluster.application
     assert application is not None
     if application.end:
         return Survival.CRASHED, f"the app exited with {application.end}"
+    lag_s = downtime.lag_s
     lag = format_duration(lag_s)
     if lag_s <= application.within_s:
         if not is_serving(application):
@@ -346,7 +278,7 @@ def _judge_lag(fault: ApplicationFault, cluster: Cluster, injected: Period, lag_
 
     # The app recovered late. Determine whether it took the revert to bring it back.
     at_revert = [outage for outage in list_outages(application) if outage.began < injected.ended <= outage.ended]
-    lag_at_revert_s = max((measure_lag(cluster, part) for part in clip_periods(at_revert, injected)), default=0.0)
+    lag_at_revert_s = find_longest_lag(downtime.cluster_outages, clip_periods(at_revert, injected), find_lease(cluster))
     if fault.fails_over and lag_at_revert_s > application.within_s:
         lag_at_revert = format_duration(lag_at_revert_s)
         reason = f"the app stayed down until the revert, {lag_at_revert} after the cluster recovered"
@@ -374,7 +306,11 @@ def _judge_hang(
 
 
 def _judge_error_rate(
-    fault: ApplicationFault, cluster: Cluster, injected: Period, baseline: ProbeCounts
+    fault: ApplicationFault,
+    cluster: Cluster,
+    injected: Period,
+    baseline: ProbeCounts,
+    cluster_outages: Sequence[Period],
 ) -> tuple[Survival, str] | None:
     """Return a verdict and reason if some probes kept failing after the cluster recovered, or else None.
 
@@ -386,7 +322,7 @@ def _judge_error_rate(
     if fault.fails_over:
         phases.append((Survival.AFTER_REVERT, injected, "from the failover until the revert"))
     for verdict, phase, when in phases:
-        cluster_back = find_cluster_return(list_cluster_outages(cluster), phase)
+        cluster_back = find_cluster_return(cluster_outages, phase)
         overdue = Period(cluster_back + application.within_s, phase.ended)
         if overdue.seconds >= MIN_ERROR_WINDOW_S and has_sustained_errors(application, overdue, baseline):
             rate = count_probes(application, overdue).error_rate
@@ -396,7 +332,7 @@ def _judge_error_rate(
 
 def _find_probe_problem(verdict: Survival, application: ApplicationState, baseline: ProbeBaseline, since: float) -> str:
     """Return why the probes themselves may have caused a failing verdict, or an empty string."""
-    if verdict is Survival.CRASHED or not verdict.is_blame:
+    if verdict is Survival.CRASHED or not verdict.is_failure:
         return ""
     has_failed = _has_failed_since(application, since)
     if has_failed and application.error_kind in _REJECTION_BY_ERROR_KIND:
@@ -419,35 +355,3 @@ def _infer_probe_uses_cluster(
     if any(clip_periods(downtime.cluster_outages, outage) for outage in downtime.app_outages):
         return True
     return None
-
-
-def withhold_untested_pass(trial: FaultTrial, *, uses_cluster: bool | None, are_stores_idle: bool) -> FaultTrial:
-    """Change a pass to inconclusive if the evidence suggests that the probe does not depend on the cluster."""
-    if trial.verdict is not Survival.SURVIVED or uses_cluster:
-        return trial
-    if uses_cluster is False:
-        return replace(trial, verdict=Survival.NOT_JUDGED, reason=_PROBE_IGNORES_CLUSTER)
-    if are_stores_idle:
-        reason = "the probe passed, but the stores received no requests; use a probe that reads or writes data"
-        return replace(trial, verdict=Survival.NOT_JUDGED, reason=reason)
-    return trial
-
-
-def add_verification(trial: FaultTrial, verification: Verification) -> FaultTrial:
-    """Return the trial with the verify command's result added, and its verdict updated.
-
-    Data that was already damaged before this fault does not count as a failure of this trial.
-    """
-    trial = replace(trial, data=verification)
-    if verification.status is DataStatus.FAILED:
-        failure = f"the verify command failed after the recovery ({verification.reason})"
-        if trial.verdict is Survival.SURVIVED:
-            return replace(trial, verdict=Survival.VERIFY_FAILED, reason=failure)
-        verdict = trial.verdict if trial.verdict.is_blame else Survival.VERIFY_FAILED
-        return replace(trial, verdict=verdict, reason=f"{failure}; {trial.reason}")
-    if verification.status is DataStatus.INCONCLUSIVE and trial.verdict is Survival.SURVIVED:
-        reason = f"the data could not be verified ({verification.reason})"
-        return replace(trial, verdict=Survival.NOT_JUDGED, reason=reason)
-    if verification.status is DataStatus.STILL_FAILING and trial.verdict in (Survival.LATE, Survival.NEVER):
-        return replace(trial, verdict=Survival.NOT_JUDGED, reason=f"{trial.reason}, but its data was already corrupted")
-    return trial

@@ -11,7 +11,7 @@ import pytest
 
 from console.application.logs import ApplicationLogs
 from console.application.verify_command import VerifyAttempt, VerifyCommand
-from console.cli.app_result import ApplicationResult, print_result
+from console.cli.app_result import print_result
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.experiments.runs.experiment import SessionContext, run_experiment
 from console.experiments.runs.harness import RunHarness
@@ -21,6 +21,7 @@ from console.model.view import View
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
 from console.settings import ApplicationSettings
+from console.trials.app.report import ApplicationResult
 from console.ui.closing_card import ClosingCard
 from console.util.structs import replace
 from tests.experiments.stored_runs import load_experiment

@@ -1,0 +1,102 @@
+"""The verdicts and exit codes of `app test`, and its result for one fault."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from console.model import checks
+from console.model.application import NOT_VERIFIED, Period, ProbeErrorKind, Verification
+from console.model.checks import CheckResult, CheckStatus
+from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
+from console.model.labeled_enum import LabeledEnum
+from console.model.sql_activity import SqlDriver
+
+
+class Survival(LabeledEnum):
+    """The verdict on how the application handled one fault."""
+
+    SURVIVED = "survived"
+    LATE = "late"  # The app recovered, but later than `--within` allows.
+    AFTER_REVERT = "only after the revert", "only after revert"  # The app missed the cluster's failover.
+    NEVER = "never"  # The app did not recover.
+    CRASHED = "crashed"
+    VERIFY_FAILED = "verify failed"
+    SERVER_CRASHED = "server crashed"  # A cluster server exited unexpectedly.
+    NOT_JUDGED = "not judged", "inconclusive"  # The cluster did not recover, or the fault ended early.
+    NOT_PLAYED = "not played", "skipped"  # The fault was not injected.
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether this verdict fails the test."""
+        return self not in (Survival.SURVIVED, Survival.NOT_JUDGED, Survival.NOT_PLAYED)
+
+    @property
+    def status(self) -> CheckStatus:
+        if self is Survival.SURVIVED:
+            return CheckStatus.PASS
+        return CheckStatus.FAIL if self.is_failure else CheckStatus.UNKNOWN
+
+
+class FaultTrial(Struct, frozen=True):
+    """The result of testing the application against one fault. Times are in seconds since the fault began."""
+
+    fault: str  # The fault name.
+    verdict: Survival
+    reason: str = ""  # A single clause.
+    target: str = ""
+    began_wall: float | None = None
+    reverted_s: float | None = None
+    cluster_back_s: float | None = None  # 0 if the cluster did not stall, None if it did not recover.
+    application_back_s: float | None = None  # 0 if the app did not stall, None if it did not recover.
+    lag_s: float | None = None  # The longest time that the app was down while the cluster was serving.
+    stalls: tuple[Period, ...] = ()  # Periods in which no probe passed.
+    error: str = ""  # The error of the last failed probe.
+    panics: tuple[str, ...] = ()
+    output: tuple[str, ...] = ()  # The last output lines, if the app crashed or stayed down.
+    control: str = ""  # The result of the control run with a restarted app, if there was one.
+    refused: str = ""  # The guard's refusal code.
+    rollback: Outcome = Outcome.COMPLETE
+    run: str = ""  # The stored run ID.
+    error_kind: ProbeErrorKind = ProbeErrorKind.OTHER  # The category of `error`.
+    control_output: tuple[str, ...] = ()  # The last output lines of a failed control run.
+    data: Verification = NOT_VERIFIED
+    probe_uses_cluster: bool | None = None  # None if this fault gives no evidence either way.
+    logs: tuple[str, ...] = ()  # Log file paths.
+    hung_s: float = 0.0  # How long a request hung after its probe timed out. TiDB faults only.
+    driver: SqlDriver | None = None  # Set only for SQL apps.
+    has_missed_app: bool = False  # No probe reached the hung TiDB server, so the fault must be repeated.
+    is_cut_short: bool = False  # The trial ended before the recovery was observed, so its times are incomplete.
+    crashes: tuple[str, ...] = ()  # Server crashes, one line each.
+    checks: tuple[CheckResult, ...] = ()
+
+    @property
+    def longest_stall_s(self) -> float:
+        """The duration of the longest stall, or 0 if there was none."""
+        return max((stall.seconds for stall in self.stalls), default=0.0)
+
+    @property
+    def outage_s(self) -> float | None:
+        """The longest stall, or None if the app was not watched for long enough to rule one out."""
+        if not self.stalls and (self.reverted_s is None or self.is_cut_short):
+            return None
+        return round(self.longest_stall_s, 1)
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code if this were the only fault tested."""
+        if self.verdict is Survival.NOT_PLAYED:
+            return ExitCode.REFUSED if self.refused else ExitCode.OK
+        return checks.choose_exit_code(self.verdict.status, [self.rollback])
+
+
+def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
+    """Return the most severe exit code. A test in which no fault was judged counts as not run."""
+    codes = {trial.exit_code for trial in trials}
+    for code in (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED, ExitCode.REFUSED, ExitCode.NOT_RUN):
+        if code in codes:
+            return code
+    has_survived = any(trial.verdict is Survival.SURVIVED for trial in trials)
+    return ExitCode.OK if has_survived else ExitCode.NOT_RUN

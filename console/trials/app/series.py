@@ -1,0 +1,195 @@
+"""Runs the `app test` faults in sequence, and evaluates the app and its data after each one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.experiments.runs.harness import RunHarness
+from console.model.component import Role
+from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
+from console.observe.supervised_source import run_meanwhile
+from console.session.application_controller import NotReadyError
+from console.tikv.key_encoding import ALL_KEYS
+from console.trials.progress import Phase, Progress, ProgressListener
+from console.trials.runner import InconclusiveError, defer_interrupt
+from console.util.correlation import use_correlation_id
+from console.util.structs import replace
+
+from .faults import ApplicationFault
+from .regions import RegionCoverage, RegionSpreader
+from .report import ApplicationResult
+from .result import FaultTrial, Survival
+from .sql_targets import SqlTargets
+from .stored_run import store_trial
+from .trial import ApplicationTrial, SeriesState
+from .watch import STEADY_S, ApplicationWatch
+
+MAX_REPEATS = 2  # A proxy can route every probe away from a hung TiDB server by chance.
+
+
+class ApplicationTest:
+    """Tests the session's app against a series of faults. Call `prepare`, `run_faults`, and then `build_result`.
+
+    Any step that finds that later verdicts would be meaningless sets `stop_reason`: the cluster is unsteady or was not
+    reverted, the probe does not use the cluster, the app stays down, or its data cannot be verified. The current trial
+    still finishes, and the remaining faults are reported as skipped with that reason.
+    """
+
+    def __init__(self, harness: RunHarness, listener: ProgressListener) -> None:
+        session = harness.session
+        assert session.application.settings is not None
+        self._session = session
+        self._harness = harness
+        self._settings = session.application.settings
+        self._progress = Progress(harness, listener)
+        self._state = SeriesState(
+            watch=ApplicationWatch(harness, self._settings.within), spreader=RegionSpreader(harness)
+        )
+        self._results: dict[str, FaultTrial] = {}  # By fault name. A repeat replaces the earlier attempt.
+        self.coverage = RegionCoverage()
+
+    def build_result(self) -> ApplicationResult:
+        """Return the result so far. After an interrupt, it includes what the unfinished trial found."""
+        return ApplicationResult(
+            application=self._settings,
+            trials=list(self._results.values()),
+            regions=self.coverage.regions,
+            regions_text=self.coverage.describe(),
+            probe_uses_cluster=self._state.probe_uses_cluster,
+            tables=self.tables,
+            view=self._session.view(),
+        )
+
+    @property
+    def tables(self) -> list[str] | None:
+        """The tables that a SQL app uses, or None for a KV app."""
+        if self._state.sql is None:
+            return None
+        return [table.name for table in self._state.sql.tables]
+
+    async def prepare(self) -> None:
+        """Wait for the app, split its data, and measure the baseline. Raises NotReadyError."""
+        application = self._session.application
+        self._session.reading.set_wanted(is_wanted=True)  # Only read probes show when the cluster is available.
+        self._progress.report("waiting", f"for the app on the {self._harness.mode.value} cluster")
+        await application.wait_until_ready()
+        is_scratch = await self._harness.find_scratch() is not None
+        await self._identify_tables()
+        if self.tables == []:
+            self.coverage = RegionCoverage(note="not measured; the probe touches no table")
+            return
+        if is_scratch and self._state.sql is None:
+            self._progress.report("warm-up", "app ready; sampling its keys")
+            await self._state.watch.warm_up()
+
+        key_ranges = (ALL_KEYS,) if self._state.sql is None else self._state.sql.key_ranges
+        self.coverage = await self._state.spreader.split_regions(key_ranges)
+        if is_scratch:
+            self._progress.report("regions", self.coverage.describe())
+
+        self._progress.report("baseline", f"measuring for {STEADY_S:g}s")
+        try:
+            await self._state.watch.measure_baseline()
+        except InconclusiveError as error:
+            raise await application.explain_failure(str(error)) from error
+        if self._state.spreader.has_split:  # Otherwise the first fault would be blamed for a bug that needs no fault.
+            await application.require_valid_data()
+
+    async def _identify_tables(self) -> None:
+        """Identify the tables of a SQL app. Raises NotReadyError."""
+        application = self._session.application
+        if application.sql_problem:
+            raise NotReadyError(application.sql_problem)
+        if application.sql_probe is None:
+            return
+        self._progress.report("warm-up", "app ready; identifying its tables")
+        sql = SqlTargets(self._harness, application.sql_probe)
+        self._state.sql = sql
+        try:
+            await sql.identify_tables()
+        except PlatformError as error:
+            raise NotReadyError(f"its tables are unknown: {error}") from error
+        if self._state.watch.application.end:
+            raise await application.explain_failure("it exited")
+        if sql.tables:
+            self._progress.report("tables", sql.describe())
+        if not sql.tables:
+            self._state.probe_uses_cluster = False
+        elif sql.are_tables_proven:
+            self._state.probe_uses_cluster = True
+        if not application.sql_probe.endpoint:
+            self._progress.report("warning", "without --sql HOST:PORT, a proxy's failover time counts against the app")
+
+    async def run_faults(self, faults: Sequence[ApplicationFault], *, is_chosen: bool) -> None:
+        """Run the faults in order. Raises StorageError or OSError.
+
+        Args:
+            is_chosen: Whether the user named the faults. If so, an unavailable fault is refused instead of skipped.
+        """
+        if self._state.sql is None and not is_chosen:
+            faults = [fault for fault in faults if not fault.needs_sql]
+        for fault in faults:
+            self._results[fault.name] = FaultTrial(fault.name, Survival.NOT_PLAYED, "the test ended before this fault")
+        for number, fault in enumerate(faults, 1):
+            self._progress.enter_phase(fault.name, Phase.PREPARE)
+            self._progress.report(f"{number} of {len(faults)}", fault.name)
+            await self._test_fault(fault)
+            result = self._results[fault.name]
+            if result.refused == RefusalCode.UNAVAILABLE and not is_chosen:
+                self._results[fault.name] = replace(result, refused="")
+            self._progress.report("verdict", f"{result.verdict.label}: {result.reason}")
+
+    async def _test_fault(self, fault: ApplicationFault) -> None:
+        name = fault.name
+        if self._state.stop_reason:
+            self._results[name] = FaultTrial(name, Survival.NOT_PLAYED, self._state.stop_reason)
+        elif self._state.sql is not None and not self._state.sql.tables:
+            self._results[name] = FaultTrial(
+                name, Survival.NOT_JUDGED, self._state.sql.describe(), probe_uses_cluster=False
+            )
+            self._state.stop_reason = "the probe touches no table"
+        elif requirement := await self._find_unmet_requirement(fault):
+            self._results[name] = FaultTrial(name, Survival.NOT_PLAYED, requirement, refused=RefusalCode.UNAVAILABLE)
+        else:
+            progress = self._progress.report_periodically(self._state.watch.describe_state)
+            async with run_meanwhile("progress", progress), self._session.application.control_verification():
+                await self._test_until_app_is_hit(fault)
+
+    async def _find_unmet_requirement(self, fault: ApplicationFault) -> str:
+        """Describe an unmet requirement for a fault, or return an empty string."""
+        if fault.stops_cluster and await self._harness.find_scratch() is None:
+            return "requires a scratch lab"
+        if not fault.needs_sql:
+            return ""
+        if self._state.sql is None or not self._count_sql_servers():
+            return "requires a SQL app, and TiDB servers that the console manages"
+        if fault.fails_over and self._count_sql_servers() == 1:
+            return "requires a second TiDB server to fail over to"
+        return ""
+
+    def _count_sql_servers(self) -> int:
+        return sum(instance.role is Role.TIDB for instance in self._session.cluster.instances.values())
+
+    async def _test_until_app_is_hit(self, fault: ApplicationFault) -> None:
+        """Run a fault, and repeat it up to `MAX_REPEATS` times if it affected none of the app's requests."""
+        await self._run_trial(fault)
+        for _ in range(MAX_REPEATS):
+            result = self._results[fault.name]
+            if not result.has_missed_app or result.verdict.is_failure or self._state.stop_reason:
+                break
+            self._progress.report("repeating", fault.name)
+            await self._run_trial(fault)
+
+    async def _run_trial(self, fault: ApplicationFault) -> None:
+        trial = ApplicationTrial(fault, self._harness, self._progress, self._state)
+        with use_correlation_id(trial.record.run_id):
+            try:
+                await trial.run()
+            finally:
+                self._results[fault.name] = trial.judge()
+                if trial.evidence.injections:
+                    await defer_interrupt(self._store_result(trial))
+
+    async def _store_result(self, trial: ApplicationTrial) -> None:
+        self._results[trial.name] = await store_trial(trial.record, self._results[trial.name], trial.evidence)
