@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
 from console.model.application import NOT_VERIFIED
+from console.model.checks import CheckResult, CheckStatus, check_crashes, merge_results
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
 from console.model.election_advice import ElectionSettings
-from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
+from console.model.experiment import STATUS_BY_CHECK, CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.impact_summary import ImpactSummary
 from console.model.refusal_code import RefusalCode
 from console.util.formatting import compact_units
+from console.util.structs import replace
 
 from . import criteria
 from .criterion_metrics import RunMeasures
@@ -230,41 +232,49 @@ def _find_refusal_code(state: RunState) -> str:
 def _evaluate_status(
     state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
 ) -> tuple[Status, str]:
-    """Return the status of a run and the reason for it. The first rule that applies decides."""
-    # Damaged data or a crash rejects the hypothesis, even if the run was cut short.
-    if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:  # Overrides any other outcome.
-        return Status.REJECTED, f"consistency violation: {state.check.analysis.reason.removesuffix('.')}"
+    """Return the status of a run and the reason for it."""
+    results = [*_check_damage(state, verdicts), _check_hypothesis(state, verdicts)]
+    for gate in gates:
+        if gate.mandatory:  # A failed gate invalidates the run, but does not disprove its hypothesis.
+            status = CheckStatus.PASS if gate.passed else CheckStatus.UNKNOWN
+            results.append(CheckResult(gate.name, status, f"gate {gate.name}: {gate.message}"))
+    merged = merge_results(results)
+    reason = _describe_confirmation(state) if merged.status is CheckStatus.PASS else merged.explanation
+    return STATUS_BY_CHECK[merged.status], reason
+
+
+def _check_damage(state: RunState, verdicts: Sequence[CriterionVerdict]) -> Iterator[CheckResult]:
+    """Check for damaged data and crashes, which reject the hypothesis even if the run was cut short."""
+    if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:
+        reason = f"consistency violation: {state.check.analysis.reason.removesuffix('.')}"
+        yield CheckResult("data-consistent", CheckStatus.FAIL, reason)
     verification = state.failed_verification
     if verification is not None:
         faults = ", ".join(dict.fromkeys(f"{i.kind} on {i.component}" for i in state.injections)) or "the method"
-        return Status.REJECTED, f"the verify command failed after {faults}: {verification.describe()}"
-    if state.crashes:
-        return Status.REJECTED, f"the server {state.crashes[0].summary}"
-    oracle_verdicts = [v for v in verdicts if criteria.list_oracles([v.criterion])]
-    for verdict in oracle_verdicts:
-        if verdict.passed is False:
-            return Status.REJECTED, f"{verdict.criterion} failed: {verdict.meaning}"
+        reason = f"the verify command failed after {faults}: {verification.describe()}"
+        yield CheckResult("data-intact", CheckStatus.FAIL, reason)
+    crashes = check_crashes(state.crashes)
+    yield replace(crashes, explanation=f"the server {crashes.clause}") if state.crashes else crashes
+    for verdict in verdicts:
+        if verdict.passed is False and criteria.list_oracles([verdict.criterion]):
+            yield CheckResult(verdict.criterion, CheckStatus.FAIL, f"{verdict.criterion} failed: {verdict.meaning}")
 
-    # Any other conclusion needs a complete run with reliable monitoring.
-    possible_failures = (_find_stop_reason(state), describe_blindness(state.samples))
-    failures = [failure for failure in possible_failures if failure]
-    if failures:
-        return Status.FAILED, "; ".join(failures)
-    rejection = _find_rejection(state, verdicts)
-    if rejection:
-        return Status.REJECTED, rejection
 
-    # A confirmation needs every criterion measured and every mandatory gate passed.
-    unmeasured = [v for v in verdicts if v.passed is None]
-    if unmeasured:
-        first = unmeasured[0]
-        has_reason = first in oracle_verdicts or first.meaning == criteria.TOOL_WAS_DOWN
-        reason = f": {first.meaning}" if has_reason else ""
-        return Status.FAILED, f"{compact_units(first.criterion)} could not be measured{reason}"
-    failed_gates = [g for g in gates if g.mandatory and not g.passed]
-    if failed_gates:
-        return Status.FAILED, f"gate {failed_gates[0].name}: {failed_gates[0].message}"
-    return Status.CONFIRMED, _describe_confirmation(state)
+def _check_hypothesis(state: RunState, verdicts: Sequence[CriterionVerdict]) -> CheckResult:
+    """Check the criteria and the steady state. Either conclusion needs a complete run with reliable monitoring."""
+    name = "hypothesis-held"
+    gaps = [gap for gap in (_find_stop_reason(state), describe_blindness(state.samples)) if gap]
+    if gaps:
+        return CheckResult(name, CheckStatus.UNKNOWN, "; ".join(gaps))
+    if rejection := _find_rejection(state, verdicts):
+        return CheckResult(name, CheckStatus.FAIL, rejection)
+    for verdict in verdicts:
+        if verdict.passed is None:
+            reason = f"{compact_units(verdict.criterion)} could not be measured"
+            if criteria.list_oracles([verdict.criterion]) or verdict.meaning == criteria.TOOL_WAS_DOWN:
+                reason += f": {verdict.meaning}"
+            return CheckResult(name, CheckStatus.UNKNOWN, reason)
+    return CheckResult(name, CheckStatus.PASS)
 
 
 def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> str:

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from console.model.checks import CheckStatus, check_rollback
 from console.model.consistency import Verdict, format_analysis
 from console.model.experiment import CriterionVerdict, GateResult
-from console.model.fault import Outcome
 from console.model.run_values import Gate
 
 from .run_state import RunState
@@ -89,7 +89,7 @@ def describe_blast_radius(state: RunState) -> str:
 
 
 def _evaluate_rollback(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
-    complete = state.rollback is Outcome.COMPLETE
+    complete = check_rollback(state.rollback).status is CheckStatus.PASS
     if run_ending is not None:
         details = "; ".join(r.detail for r in state.reverts) or "nothing was injected"
         return complete and state.steady_after is not False, f"{state.rollback}: {details}"

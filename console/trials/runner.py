@@ -103,14 +103,9 @@ class Trial(ABC):
 
     async def _inject_and_hold(self, request: InjectionRequest) -> None:
         self._enter(Phase.INJECT)
-        actor = self.harness.actor
-        earlier_ids = {injection.id for injection in actor.injections}
         try:
-            result = await self.session.operations.inject(request)
-        finally:  # A failed or canceled request returns no injections, but may have changed the cluster.
-            for injection in actor.injections:
-                if injection.id not in earlier_ids and injection.owner == actor.policy.owner:
-                    self.evidence.injections.append(injection)
+            result = await self.harness.inject_tracked(request, self.evidence.injections)
+        finally:
             self._extend_fault_period()
         if isinstance(result, Refusal):
             self.evidence.refusal = result

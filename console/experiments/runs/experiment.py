@@ -129,13 +129,11 @@ class SessionContext:
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         # The file's blast radius can only narrow the console's limit.
         narrowed_request = replace(request, limit=self._experiment.max_targets)
-        result = await self._session.operations.inject(narrowed_request)
-        if not isinstance(result, Refusal):
-            self._injections += result
-        return result
+        return await self._harness.inject_tracked(narrowed_request, self._injections)
 
     async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
-        ids = [injection.id for injection in self._injections if kind in ("", injection.kind)]
+        # Concurrent steps can track the same injection.
+        ids = list(dict.fromkeys(each.id for each in self._injections if kind in ("", each.kind)))
         return await self._session.operations.revert_injections(ids, reason)
 
     def is_still_injected(self, injections: Sequence[Injection]) -> bool:
@@ -355,7 +353,7 @@ async def _run_and_store(
         conditions=describe_conditions(harness),
         record=str(harness.record_path or ""),
         elections=ElectionSettings.read(session.cluster),
-        tso_stall_s=_read_tso_stall(session.cluster, state.impact),
+        tso_stall_s=_read_tso_stall(session.cluster, state.impact, state.began),
     )
     roles = map_roles(session.cluster, versions)
     run = replace(evaluate_run(state, setting), versions=versions, roles=roles, repeats=first_run_id)
@@ -418,10 +416,12 @@ async def _run_under_load(harness: RunHarness, execution: Execution, report: Ste
         await execution.run()
 
 
-def _read_tso_stall(cluster: Cluster, impact: ImpactSummary | None) -> float | None:
-    """Return how long transactions were blocked, in seconds, or None if PD timestamps were not probed."""
-    is_measured = any(read_round.timestamp_waited_s is not None for read_round in cluster.reads.rounds)
-    return round(impact.blocked_s, 1) if impact is not None and is_measured else None
+def _read_tso_stall(cluster: Cluster, impact: ImpactSummary | None, began: float | None) -> float | None:
+    """Return how long transactions were blocked, in seconds, or None if TSO was not probed after the injection."""
+    if impact is None or began is None:
+        return None
+    is_measured = any(each.t > began and each.timestamp_waited_s is not None for each in cluster.reads.rounds)
+    return round(impact.blocked_s, 1) if is_measured else None
 
 
 async def store_run(db: Database, run: Run, folder: Path, journal: dict[str, Any]) -> None:

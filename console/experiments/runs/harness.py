@@ -75,6 +75,21 @@ class RunHarness:
         reason = f"{experiment.max_targets} targets require a confirmed run of {smaller!r} with fewer targets"
         return Refusal(RefusalCode.BLAST_RADIUS, reason)
 
+    async def inject_tracked(
+        self, request: InjectionRequest, tracked: list[Injection]
+    ) -> tuple[Injection, ...] | Refusal:
+        """Inject a fault, and add its injections to `tracked`.
+
+        They are added even if the request fails or is canceled, because it may already have changed the cluster.
+        """
+        earlier_ids = {injection.id for injection in self.actor.injections}
+        try:
+            return await self.session.operations.inject(request)
+        finally:
+            for injection in self.actor.injections:
+                if injection.id not in earlier_ids and injection.owner == self.actor.policy.owner:
+                    tracked.append(injection)
+
     async def wait_until(self, condition: Callable[[], bool], timeout_s: float) -> bool:
         """Poll a condition on the cluster clock. Return False if it is still false after `timeout_s`."""
         deadline = self.clock.now() + timeout_s
