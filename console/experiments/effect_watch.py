@@ -7,7 +7,7 @@ from collections import defaultdict
 from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
 from console.model.experiment import ConnectionErrors, RunEffects, StoreEffect, StoreUse
-from console.model.health.component_health import Condition, evaluate_components
+from console.model.health.component_health import Condition, evaluate_components, is_unable_to_lead
 from console.model.health.health_problems import find_health_problems, is_leaving
 from console.model.measures import measure_store_cpu
 from console.model.vocabulary import ClientErrorKind
@@ -48,9 +48,10 @@ class EffectWatch:
         if load.last_line is not None and load.last_line > self._cluster_before.t:  # The client log is being read.
             secret_lines = load.secret_lines - self._cluster_before.workload.secret_lines
 
-        # A region can appear in both PD lists, so the counts must not be added up.
+        # A region can appear in both PD lists and on several stores, so the counts must not be added up.
         counts = self._latest_cluster.regions.counts
         short_counts = [counts[check] for check in ("miss-peer", "down-peer") if check in counts]
+        short_counts += _list_lost_peer_counts(self._latest_cluster)
         return RunEffects(
             stores=_compare_stores(self._cluster_before, self._cluster_under_fault),
             connections=self._summarize_connection_errors(began),
@@ -93,6 +94,15 @@ def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tu
             )
         )
     return tuple(effects)
+
+
+def _list_lost_peer_counts(cluster: Cluster) -> list[int]:
+    """Return the replica count of each lost store. PD lists those replicas as down only after several minutes."""
+    counts = []
+    for name, store in cluster.stores.items():
+        if store.pd is not None and store.pd.regions and is_unable_to_lead(cluster, name):
+            counts.append(store.pd.regions)
+    return counts
 
 
 def _count_lost_replicas(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[int, int] | None:

@@ -31,7 +31,7 @@ from .cluster import Cluster
 from .health.region_health import MoveSeries, hash_placement
 from .measures import measure_cluster
 
-_UNITS_BY_METRIC = {
+UNITS_BY_METRIC = {
     "errors": ("%",), "throughput": ("%", "/s"), "latency": ("ms", "s"), "stores": ("",), "members": ("",),
     "leaderless": ("",), "affected": ("",), "rebalance": ("%",), "moving": ("s",), "cpu": ("%",), "stale": ("s",),
 }  # fmt: skip
@@ -66,16 +66,16 @@ def parse_condition(text: str) -> AbortCondition:
     if match is None:
         raise AbortError(
             f"abort condition {text!r}: expected METRIC < or > NUMBER [UNIT] [for N s], such as "
-            f"'latency > 200ms for 5s'; metrics: {', '.join(_UNITS_BY_METRIC)}"
+            f"'latency > 200ms for 5s'; metrics: {', '.join(UNITS_BY_METRIC)}"
         )
     metric = match["metric"]
     unit = match["unit"] or ""
-    if metric not in _UNITS_BY_METRIC:
+    if metric not in UNITS_BY_METRIC:
         raise AbortError(
-            f"abort condition {text!r}: unknown metric {metric!r}; available: {', '.join(_UNITS_BY_METRIC)}"
+            f"abort condition {text!r}: unknown metric {metric!r}; available: {', '.join(UNITS_BY_METRIC)}"
         )
-    if unit not in _UNITS_BY_METRIC[metric]:
-        wanted_units = " or ".join(u or "no unit" for u in _UNITS_BY_METRIC[metric])
+    if unit not in UNITS_BY_METRIC[metric]:
+        wanted_units = " or ".join(u or "no unit" for u in UNITS_BY_METRIC[metric])
         raise AbortError(f"abort condition {text!r}: {metric} is measured in {wanted_units}")
     return AbortCondition(metric, match["op"] == "<", float(match["value"]), unit, float(match["hold"] or 0))
 
