@@ -10,8 +10,8 @@ from collections.abc import Sequence
 import click
 
 from console.model.listed_rows import ComparisonRow
-from console.reports.tuning_report import TuningReport
-from console.reports.tuning_verdict import TuningSide
+from console.trials.tuning.report import TuningReport
+from console.trials.tuning.verdict import TuningSide
 
 from .common import print_table
 

@@ -11,7 +11,6 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 from console.model.consistency import EVIDENCE_CELL, FAILED_CELL, UNKNOWN_CELL
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
-from console.model.listed_rows import ComparisonRow
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES
 from console.model.run_values import MeasureKey, RunEvent
@@ -24,19 +23,17 @@ from .markup import build_element as tag
 from .results import Results, RunCheck, list_criteria, list_mandatory_gates
 from .run_plot import LEVEL_COLOURS, draw_chart
 from .run_report import LANES_LEGEND
-from .tuning_report import TuningReport
 
 # A tone is a CSS class that sets the color. All other exit codes are "bad".
-_TONES: dict[int, str] = {ExitCode.OK: "good", ExitCode.CHECK_FAILED: "warn"}
+TONES: dict[int, str] = {ExitCode.OK: "good", ExitCode.CHECK_FAILED: "warn"}
 _CHECK_BADGES = {True: ("PASS", "good"), False: ("FAIL", "bad"), None: ("NOT CHECKED", "warn")}
-_BADGES_BY_BETTER: dict[bool | None, str] = {True: "better", False: "worse"}
 _TONE_BY_CELL = {FAILED_CELL: "warn", UNKNOWN_CELL: "warn", EVIDENCE_CELL: "bad", "#": "fault"}
 _CONTENT_POLICY = OwnText("default-src 'none'; style-src 'unsafe-inline'")
 
 
 def build_page(results: Results) -> str:
     """Return the HTML page. An overview precedes the run details, unless the results are just one standalone run."""
-    is_part_of_series = results.campaign is not None or results.tuning is not None
+    is_part_of_series = results.campaign is not None or results.overview is not None
     is_single = len(results.runs) == 1 and not is_part_of_series and not results.problem
     heading = "h1" if is_single else "h2"
     articles = [_build_run(run, n, heading) for n, (_, run) in enumerate(results.runs, 1)]
@@ -50,8 +47,6 @@ def build_page(results: Results) -> str:
     SubElement(head, "style").text = files(__package__).joinpath("result_page.css").read_text(encoding="utf-8")
     if results.overview is not None:
         overview = results.overview.build_article(results.title)
-    elif results.tuning is not None:
-        overview = _build_tuning(results.title, results.tuning)
     else:
         overview = _build_overview(results)
     body = tag("body", None if is_single else overview, *articles)
@@ -85,39 +80,15 @@ def _build_overview(results: Results) -> Element:
         ]
         outage = campaign_record.outage
 
-    tone = _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad")
+    tone = TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad")
     headline = f"{confirmed_count} of {total} confirmed" if total else "No result"
     return tag(
         "article",
         tag("p", " · ".join(("Chaos Console", *origin)), class_="origin"),
         tag("h1", results.title),
-        _build_verdict(tone, headline, outage, results.problem),
-        _build_section("Runs", _build_table((), rows, "runs")),
-        _build_section("Budget", _build_table(("part", "spent", "% of limit"), budget, "figures")),
-    )
-
-
-def _build_tuning(title: str, report: TuningReport) -> Element:
-    def build_rows(rows: Sequence[ComparisonRow]) -> Element | None:
-        cells = [(row.name, row.first, row.second, _BADGES_BY_BETTER.get(row.better, "")) for row in rows]
-        return _build_table(("median (range)", "baseline", "candidate", ""), cells, "figures")
-
-    charts = []
-    for side in (report.baseline, report.candidate):
-        if side.runs:
-            charts.append(_build_section(f"Throughput: {side.name}, median run", draw_chart(side.median_run.facts)))
-    snippet = tag("pre", report.snippet) if report.snippet else None
-    reason = f"{report.reason[:1].upper()}{report.reason[1:]}."
-    return tag(
-        "article",
-        tag("p", "Chaos Console", class_="origin"),
-        tag("h1", title),
-        tag("p", f"Candidate: {', '.join(report.candidate.settings)}", class_="hypothesis"),
-        _build_verdict(_TONES.get(report.verdict.exit_code, "bad"), report.verdict.label.capitalize(), "", reason),
-        _build_section("Result", build_rows(report.rows)),
-        _build_section("Cost", build_rows(report.cost_rows)),
-        *charts,
-        _build_section("Config", snippet, tag("p", " ".join(report.rollout))),
+        build_verdict(tone, headline, outage, results.problem),
+        build_section("Runs", build_table((), rows, "runs")),
+        build_section("Budget", build_table(("part", "spent", "% of limit"), budget, "figures")),
     )
 
 
@@ -133,20 +104,20 @@ def _build_run(run: StoredRun, number: int, heading: str) -> Element:
         tag("p", " · ".join(origin), class_="origin"),
         tag(heading, run.experiment),
         tag("p", facts.get("hypothesis"), class_="hypothesis"),
-        _build_verdict(_TONES.get(code, "bad"), status, run.outage, f"{run.why[:1].upper()}{run.why[1:]}"),
-        _build_section("Manual steps", _build_list(facts.get("manual_steps", ()))),
-        _build_section("Crashes", _build_crashes(facts.get("crashes", ()))),
+        build_verdict(TONES.get(code, "bad"), status, run.outage, f"{run.why[:1].upper()}{run.why[1:]}"),
+        build_section("Manual steps", _build_list(facts.get("manual_steps", ()))),
+        build_section("Crashes", _build_crashes(facts.get("crashes", ()))),
         _build_figures(run),
-        _build_section("Throughput", draw_chart(facts), _build_legend(run)),
-        _build_section("Consistency", _build_consistency(run)),
+        build_section("Throughput", draw_chart(facts), _build_legend(run)),
+        build_section("Consistency", _build_consistency(run)),
         tag(
             "div",
-            _build_section("Timeline", _build_timeline(run)),
-            _build_section("Criteria", _build_checks(list_criteria(run))),
-            _build_section("Unexpected", _build_list(facts.get("unexpected", ()))),
-            _build_section("Recommendations", _build_list(facts.get("advice", ()))),
-            _build_section("Medians", _build_medians(run)),
-            _build_section("Mandatory gates", _build_checks(list_mandatory_gates(run))),
+            build_section("Timeline", _build_timeline(run)),
+            build_section("Criteria", _build_checks(list_criteria(run))),
+            build_section("Unexpected", _build_list(facts.get("unexpected", ()))),
+            build_section("Recommendations", _build_list(facts.get("advice", ()))),
+            build_section("Medians", _build_medians(run)),
+            build_section("Mandatory gates", _build_checks(list_mandatory_gates(run))),
             class_="columns",
         ),
         tag("p", facts.get("how"), class_="origin"),
@@ -154,7 +125,8 @@ def _build_run(run: StoredRun, number: int, heading: str) -> Element:
     )
 
 
-def _build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
+def build_verdict(tone: str, status: str, outage: str, reason: str) -> Element:
+    """Return the verdict banner of an article."""
     outage_note = tag("strong", outage, class_="outage") if outage else None
     return tag("div", tag("strong", status), outage_note, tag("p", reason), class_=f"verdict {tone}")
 
@@ -218,7 +190,7 @@ def _build_timeline(run: StoredRun) -> Element | None:
     for mark in run.facts["timeline"]:
         event = tag("div", tag("b", RunEvent.find_label(mark["what"])), tag("small", mark["said"]))
         rows.append((f"{mark['t']:.1f}s", event))
-    return _build_table((), rows, "timeline")
+    return build_table((), rows, "timeline")
 
 
 def _build_medians(run: StoredRun) -> Element | None:
@@ -230,7 +202,7 @@ def _build_medians(run: StoredRun) -> Element | None:
         label = ", ".join(part for part in label_parts if part)
         values = [format_number(medians[phase]) for phase in PHASES]
         rows.append((label, *values))
-    return _build_table(("", *PHASES), rows, "figures")
+    return build_table(("", *PHASES), rows, "figures")
 
 
 def _build_checks(checks: Sequence[RunCheck]) -> Element | None:
@@ -240,19 +212,20 @@ def _build_checks(checks: Sequence[RunCheck]) -> Element | None:
         name = compact_units(check.name)
         measured = compact_units(check.measured)
         rows.append((tag("div", tag("b", name), tag("small", measured)), _build_badge(word, tone)))
-    return _build_table((), rows, "checks")
+    return build_table((), rows, "checks")
 
 
 def _build_status_badge(run: StoredRun) -> Element:
     word = shorten_status(run.status) if run.rollback == "COMPLETE" else f"ROLLBACK {run.rollback}"
-    return _build_badge(word, _TONES.get(get_exit_code(run), "bad"))
+    return _build_badge(word, TONES.get(get_exit_code(run), "bad"))
 
 
 def _build_badge(word: str, tone: str) -> Element:
     return tag("span", word, class_=f"badge {tone}")
 
 
-def _build_section(title: str, content: Element | None, note: Element | None = None) -> Element | None:
+def build_section(title: str, content: Element | None, note: Element | None = None) -> Element | None:
+    """Return a titled section, or None if it has no content."""
     return None if content is None else tag("section", tag("h3", title), content, note)
 
 
@@ -262,7 +235,8 @@ def _build_list(items: Sequence[str]) -> Element | None:
     return tag("ul", *(tag("li", item) for item in items))
 
 
-def _build_table(head: Sequence[str], rows: Iterable[Sequence[Element | str]], kind: str) -> Element | None:
+def build_table(head: Sequence[str], rows: Iterable[Sequence[Element | str]], kind: str) -> Element | None:
+    """Return a table with the CSS class `kind`, or None if it has no rows."""
     body = [_build_row("td", row) for row in rows]
     if not body:
         return None

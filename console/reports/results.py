@@ -17,7 +17,6 @@ from console.storage.runs import StoredRun
 from .campaign_report import CampaignRecord, choose_exit_code, get_exit_code
 from .markup import OwnText
 from .markup import build_element as tag
-from .tuning_report import TuningReport
 
 
 class Overview(Protocol):
@@ -46,7 +45,6 @@ class Results(Struct):
     runs: list[tuple[str, StoredRun]] = field(default_factory=list)
     left_out: list[tuple[str, str]] = field(default_factory=list)
     campaign: CampaignRecord | None = None
-    tuning: TuningReport | None = None
     overview: Overview | None = None
     problem: str = ""  # why the command did not finish; `problem_code` is its exit code
     problem_code: int = ExitCode.NOT_RUN

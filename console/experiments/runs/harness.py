@@ -1,15 +1,13 @@
-"""The dependencies and steps shared by experiments, campaigns, rehearsals, explorations and `app test`."""
+"""The dependencies and steps shared by experiments, campaigns, explorations and trials."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from pathlib import Path
-
-from msgspec import Struct
 
 from console.faults.scratch.record import ScratchRecord
 from console.model.experiment import Experiment
-from console.model.fault import Injection, InjectionRequest, Refusal, Revert
+from console.model.fault import Injection, InjectionRequest, Refusal
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
@@ -17,13 +15,6 @@ from console.session.live import Session
 from console.storage import runs
 
 POLL_S = 1.0  # Conditions can be expensive, so they are polled instead of evaluated on every change.
-
-
-class FaultCycle(Struct, frozen=True):
-    """The injections of one request, and the results of reverting them."""
-
-    injections: tuple[Injection, ...]
-    reverts: tuple[Revert, ...]
 
 
 class RunHarness:
@@ -98,17 +89,3 @@ class RunHarness:
                 return False
             await self.clock.sleep(POLL_S)
         return True
-
-    async def run_fault(
-        self, request: InjectionRequest, hold: Callable[[tuple[Injection, ...]], Awaitable[None]], revert_reason: str
-    ) -> FaultCycle | Refusal:
-        """Inject a fault, keep it active while `hold` runs, and revert it, even if `hold` fails or is canceled."""
-        operations = self.session.operations
-        injections = await operations.inject(request)
-        if isinstance(injections, Refusal):
-            return injections
-        try:
-            await hold(injections)
-        finally:
-            reverts = await operations.revert_injections([each.id for each in injections], revert_reason)
-        return FaultCycle(injections, reverts)

@@ -9,11 +9,12 @@ from random import Random
 import pytest
 
 from console.model.election_advice import ElectionSettings
-from console.model.tuning import TuningCost
 from console.reports.run_comparison import MIN_RUNS
 from console.reports.significance import calculate_t_tail, is_beyond_noise
-from console.reports.tuning_verdict import MAX_UNCLEAR_RUNS, TuningSide, TuningVerdict, evaluate_candidate
 from console.storage.runs import StoredRun
+from console.trials.tuning.result import TuningCost
+from console.trials.tuning.verdict import MAX_UNCLEAR_RUNS, TuningSide, TuningVerdict, evaluate_candidate
+from console.util.structs import replace
 
 TRIALS = 1000
 
@@ -94,3 +95,33 @@ def test_a_shorter_outage_is_no_improvement_beside_a_longer_write_stall(write_st
     baseline = build_side("b", [14, 15, 16], [14, 15, 16])
     evaluation = evaluate_candidate(baseline, build_side("c", [3, 3.1, 3.2], write_stalls))
     assert (evaluation.verdict, evaluation.is_unclear) == (verdict, verdict == "inconclusive")
+
+
+def worsen(random: Random, side: TuningSide, change: str) -> TuningSide:
+    """Return a worse candidate. Only its longest outage grows, because evening out the runs reduces the noise."""
+    outages = [run.outage_s for run in side.runs]
+    stalls = [run.facts["consistency"]["longest_gap_s"] for run in side.runs]
+    values = random.choice([outages, stalls])
+    if change == "longer outage":
+        values[values.index(max(values))] *= random.uniform(1, 10)
+    elif change == "less evidence":
+        values[random.randrange(len(values))] = None
+    else:
+        return replace(side, runs=[replace(side.runs[0], status="HYPOTHESIS_REJECTED"), *side.runs[1:]])
+    return build_side(side.name, outages, stalls)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("change", ["longer outage", "less evidence", "failed criterion"])
+def test_worse_or_interrupted_candidate_never_becomes_improved(change: str) -> None:
+    random = Random(change)
+
+    def draw(mean_s: float) -> list[float]:
+        return [mean_s * random.uniform(0.9, 1.1) for _ in range(MIN_RUNS)]
+
+    for _ in range(200):
+        baseline = build_side("b", draw(15), draw(15))
+        candidate = build_side("c", draw(random.uniform(2, 20)), draw(random.uniform(10, 30)))
+        assert evaluate_candidate(baseline, candidate, "interrupted").verdict is TuningVerdict.INCONCLUSIVE
+        if evaluate_candidate(baseline, candidate).verdict is not TuningVerdict.IMPROVED:
+            assert evaluate_candidate(baseline, worsen(random, candidate, change)).verdict is not TuningVerdict.IMPROVED

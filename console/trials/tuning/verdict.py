@@ -8,14 +8,12 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.consistency import Verdict
-from console.model.exit_codes import ExitCode
 from console.model.experiment import Status
 from console.model.labeled_enum import LabeledEnum
-from console.model.tuning import TuningCost
-from console.storage.runs import StoredRun
-
-from .run_comparison import (
+from console.model.listed_rows import ComparisonRow
+from console.reports.run_comparison import (
     MIN_RUNS,
     OUTAGE_METRIC,
     RECOVERY_METRIC,
@@ -27,13 +25,18 @@ from .run_comparison import (
     find_resolution,
     list_metrics,
 )
-from .significance import calculate_p_value, is_beyond_noise
+from console.reports.significance import calculate_p_value, is_beyond_noise
+from console.storage.runs import StoredRun
+
+from .result import TuningCost
 
 MAX_UNCLEAR_RUNS = 8  # per side; runs are added up to this number while the verdict is unclear
 OUTAGE_METRICS = (OUTAGE_METRIC, WRITE_STALL_METRIC, TSO_STALL_METRIC)
 RELEVANT_RATIO = 2.0  # runs are added until a change of this size is either found or ruled out
 MIN_RECOVERY_REGRESSION = 1.5  # ratio of the median times to recover
 SUSPICION_LEVEL = 0.1  # a two-sided p-value below this justifies more runs, but no verdict
+REGRESSION_CHECK = "no-regression"
+GAIN_CHECK = "outage-shorter"
 
 
 class TuningVerdict(LabeledEnum):
@@ -46,23 +49,23 @@ class TuningVerdict(LabeledEnum):
     INCONCLUSIVE = "inconclusive"
 
     @property
-    def exit_code(self) -> ExitCode:
-        """The exit code of the command."""
+    def status(self) -> CheckStatus:
         if self is TuningVerdict.INCONCLUSIVE:
-            return ExitCode.NOT_RUN
-        return ExitCode.OK if self is TuningVerdict.IMPROVED else ExitCode.CHECK_FAILED
+            return CheckStatus.UNKNOWN
+        return CheckStatus.PASS if self is TuningVerdict.IMPROVED else CheckStatus.FAIL
 
 
 class TuningSide(Struct, frozen=True):
     """The runs of the baseline or the candidate, each with the cost measured in its lab.
 
-    An unsafe candidate ends the comparison early, so `runs` can be empty, or one shorter than `costs`.
+    An unsafe candidate or an interrupt ends the comparison early, so `runs` can be empty, or one shorter than `costs`.
     """
 
     name: str
     settings: tuple[str, ...]  # for the candidate, only the settings added to the baseline
     runs: Sequence[StoredRun]
     costs: Sequence[TuningCost]
+    has_unstored_violation: bool = False  # an interrupted run, which is not in `runs`, violated consistency
 
     @property
     def median_run(self) -> StoredRun:
@@ -85,47 +88,71 @@ class Evaluation(Struct, frozen=True):
     is_unclear: bool = False  # more runs could change the verdict
 
 
-def evaluate_candidate(baseline: TuningSide, candidate: TuningSide) -> Evaluation:
-    """Return the verdict on the runs so far. Safety is checked first, then regressions, then improvements."""
-    if danger := find_danger(candidate):
-        return Evaluation(TuningVerdict.UNSAFE, danger)
-    if obstacle := _find_missing_evidence(baseline, candidate):
-        return Evaluation(TuningVerdict.INCONCLUSIVE, obstacle)
+def evaluate_candidate(baseline: TuningSide, candidate: TuningSide, stop_reason: str = "") -> Evaluation:
+    """Return the verdict on the runs so far.
 
-    rows = compare_runs(baseline.runs, candidate.runs).rows
+    Args:
+        stop_reason: Why the comparison ended early. Only a safety check can give a verdict then.
+    """
+    gap = stop_reason or _find_missing_evidence(baseline, candidate)
+    results = [check_safety(candidate), _build_result("runs-comparable", CheckStatus.UNKNOWN, gap)]
+    improved: list[Metric] = []
+    if not gap:
+        rows = compare_runs(baseline.runs, candidate.runs).rows
+        better = {row.name for row in rows if row.better}
+        improved = [metric for metric in OUTAGE_METRICS if metric.name in better]
+        no_gain = "" if improved else "the outages differ by no more than run-to-run noise"
+        results.append(_check_regressions(baseline, candidate, rows, improved))
+        results.append(_build_result(GAIN_CHECK, CheckStatus.FAIL, no_gain))
+
+    merged = merge_results(results)
+    if merged.status is CheckStatus.PASS:
+        # One-second samples can understate a short outage, so report the smallest gain.
+        gains = [_describe_gain(metric, baseline, candidate) for metric in improved]
+        return min(gains, key=lambda gain: gain.speedup or math.inf)
+    if merged.status is CheckStatus.UNKNOWN:
+        return Evaluation(TuningVerdict.INCONCLUSIVE, merged.explanation, is_unclear=merged.name == REGRESSION_CHECK)
+    if merged.name == GAIN_CHECK:
+        is_unclear = any(_may_differ(metric, baseline, candidate) for metric in OUTAGE_METRICS)
+        return Evaluation(TuningVerdict.NO_DIFFERENCE, merged.explanation, is_unclear=is_unclear)
+    verdict = TuningVerdict.WORSE if merged.name == REGRESSION_CHECK else TuningVerdict.UNSAFE
+    return Evaluation(verdict, merged.explanation)
+
+
+def check_safety(candidate: TuningSide) -> CheckResult:
+    """Check that no run so far has shown the candidate to be unsafe."""
+    danger = ""
+    if Verdict.VIOLATED in candidate.consistency or candidate.has_unstored_violation:
+        danger = "the candidate violated consistency"
+    elif any(run.facts.get("crashes") for run in candidate.runs) or any(cost.crashes for cost in candidate.costs):
+        danger = "a server crashed with the candidate's settings"
+    # These stores were started with their leases, so the reported values are the effective ones.
+    elif any(cost.settings.has_lease_conflict for cost in candidate.costs):
+        danger = "one store's lease outlasts another store's election timeout, which allows stale reads"
+    return _build_result("candidate-safe", CheckStatus.FAIL, danger)
+
+
+def _build_result(name: str, status: CheckStatus, problem: str) -> CheckResult:
+    """Return a result with `status` if there is a problem, or else a pass."""
+    return CheckResult(name, status if problem else CheckStatus.PASS, problem)
+
+
+def _check_regressions(
+    baseline: TuningSide, candidate: TuningSide, rows: Sequence[ComparisonRow], improved: Sequence[Metric]
+) -> CheckResult:
+    name = REGRESSION_CHECK
     tolerated = [RECOVERY_METRIC.name] if _is_recovery_similar(baseline, candidate) else []
     worse = [row.name for row in rows if row.better is False and row.name not in tolerated]
     if "status" in worse:
         rejected = [run for run in candidate.runs if run.status != Status.CONFIRMED]
-        return Evaluation(TuningVerdict.WORSE, f"only the candidate failed the experiment: {rejected[0].why}")
+        return CheckResult(name, CheckStatus.FAIL, f"only the candidate failed the experiment: {rejected[0].why}")
     if worse:
-        return Evaluation(TuningVerdict.WORSE, f"the candidate is worse in {worse[0]}")
-
-    better = {row.name for row in rows if row.better}
-    improved = [metric for metric in OUTAGE_METRICS if metric.name in better]
-    if not improved:
-        is_unclear = any(_may_differ(metric, baseline, candidate) for metric in OUTAGE_METRICS)
-        reason = "the outages differ by no more than run-to-run noise"
-        return Evaluation(TuningVerdict.NO_DIFFERENCE, reason, is_unclear=is_unclear)
+        return CheckResult(name, CheckStatus.FAIL, f"the candidate is worse in {worse[0]}")
+    gain = f"is better in {improved[0].name}, but " if improved else ""
     for metric in list_metrics(baseline.runs[0]):
         if metric.name not in tolerated and _may_be_worse(metric, baseline, candidate):
-            reason = f"the candidate is better in {improved[0].name}, but may be worse in {metric.name}"
-            return Evaluation(TuningVerdict.INCONCLUSIVE, reason, is_unclear=True)
-    # One-second samples can understate a short outage, so report the smallest gain.
-    gains = [_describe_gain(metric, baseline, candidate) for metric in improved]
-    return min(gains, key=lambda gain: gain.speedup or math.inf)
-
-
-def find_danger(candidate: TuningSide) -> str:
-    """Return why the candidate is unsafe, or an empty string. A single unsafe run is sufficient."""
-    if Verdict.VIOLATED in candidate.consistency:
-        return "the candidate violated consistency"
-    if any(run.facts.get("crashes") for run in candidate.runs) or any(cost.crashes for cost in candidate.costs):
-        return "a server crashed with the candidate's settings"
-    # These stores were started with their leases, so the reported values are the effective ones.
-    if any(cost.settings.has_lease_conflict for cost in candidate.costs):
-        return "one store's lease outlasts another store's election timeout, which allows stale reads"
-    return ""
+            return CheckResult(name, CheckStatus.UNKNOWN, f"the candidate {gain}may be worse in {metric.name}")
+    return CheckResult(name, CheckStatus.PASS)
 
 
 def _find_missing_evidence(baseline: TuningSide, candidate: TuningSide) -> str:
@@ -135,6 +162,9 @@ def _find_missing_evidence(baseline: TuningSide, candidate: TuningSide) -> str:
         return "a consistency check of the candidate was inconclusive"
     if any(run.outage_s is None for run in (*baseline.runs, *candidate.runs)):
         return "the outage of a run was not measured"
+    for metric in (*OUTAGE_METRICS, RECOVERY_METRIC):
+        if metric.list_values(baseline.runs) and len(metric.list_values(candidate.runs)) < len(candidate.runs):
+            return f"a run of the candidate has no measurement of {metric.name}"
     return ""
 
 
@@ -179,7 +209,11 @@ def _may_be_worse(metric: Metric, baseline: TuningSide, candidate: TuningSide) -
     if statistics.median(larger) <= statistics.median(smaller) + resolution:
         return False
     is_much_worse = statistics.median(larger) >= RELEVANT_RATIO * max(*smaller, resolution)
-    return is_much_worse or is_beyond_noise(before, after, resolution, SUSPICION_LEVEL)
+    if is_much_worse or is_beyond_noise(before, after, resolution, SUSPICION_LEVEL):
+        return True
+    # One very bad run adds variance, which must not hide a regression that the other runs show.
+    *others, _ = sorted(after, reverse=metric.more_is_better)
+    return is_beyond_noise(before, [*others, others[-1]], resolution, SUSPICION_LEVEL)
 
 
 def _describe_gain(metric: Metric, baseline: TuningSide, candidate: TuningSide) -> Evaluation:

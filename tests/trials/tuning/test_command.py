@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import re
@@ -16,20 +17,22 @@ from console.cli import app, tune
 from console.cli import experiment as experiment_command
 from console.cli.common import CommandError
 from console.cli.main import run
-from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
+from console.demo.tape.virtual_session import open_virtual_session
 from console.experiments import chaoslib_runner
-from console.experiments.runs import experiment as experiment_runner
-from console.experiments.runs import tuning_cost
 from console.faults.scratch.lifecycle import ScratchRequest
+from console.model.consistency import Verdict
 from console.model.crash import Crash, CrashLog
 from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Step
 from console.model.session_api import RefusedError
+from console.observe.supervised_source import run_meanwhile
 from console.session.live import Session
 from console.session.options import Options
 from console.sim.physics.kernel.kernel import ClusterSpec
+from console.trials.tuning import cost, tuner
 from console.util.structs import replace
+from tests.trials.virtual_commands import break_server_start, crash_server, run_interruptibly, wait_for_injections
 
 TICK = "raftstore.raft-base-tick-interval=200ms"
 LEASE = "raftstore.raft-store-max-leader-lease=1800ms"
@@ -59,7 +62,7 @@ def labs(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
     toolkit.evaluate_hypothesis.return_value = None
     monkeypatch.setattr(chaoslib_runner, "ToolkitProcess", lambda *_: toolkit)
     monkeypatch.setattr(tune, "run_session", open_session)
-    monkeypatch.setattr(tune, "run_async", run_in_virtual_time)
+    monkeypatch.setattr(tune, "run_async", run_interruptibly)
     for module in (tune, experiment_command, app):
         monkeypatch.setattr(module, "open_own_lab", open_lab)
     return started
@@ -127,22 +130,24 @@ def test_a_candidate_identical_to_the_baseline_is_no_improvement(
     ],
 )
 def test_a_target_selects_the_settings_of_its_role(target: str, roles: list[str]) -> None:
-    assert tune._list_target_roles(Step("kill", {}, "kill", target)) == roles
+    assert tuner._list_target_roles(Step("kill", {}, "kill", target)) == roles
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("step", ["run_experiment", "measure_pauses"])
+@pytest.mark.parametrize("step", ["run_experiment", "prepare"])
 def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_refused(
     labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch, step: str
 ) -> None:
-    module = experiment_runner if step == "run_experiment" else tuning_cost
+    module = tuner if step == "run_experiment" else cost.PauseTrial
     run_step = getattr(module, step)
 
-    async def crash_and_run(harness, *args, **options):
-        crash = Crash("tikv2", harness.clock.now(), CrashLog("assertion failed"))
+    async def crash_and_run(owner, *args, **options):
+        crash = Crash("tikv2", owner.session.now(), CrashLog("assertion failed"))
         monkeypatch.setattr(Session, "list_crashes", mock.AsyncMock(return_value=(crash,)))
-        monkeypatch.setattr(tuning_cost, "_pause", mock.AsyncMock(side_effect=RefusedError("quorum would be lost")))
-        return await run_step(harness, *args, **options)
+        monkeypatch.setattr(
+            cost.PauseTrial, "_choose_store", mock.AsyncMock(side_effect=RefusedError("quorum would be lost"))
+        )
+        return await run_step(owner, *args, **options)
 
     monkeypatch.setattr(module, step, crash_and_run)
     page = tmp_path / "tune.html"
@@ -150,3 +155,41 @@ def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_ref
     assert (code, len(labs)) == (1, 1)
     assert "Unsafe: a server crashed" in capsys.readouterr().out
     assert "Unsafe" in page.read_text()
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("labs")
+@pytest.mark.parametrize(
+    ("finding", "expected"),
+    [
+        ("crash", (130, "unsafe", "COMPLETE")),
+        ("violation", (130, "unsafe", "COMPLETE")),
+        ("failed revert", (4, "inconclusive", "FAILED")),
+    ],
+)
+def test_interrupt_keeps_findings(monkeypatch, capsys, finding: str, expected: tuple) -> None:
+    run_experiment = tuner.run_experiment
+
+    async def interrupt(session: Session, task: asyncio.Task) -> None:
+        await wait_for_injections(session)
+        if finding == "crash":
+            crash_server(session, "pd2")
+        elif finding == "failed revert":
+            break_server_start(monkeypatch)
+        await asyncio.sleep(5)
+        task.cancel()
+
+    async def run_until_interrupted(harness, *args, **options):
+        check = harness.session.consistency
+        try:
+            async with run_meanwhile("interrupt", interrupt(harness.session, asyncio.current_task())):
+                return await run_experiment(harness, *args, **options)
+        finally:
+            if finding == "violation":
+                violated = replace(check.state, analysis=replace(check.state.analysis, verdict=Verdict.VIOLATED))
+                monkeypatch.setattr(type(check), "state", violated)
+
+    monkeypatch.setattr(tuner, "run_experiment", run_until_interrupted)
+    code = run(["experiment", "tune", "domain-n-1", "--set", TICK, "--set", LEASE, "--json"])
+    report = json.loads(capsys.readouterr().out)
+    assert (code, report["verdict"], report["rollback"]) == expected

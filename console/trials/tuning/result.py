@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from .component import Role
-from .election_advice import ElectionSettings
+from console.model.component import Role
+from console.model.election_advice import ElectionSettings
 
 
 class PauseResult(Struct, frozen=True):

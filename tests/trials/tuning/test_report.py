@@ -13,13 +13,14 @@ from console.model.component import Role
 from console.model.election_advice import ElectionSettings
 from console.model.election_settings import RaftSettings
 from console.model.experiment import Status
-from console.model.tuning import PauseResult, TuningCost
 from console.reports.result_page import build_page
 from console.reports.results import Results
-from console.reports.tuning_report import build_report, format_snippet
-from console.reports.tuning_verdict import TuningSide
 from console.storage import runs
 from console.storage.database import open_database
+from console.trials.tuning.page import TuningOverview
+from console.trials.tuning.report import build_report, format_snippet
+from console.trials.tuning.result import PauseResult, TuningCost
+from console.trials.tuning.verdict import TuningSide
 from console.util.structs import replace
 from tests.experiments.fake_world import FakeWorld, run_experiment
 
@@ -52,12 +53,12 @@ def build_side(tmp_path: Path) -> SideBuilder:
 async def test_an_improvement_has_its_factor_cost_snippet_and_rollout(build_side: SideBuilder) -> None:
     baseline = await build_side("baseline", [10.4, 10.5, 17.6], stores=(RaftSettings(),))
     report = build_report(baseline, await build_side("candidate", [2.6, 3.5, 3.7]))
-    assert (report.verdict, report.speedup, report.verdict.exit_code) == ("improved", 3.0, 0)
+    assert (report.verdict, report.speedup, report.exit_code) == ("improved", 3.0, 0)
     assert tomllib.loads(report.snippet)["raftstore"]["raft-base-tick-interval"] == "200ms"
     assert "lease to all stores first" in report.rollout[0]
     assert "# requires a restart; do not change it online\nraft-store-max-leader-lease" in report.snippet
     assert (report.cost_rows[1].first, report.cost_rows[1].second) == ("0 of 12 leaders", "3 of 12 leaders")
-    page = build_page(Results("tune", tuning=report))
+    page = build_page(Results("tune", overview=TuningOverview(report)))
     assert page.count("<polyline") == 2
     assert "raft-store-max-leader-lease" in page
 
@@ -82,7 +83,7 @@ async def test_anything_else_gets_no_snippet(
     baseline = await build_side("baseline", [10.4, 12.5, 14.6])
     report = build_report(baseline, await build_side("candidate", outages, **changes))
     data = report.to_data()
-    assert (data["verdict"], report.verdict.exit_code, data["snippet"], data["rollout"]) == (verdict, code, None, [])
+    assert (data["verdict"], report.exit_code, data["snippet"], data["rollout"]) == (verdict, code, None, [])
 
 
 @pytest.mark.parametrize(("recovery_s", "verdict"), [(13.9, "improved"), (25.0, "worse")])

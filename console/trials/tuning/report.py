@@ -10,15 +10,18 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct, to_builtins
 
+from console.model.checks import choose_exit_code
 from console.model.component import Role
 from console.model.consistency import Verdict
 from console.model.election_advice import LEASE_KEY, TICK_KEY, describe_rollout, format_range
+from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
 from console.model.listed_rows import ComparisonRow
 from console.model.scratch import parse_setting
-from console.model.tuning import PauseResult
+from console.reports.run_comparison import compare_runs, compare_values
 
-from .run_comparison import compare_runs, compare_values
-from .tuning_verdict import TuningSide, TuningVerdict, evaluate_candidate
+from .result import PauseResult
+from .verdict import TuningSide, TuningVerdict, evaluate_candidate
 
 _FILE_BY_SERVERS = {"tikv": "tikv.toml", "pd": "pd.toml"}
 _COMMENT_BY_KEY = {
@@ -37,6 +40,11 @@ class TuningReport(Struct, frozen=True):
     speedup: float | None  # the ratio of the median outages; None unless it is an improvement
     rows: tuple[ComparisonRow, ...]
     cost_rows: tuple[ComparisonRow, ...]
+    rollback: Outcome
+
+    @property
+    def exit_code(self) -> ExitCode:
+        return choose_exit_code(self.verdict.status, [self.rollback])
 
     @property
     def snippet(self) -> str:
@@ -62,15 +70,19 @@ class TuningReport(Struct, frozen=True):
             "cost": to_builtins(self.cost_rows),
             "snippet": self.snippet or None,
             "rollout": self.rollout,
+            "rollback": self.rollback.value,
         }
 
 
-def build_report(baseline: TuningSide, candidate: TuningSide) -> TuningReport:
+def build_report(
+    baseline: TuningSide, candidate: TuningSide, stop_reason: str = "", rollback: Outcome = Outcome.COMPLETE
+) -> TuningReport:
     """Compare the baseline with the candidate.
 
-    If an unsafe candidate ended the comparison before both had run, the report has no rows.
+    If the comparison ended before both had run, the report has no rows.
     """
-    evaluation = evaluate_candidate(baseline, candidate)
+    evaluation = evaluate_candidate(baseline, candidate, stop_reason)
+    revert_note = "" if rollback is Outcome.COMPLETE else f"; a revert is {rollback.value}"
     sides = (baseline, candidate)
     rows = list[ComparisonRow]()
     cost_rows = list[ComparisonRow]()
@@ -84,10 +96,11 @@ def build_report(baseline: TuningSide, candidate: TuningSide) -> TuningReport:
         baseline=baseline,
         candidate=candidate,
         verdict=evaluation.verdict,
-        reason=evaluation.reason,
+        reason=evaluation.reason + revert_note,
         speedup=evaluation.speedup,
         rows=tuple(rows),
         cost_rows=tuple(cost_rows),
+        rollback=rollback,
     )
 
 
@@ -142,6 +155,8 @@ def _list_pauses(side: TuningSide) -> list[PauseResult]:
 
 def _describe_lost_leaders(pauses: Sequence[PauseResult], role: Role, seconds: float) -> str:
     matching = [pause for pause in pauses if pause.role == role and pause.seconds == seconds]
+    if not matching:
+        return "not measured"
     lost = sum(pause.lost for pause in matching)
     total = sum(pause.leaders for pause in matching)
     return f"{lost} of {total} leaders"
@@ -162,7 +177,10 @@ def _convert_side(side: TuningSide) -> dict[str, Any]:
                 "cost": to_builtins(cost),
             }
         )
-    return {"settings": list(side.settings), "runs": runs}
+    crashes: list[str] = []  # These can come from a lab that has no finished run.
+    for cost in side.costs:
+        crashes += cost.crashes
+    return {"settings": list(side.settings), "runs": runs, "crashes": crashes}
 
 
 class _ConfigKey(NamedTuple):
