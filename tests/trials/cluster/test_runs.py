@@ -14,6 +14,7 @@ from console.demo.tape.world_lab import _WorldControl
 from console.experiments.runs.harness import RunHarness
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
+from console.model.consistency import CheckRequest
 from console.model.election_settings import RaftSettings
 from console.model.fault import InjectionRequest, Outcome
 from console.model.platform import PlatformError
@@ -67,6 +68,17 @@ def test_healthy_cluster_survives_a_store_and_a_zone() -> None:
         assert (result.verdict, result.data.verdict) == (ScenarioVerdict.PASS, DataVerdict.INTACT)
         assert 8 < result.measurement.outage_s <= result.measurement.recovery_s + 1 < 25
         assert result.measurement.recovery_s + 10 <= result.measurement.reverted_s
+
+
+def test_checked_keys_get_a_leader_on_every_store_of_every_zone() -> None:
+    async def list_stores_without_keys() -> tuple[str, ...]:
+        async with open_virtual_session(1, cluster=ClusterSpec(seed=1, stores=6, zones=3, regions=24)) as session:
+            await asyncio.sleep(15)
+            await session.consistency.start(CheckRequest(rate=8))
+            await asyncio.sleep(15)
+            return session.consistency.state.unled
+
+    assert run_in_virtual_time(list_stores_without_keys()) == ()
 
 
 def test_slow_elections_fail_and_are_named() -> None:

@@ -200,6 +200,9 @@ def _transfer_peer(world: World, region: Region, body: dict[str, Any]) -> WireRe
         return build_pretty_response(f"region has no peer in store {source.id}", 500)
     if region.id in world.pd.schedule.operators:
         return build_pretty_response(HAS_OPERATOR, 500)
+    followers = sorted(region.peers.keys() - {source.id})
+    if region.leader == source.id and followers:  # PD moves the leader away before it removes that replica.
+        world.raft.transfer_leader(region, followers[0], lambda _: None)
     world.pd.repair.move_peer(region, source, target, "admin-move-peer", "admin,region")
     return build_pretty_response("The operator is created.")
 
