@@ -23,7 +23,7 @@ _REPORT_FLAGS_BY_TOOL = {
     "go-ycsb": "--interval 1",
 }
 # The last occurrence of an option wins, also over a config file. sysbench stops after 10s by default.
-_UNLIMITED_TIME_BY_PROGRAM = {"sysbench": "--time=0", "go-tpc": "--time=8760h"}
+_UNLIMITED_TIME_BY_TOOL = {"sysbench": "--time=0", "go-tpc": "--time=8760h"}
 _VARIABLE_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 
 
@@ -37,7 +37,8 @@ class LoadCommand:
         if len(text) > MAX_COMMAND_LENGTH:
             raise ValueError(f"the command is longer than {MAX_COMMAND_LENGTH} characters; use a script")
         text = clean_pasted_command(text)
-        self._program = _find_program(shlex.split(text))
+        self.executable = _find_executable(shlex.split(text))
+        self._program = PurePath(self.executable).name
         if _VARIABLE_ASSIGNMENT.match(text):
             text = f"env {text}"
         self.words = shlex.split(text)
@@ -64,10 +65,11 @@ class LoadCommand:
         return self._passwords.redact(text)
 
     def without_time_limit(self) -> LoadCommand:
-        """Return a command that runs until it is stopped. A script or wrapper is returned unchanged."""
-        option = _UNLIMITED_TIME_BY_PROGRAM.get(self._program)
+        """Return a command that runs until it is stopped. A script is returned unchanged."""
+        tool = "go-tpc" if self._program == "tiup" and "bench" in self.words else _find_tool(self.words)
+        option = _UNLIMITED_TIME_BY_TOOL.get(tool) if "run" in self.words else None
         limits = [word for word in self.words if word.partition("=")[0] == "--time"]
-        is_unlimited = limits[-1] == option if limits else self._program != "sysbench"
+        is_unlimited = limits[-1] == option if limits else tool != "sysbench"
         if option is None or is_unlimited:
             return self
         unlimited = copy.copy(self)
@@ -85,14 +87,16 @@ class LoadCommand:
     def _lacks_sysbench_reports(self) -> bool:
         options = {word.partition("=")[0].replace("_", "-") for word in self.words}
         is_sysbench = self._program == "sysbench"
-        return is_sysbench and options.isdisjoint({"--report-interval", "--config-file"})
+        lacks_interval = options.isdisjoint({"--report-interval", "--config-file"})
+        is_setup = "prepare" in self.words or "cleanup" in self.words
+        return is_sysbench and (lacks_interval or is_setup or "--report-interval=0" in self.words)
 
 
-def _find_program(words: Sequence[str]) -> str:
-    """Return the name of the program, which follows any variable assignments. Raises ValueError if there is none."""
+def _find_executable(words: Sequence[str]) -> str:
+    """Return the program as written, which follows any variable assignments. Raises ValueError if there is none."""
     for word in words:
         if not _VARIABLE_ASSIGNMENT.match(word):
-            return PurePath(word).name
+            return word
     raise ValueError("it must contain a command")
 
 

@@ -111,8 +111,9 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
             disruptions.append(period.span)  # The database keeps the restarted tool from completing any request.
 
     unmeasured = list_unmeasured(samples, window)
-    chains = _join_periods([*unmeasured, *(each.span for each in errors)], MAX_RECURRENCE_GAP_S)
-    possible_disruptions = [chain for chain in chains if any(measure_overlap(chain, gap) for gap in unmeasured)]
+    doubtful = [gap for gap in unmeasured if not _is_quick_rerun(gap, periods, disruptions)]
+    chains = _join_periods([*doubtful, *(each.span for each in errors)], MAX_RECURRENCE_GAP_S)
+    possible_disruptions = [chain for chain in chains if any(measure_overlap(chain, gap) for gap in doubtful)]
     error_count = sum(each.total for each in errors)
     return ServiceRecord(
         window=window,
@@ -151,6 +152,15 @@ def list_unmeasured(samples: Sequence[Interval], window: Period) -> list[Period]
 def find_longest_s(spans: Iterable[Period]) -> float:
     """Return the duration of the longest period, or 0 if there is none."""
     return max((span.seconds for span in spans), default=0.0)
+
+
+def _is_quick_rerun(gap: Period, periods: Sequence[ImpactPeriod], disruptions: Sequence[Period]) -> bool:
+    """Return whether the tool finished normally and ran again promptly, with normal service before and after."""
+    nearby = Period(gap.began - MIN_MISSED_S, gap.ended + MIN_MISSED_S)
+    if gap.seconds > HOLD_S or any(measure_overlap(span, nearby) for span in disruptions):
+        return False
+    failures = [period.tool_failure for period in periods if measure_overlap(period.span, gap)]
+    return any(failure is not None and failure.is_finished for failure in failures)
 
 
 def _find_longest(measured: Sequence[Period], possible: Sequence[Period], max_gap_s: float) -> Bounds:

@@ -29,6 +29,7 @@ class ToolFailure(Struct, frozen=True):
     output: tuple[str, ...] = ()  # its last lines, without secrets
     cause: str = ""  # the output line that best explains the failure
     is_finished: bool = False  # it exited normally, for example at its time limit
+    exit_code: int | None = None
 
     def describe(self) -> str:
         """Return the summary and the cause in one line."""

@@ -22,6 +22,7 @@ from console.model.view import Mode
 from console.observe.supervised_source import Emit
 from console.observe.ycsb import LogThinner
 from console.storage import StorageError
+from console.util.structs import replace
 
 from .application_controller import NotReadyError
 from .resources import SessionResources
@@ -29,8 +30,10 @@ from .resources import SessionResources
 FIRST_REPORT_TIMEOUT_S = 35.0  # the tools report every 10s by default, and sysbench tries to connect for 30s
 EXIT_GRACE_S = 1.0  # time for a tool to exit after a worker fails
 RESTART_DELAY_S = 1.0
+RERUN_DELAY_S = 0.1  # after a normal exit
 QUICK_RESTARTS = 30  # consecutive fast restarts; enough to cover a failover
 SLOW_RESTART_DELAY_S = 5.0
+TIMEOUT_EXIT_CODE = 124  # of timeout(1)
 
 
 class LoadToolError(RefusedError):
@@ -113,7 +116,8 @@ class LoadToolController:
             if self._state.phase is ToolPhase.RUNNING:  # this process reported, so restarts are quick again
                 attempts = itertools.count(1)
             self._report(ToolPhase.RESTARTING, failure)
-            await asyncio.sleep(RESTART_DELAY_S if next(attempts) <= QUICK_RESTARTS else SLOW_RESTART_DELAY_S)
+            delay_s = RESTART_DELAY_S if next(attempts) <= QUICK_RESTARTS else SLOW_RESTART_DELAY_S
+            await asyncio.sleep(RERUN_DELAY_S if failure.is_finished else delay_s)
         self._report(ToolPhase.FINISHED)
 
     async def _prepare(self) -> Mapping[str, str]:
@@ -152,13 +156,14 @@ class LoadToolController:
         self.pid = program.pid
         try:
             await self._wait_for_end(program, output)
-            summary = self._describe_end(program.exit_code, output)
+            exit_code = program.exit_code
+            summary = self._describe_end(exit_code, output)
         finally:
             self.pid = None
             output.close()
             await program.stop()
         if summary:
-            return output.build_failure(f"{self.command.name} {summary}")
+            return replace(output.build_failure(f"{self.command.name} {summary}"), exit_code=exit_code)
         return ToolFailure(f"{self.command.name} finished too early", is_finished=True) if self.repeats else None
 
     async def _wait_for_end(self, program: Program, output: LoadOutput) -> None:
@@ -177,7 +182,8 @@ class LoadToolController:
 
     def _describe_end(self, exit_code: int | None, output: LoadOutput) -> str:
         """Return what went wrong, or an empty string."""
-        if exit_code:
+        has_reached_limit = self.repeats and exit_code == TIMEOUT_EXIT_CODE
+        if exit_code and not has_reached_limit:
             return f"failed with {describe_exit(exit_code)}"
         if output.worker_failed.is_set():
             return "lost a worker to an error"

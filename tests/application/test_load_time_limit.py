@@ -12,6 +12,8 @@ from console.application.load_command import LoadCommand
         ("sysbench --report-interval=1 --time=60 --mysql-password=hunter2 run", ["--time=0"]),
         ("sysbench --report-interval=1 --time=0 run", []),
         ("go-tpc tpcc run --time 10m -phunter2", ["--time=8760h"]),
+        ("tiup bench tpcc --time 10m run", ["--time=8760h"]),
+        ("taskset -c 1 sysbench --report-interval=1 run", ["--time=0"]),
         ("go-tpc tpcc run", []),
         ("./bench.sh --time=60", []),
     ],

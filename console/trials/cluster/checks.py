@@ -14,7 +14,6 @@ from console.util.structs import replace
 
 from .evidence import ScenarioEvidence
 from .explanation import REPLAY_STEP, diagnose_delay, explain_pass
-from .hung_requests import MIN_HUNG_S
 from .results import VERDICT_BY_STATUS, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
 from .scenarios import Scope
 
@@ -57,8 +56,8 @@ def _add_waits(evidence: ScenarioEvidence) -> ScenarioMeasurement | None:
     recovery_s = measurement.recovery_s
     if evidence.waits.hung_count and not evidence.has_timely_timeout:
         recovery_s = None
-    elif recovery_s is not None and evidence.longest_wait_s >= MIN_HUNG_S:
-        recovery_s = max(recovery_s, evidence.longest_wait_s)
+    elif recovery_s is not None:
+        recovery_s = max(recovery_s, evidence.hung_until_s)
     return replace(measurement, recovery_s=recovery_s, longest_wait_s=evidence.waits.longest_s)
 
 
@@ -157,9 +156,9 @@ def _check_transactions(evidence: ScenarioEvidence) -> CheckResult:
 def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
     name = "no-hung-requests"
     waits = evidence.waits
-    if evidence.longest_wait_s > evidence.rto_s:
+    if evidence.hung_until_s > evidence.rto_s:
         subject = pluralize(waits.hung_count, "connection") if waits.hung_count else "A request"
-        return _fail_rto(name, f"{subject} hung for up to {format_duration(waits.longest_s)}", evidence)
+        return _fail_rto(name, f"{subject} still hung after {format_duration(evidence.hung_until_s)}", evidence)
     if waits.hung_count and not evidence.has_timely_timeout:
         return CheckResult(name, CheckStatus.UNKNOWN, "A request was still waiting when the fault ended.", REPLAY_STEP)
     if waits.ended_by and _can_hang_connections(evidence):
@@ -174,12 +173,16 @@ def _check_rejoin(evidence: ScenarioEvidence) -> CheckResult:
     if evidence.unrecovered:
         explanation = f"The cluster did not recover after the revert: {evidence.unrecovered}."
         return CheckResult(name, CheckStatus.FAIL, explanation, _STATUS_STEP)
+    if evidence.rejoin_wait_s > evidence.rto_s and not evidence.has_timely_timeout:
+        wait = format_duration(evidence.rejoin_wait_s)
+        explanation = f"A request hung for {wait} after a server returned (RTO {evidence.rto_s:g}s)."
+        return CheckResult(name, CheckStatus.FAIL, explanation, REPLAY_STEP)
     if evidence.measurement is None:
         return CheckResult(name, CheckStatus.UNKNOWN, "The rejoin was not measured.")
     interruption = evidence.measurement.rejoin_interruption
     if interruption.at_least_s > evidence.rto_s:
         duration = format_duration(interruption.at_least_s)
-        explanation = f"Service was interrupted for {duration} after the revert (RTO {evidence.rto_s:g}s)."
+        explanation = f"Service was down or unstable for {duration} after the revert (RTO {evidence.rto_s:g}s)."
         return CheckResult(name, CheckStatus.FAIL, explanation, REPLAY_STEP)
     if interruption.at_most_s > evidence.rto_s:
         return CheckResult(name, CheckStatus.UNKNOWN, "The workload was not measured after the revert.", _WORKLOAD_STEP)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from console.model.election_settings import PdSettings, RaftSettings
 from console.trials.evidence import Evidence
 
-from .hung_requests import RequestWaits
+from .hung_requests import MIN_HUNG_S, RequestWaits
 from .results import DataResult, ScenarioMeasurement
 from .scenarios import Scenario
 
@@ -34,6 +34,7 @@ class ScenarioEvidence(Evidence):
     requests_error: str = ""  # Why they could not be counted.
     measurement: ScenarioMeasurement | None = None
     waits: RequestWaits = field(default_factory=RequestWaits)
+    rejoin_wait_s: float = 0.0  # The longest wait of a request after the revert, or after any restart.
     data: DataResult = field(default_factory=DataResult)
     is_tso_probed: bool = False  # The TSO probe ran throughout the fault.
     is_storage_available: bool = False  # Read probes succeeded at the end of the fault.
@@ -42,6 +43,13 @@ class ScenarioEvidence(Evidence):
     def longest_wait_s(self) -> float:
         """The longest wait of a request, limited by the assumed client timeout."""
         return min(self.waits.longest_s, self.client_timeout_s or self.waits.longest_s)
+
+    @property
+    def hung_until_s(self) -> float:
+        """The time from the injection until the last hung request ended, or until the client timeout would end it."""
+        if self.longest_wait_s < MIN_HUNG_S:
+            return 0.0
+        return self.longest_wait_s if self.has_timely_timeout else max(self.longest_wait_s, self.waits.hung_until_s)
 
     @property
     def has_timely_timeout(self) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 
 from msgspec import Struct
 
@@ -18,6 +19,7 @@ from console.util.structs import replace
 
 MIN_HUNG_S = 5.0
 _CONNECTION_LOST_CODES = frozenset({"2006", "2013", OTHER_CODE})  # Go drivers report no number.
+_SEGFAULT_EXIT_CODE = 128 + signal.SIGSEGV  # sysbench can crash while it reconnects, without printing the error.
 
 
 class RequestWaits(Struct, frozen=True, kw_only=True):
@@ -25,6 +27,7 @@ class RequestWaits(Struct, frozen=True, kw_only=True):
 
     is_observed: bool = False
     longest_s: float = 0.0
+    hung_until_s: float = 0.0  # The last time since the start of the fault at which a connection was hung.
     hung_count: int = 0  # The connections that were hung at the latest sample.
     ended_by: str = ""  # Set if something other than the cluster ended a wait, so that its full length is unknown.
 
@@ -51,7 +54,8 @@ class HangWatch:
         self._pending = PendingRequests({port for port in ports if port})
 
     async def run(self, fault_began: float) -> None:
-        """Take a sample every second, until canceled."""
+        """Take a sample every second, until canceled. Each call starts a new measurement."""
+        self.waits = RequestWaits()
         while True:
             if waits := await self._list_waits():
                 now = self._session.now()
@@ -64,6 +68,8 @@ class HangWatch:
                     longest_s=max(self.waits.longest_s, longest_s),
                     hung_count=sum(wait_s >= MIN_HUNG_S for wait_s in caused_waits),
                 )
+                if self.waits.hung_count:
+                    self.waits = replace(self.waits, hung_until_s=now - fault_began)
             self.waits = replace(self.waits, ended_by=self._find_interference(fault_began))
             await self._harness.clock.sleep(POLL_S)
 
@@ -92,9 +98,8 @@ class HangWatch:
 
     def _has_ended_a_wait(self, downtime: ToolDowntime) -> bool:
         """Return whether the tool exited while a request was waiting, and not because its connection was closed."""
-        codes = dict(downtime.error_codes)
-        has_other_error = bool(codes) and _CONNECTION_LOST_CODES.isdisjoint(codes)
-        if not downtime.failure.is_finished and not has_other_error:
+        has_lost_connection = not _CONNECTION_LOST_CODES.isdisjoint(dict(downtime.error_codes))
+        if has_lost_connection or downtime.failure.exit_code == _SEGFAULT_EXIT_CODE:
             return False
         earlier_waits = [wait_s for t, wait_s in self._sampled_waits if t <= downtime.began]
         return len(earlier_waits) < MIN_HUNG_S / POLL_S or earlier_waits[-1] >= POLL_S

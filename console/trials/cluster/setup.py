@@ -66,8 +66,8 @@ async def check_prerequisites(harness: RunHarness, report: ClusterReport) -> str
         return f"the data check cannot run: {preview.refusal}"
     if session.load_tool is not None:
         command = session.load_tool.command
-        if await asyncio.to_thread(shutil.which, command.words[0]) is None:
-            return f"--load: {command.redact(command.words[0])} was not found or is not executable; check PATH"
+        if await asyncio.to_thread(shutil.which, command.executable) is None:
+            return f"--load: {command.redact(command.executable)} was not found or is not executable; check PATH"
         if not preview.sql_address and any(map(uses_sql_endpoint, command.words)):
             return "--load: the command needs the SQL endpoint; pass --sql HOST:PORT"
     if preview.through_sql:

@@ -63,6 +63,14 @@ class ScenarioTrial(Trial):
             return f"the cluster did not recover from {self.name}: {evidence.unrecovered}"
         return "the kill switch was used" if self.harness.actor.disarmed else self._blocker
 
+    async def run(self) -> None:
+        try:
+            await super().run()
+        finally:  # A second interrupt skips `collect`, but must not hide a violation that is already known.
+            state = self.session.consistency.state
+            if self._has_check and state is not None:
+                self.evidence.data = data_check.read_result(state, self.evidence.fault)
+
     async def prepare(self) -> Sequence[InjectionRequest]:
         try:
             target = await self._prepare_target()
@@ -155,6 +163,7 @@ class ScenarioTrial(Trial):
             async with run_meanwhile("hung requests", self._hangs.run(began)):
                 await self.harness.wait_until(is_decided, began + evidence.rto_s + OVERTIME_S - self.session.now())
         finally:
+            evidence.waits = self._hangs.waits
             self._measure_fault()
         if self.has_fault_ended():
             raise InconclusiveError("the fault was reverted before the scenario finished")
@@ -172,7 +181,6 @@ class ScenarioTrial(Trial):
             measurement = add_restart(evidence.measurement, measurement)
         self._measured = Period(began, window.ended)
         evidence.measurement = measurement
-        evidence.waits = self._hangs.waits
         evidence.is_tso_probed = self._watch.is_tso_probed(window)
         evidence.is_storage_available = self._watch.is_storage_available()
 
@@ -192,8 +200,16 @@ class ScenarioTrial(Trial):
 
     async def _wait_for_recovery(self, *, stable_s: float, min_wait_s: float) -> str:
         """Return what has not recovered. Raises InconclusiveError if only the workload's reports are missing."""
-        await self.harness.clock.sleep(min_wait_s)
-        problem = await self._watch.wait_for_steady_state(stable_s, reported_after=self.session.now())
+        evidence = self.evidence
+        assert evidence.fault is not None
+        since = evidence.fault.began if self._measured is None else self._measured.ended
+        try:
+            async with run_meanwhile("hung requests", self._hangs.run(since)):
+                await self.harness.clock.sleep(min_wait_s)
+                problem = await self._watch.wait_for_steady_state(stable_s, reported_after=self.session.now())
+                await self.harness.wait_until(lambda: not self._hangs.waits.hung_count, evidence.rto_s)
+        finally:
+            evidence.rejoin_wait_s = max(evidence.rejoin_wait_s, self._hangs.waits.longest_s)
         if problem and not self._watch.find_unhealthy_server() and not self._watch.is_workload_reporting():
             self._blocker = problem
             raise InconclusiveError(problem)
@@ -216,9 +232,4 @@ class ScenarioTrial(Trial):
             return
         if evidence.is_interrupted:
             self.progress.report("interrupted", "finishing the data check; press Ctrl+C again to skip it")
-        check = self.session.consistency
-        try:
-            await check.stop()
-        finally:
-            assert check.state is not None
-            evidence.data = data_check.read_result(check.state, evidence.fault)
+        await self.session.consistency.stop()

@@ -136,13 +136,18 @@ def test_rto_applies_to_the_rejoin(rejoin, verdict) -> None:
     assert judge(measure([0] * 10 + [100] * 25 + rejoin + [100] * 15, fault_s=30)).verdict == verdict
 
 
-@pytest.mark.parametrize("restart_s", [8, 24])
+@pytest.mark.parametrize("restart_s", [8, 24, 30])
 def test_tool_restart_does_not_change_the_recovery_time(restart_s) -> None:
     percents = [0] * 19 + [100] * 21
     percents[restart_s : restart_s + 2] = [None, None]
     restart = ToolDowntime(FAULT_AT + restart_s + 0.2, TIME_LIMIT, ended=FAULT_AT + restart_s + 3)
     measurement = measure(percents, downtimes=[restart])
     assert (measurement.outage_s, measurement.recovery_s, judge(measurement).verdict) == (19, 19, "PASS")
+
+
+@pytest.mark.parametrize(("wait_s", "verdict"), [(8, "PASS"), (35, "FAIL")])
+def test_rto_applies_to_a_request_that_hangs_on_rejoin(wait_s, verdict) -> None:
+    assert judge(measure([100] * 30), rejoin_wait_s=wait_s).verdict == verdict
 
 
 def test_silent_tool_is_inconclusive() -> None:
@@ -172,6 +177,7 @@ def test_committed_sql_overrides_a_blocked_tso_probe(write_gap_s, verdict) -> No
         (RequestWaits(is_observed=True, longest_s=60, hung_count=4), 10, "PASS", 10),
         (RequestWaits(is_observed=True, longest_s=60, hung_count=4), 45, "FAIL", None),
         (RequestWaits(is_observed=True, longest_s=20, ended_by="a restart"), None, "INCONCLUSIVE", 20),
+        (RequestWaits(is_observed=True, longest_s=25, hung_until_s=40), None, "FAIL", 40),
         (RequestWaits(is_observed=False), None, "INCONCLUSIVE", 0),
     ],
 )

@@ -1,0 +1,57 @@
+"""Whether the cluster ended a hung request, or the load tool's own exit did."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from console.application.pending_requests import PendingRequests
+from console.model.cluster import Cluster
+from console.model.load_tool import LoadToolState, ToolDowntime, ToolFailure, ToolPhase
+from console.trials.cluster.hung_requests import HangWatch, RequestWaits
+
+EXIT_AT = 15
+
+
+class WatchEndedError(Exception):
+    pass
+
+
+def watch_tool(monkeypatch, downtime: ToolDowntime, *, hangs: bool) -> RequestWaits:
+    """Watch a tool for 30s. One of its connections can hang from the injection until the tool exits."""
+    tool = LoadToolState("sysbench", ToolPhase.RUNNING, downtimes=(downtime,))
+    session = SimpleNamespace(t=0, load_tool=SimpleNamespace(pid=1), cluster=Cluster(load_tool=tool))
+    session.now = lambda: session.t
+
+    async def sleep(seconds: float) -> None:
+        session.t += seconds
+        if session.t > 30:
+            raise WatchEndedError
+
+    monkeypatch.setattr(PendingRequests, "list_waits", lambda _, pid, now: [now if hangs and now <= EXIT_AT else 0])
+    watch = HangWatch(SimpleNamespace(session=session, clock=SimpleNamespace(sleep=sleep)))
+    with pytest.raises(WatchEndedError):
+        asyncio.run(watch.run(fault_began=0))
+    return watch.waits
+
+
+@pytest.mark.parametrize(
+    ("failure", "error_codes", "is_ended_by_restart"),
+    [
+        (ToolFailure("time limit", is_finished=True), (), True),
+        (ToolFailure("queue is full", exit_code=1), (), True),
+        (ToolFailure("PD timeout", exit_code=1), (("9001", 1),), True),
+        (ToolFailure("lost connection", exit_code=1), (("2013", 1),), False),
+        (ToolFailure("crashed while reconnecting", exit_code=139), (), False),
+    ],
+)
+def test_only_a_closed_connection_counts_as_a_failover(monkeypatch, failure, error_codes, is_ended_by_restart) -> None:
+    waits = watch_tool(monkeypatch, ToolDowntime(EXIT_AT, failure, error_codes=error_codes), hangs=True)
+    assert (waits.hung_until_s, waits.hung_count, bool(waits.ended_by)) == (EXIT_AT, 0, is_ended_by_restart)
+
+
+def test_restart_without_a_pending_request_is_harmless(monkeypatch) -> None:
+    restart = ToolDowntime(EXIT_AT, ToolFailure("time limit", is_finished=True))
+    assert watch_tool(monkeypatch, restart, hangs=False) == RequestWaits(is_observed=True)
