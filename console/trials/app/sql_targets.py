@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
@@ -14,11 +12,10 @@ from console.model.application import Period
 from console.model.platform import PlatformError
 from console.model.probe_errors import count_probes
 from console.model.sql_activity import SqlActivity, SqlDriver, SqlTable, find_probe_server, find_probe_tables
-from console.observe.instance_facts import InstanceFacts
-from console.observe.tikv_metrics import count_store_requests
 from console.tikv.address import find_component_at
 from console.tikv.key_encoding import KeyRange, encode_table_range
 from console.tikv.region_route import list_regions_in
+from console.trials.server_requests import measure_request_rates
 from console.util.formatting import join_words
 
 if TYPE_CHECKING:
@@ -29,7 +26,6 @@ PROBING_PERIOD_S = 3.3
 PAUSED_S = 5.0  # how long statements are counted with the probes paused, for comparison
 AIMING_S = 3.0  # how long traffic is measured to choose a fault's target
 MAX_AIMING_ATTEMPTS = 10  # locks of a server that an earlier fault killed can block the app for 20s
-METRICS_DEADLINE_S = 5.0
 MAX_NAMED_TABLES = 5
 
 
@@ -149,29 +145,9 @@ class SqlTargets:
                 leaders.add(region.leader)
 
         with self._probe.suspend_reads():
-            before = await self._count_requests()
-            await self._harness.clock.sleep(AIMING_S)
-            requests = await self._count_requests() - before
+            rates = await measure_request_rates(self._harness, AIMING_S)
         stores = self._harness.session.cluster.stores.values()
-        counts = {store.name: requests[store.pd.id] for store in stores if store.pd and store.pd.id in leaders}
+        counts = {store.name: rates.get(store.name, 0.0) for store in stores if store.pd and store.pd.id in leaders}
         if not counts:
             raise PlatformError("PD reports no leader for the regions of the app's tables")
         return max(sorted(counts), key=lambda name: counts[name])
-
-    async def _count_requests(self) -> Counter[int]:
-        """Return the requests that all TiDB servers have sent so far, by store ID."""
-        servers = await self._probe.list_servers()
-        counts_per_server = await asyncio.gather(*map(self._read_requests, servers))
-        return sum(counts_per_server, Counter[int]())
-
-    async def _read_requests(self, server: InstanceFacts) -> Counter[int]:
-        lab = self._harness.actor.lab
-        url = lab.build_url(server, server.role.health_port)
-        if url is None:
-            return Counter()
-        response = await lab.pd.request_member(
-            server.service, url, "GET", "/metrics", deadline_s=METRICS_DEADLINE_S, as_text=True
-        )
-        if not response.ok:
-            raise PlatformError(f"failed to read the metrics of {server.service} ({response.failure})")
-        return count_store_requests(str(response.body))
