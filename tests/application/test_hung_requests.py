@@ -1,4 +1,4 @@
-"""Test that timed-out probes are watched within a limit, and never outlive the watch."""
+"""Test that a limited number of timed-out probes stay open, and that they are closed when monitoring ends."""
 
 from __future__ import annotations
 

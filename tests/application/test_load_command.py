@@ -75,7 +75,7 @@ def test_a_tool_rules_out_the_fallback_to_the_simulator() -> None:
         ("./bench.sh", ["--report-interval=1", "--interval 1s", "--interval 1`"]),
     ],
 )
-def test_flags_are_those_of_the_tool(command: str, flags: list[str]) -> None:
+def test_suggested_flags_match_the_tool(command: str, flags: list[str]) -> None:
     suggestion = LoadCommand(command).suggest_flags()
     assert all(flag in suggestion for flag in flags)
     assert suggestion.count("interval") == len(flags)
@@ -127,7 +127,7 @@ def test_command_without_password_is_unchanged(command: str) -> None:
         "# Don't forget to prepare\ngo-tpc tpcc run  # it's <1h",
     ],
 )
-def test_pasted_forms(command: str) -> None:
+def test_pasted_command_is_normalized(command: str) -> None:
     assert LoadCommand(command).words == ["go-tpc", "tpcc", "run"]
 
 

@@ -1,4 +1,4 @@
-"""Test the probes: what passes, where they go, and their rate beside an application that hangs."""
+"""Test application probes: pass criteria, request handling, and the probe rate while the application hangs."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def probe_once(**settings) -> ProbeResult:
         await application.stop()
 
 
-async def test_a_url_passes_with_a_status_of_success_alone() -> None:
+async def test_http_probe_passes_only_on_success_status() -> None:
     server = LocalHttp(204, LocalResponse(500, "no leader; password=hunter2secret"), CLOSE)
     with serve_http(server) as url:
         passed, failed, closed = [await probe_once(url=f"{url}/order?n=1") for _ in range(3)]
@@ -89,7 +89,7 @@ async def test_secrets_of_the_request_are_redacted_when_the_app_echoes_them() ->
     assert "plum" not in result.error
 
 
-def test_literals_and_placeholders_are_no_secrets_but_decoded_values_are() -> None:
+def test_decoded_values_are_redacted_but_not_literals_or_placeholders() -> None:
     data = '{"page_token": null, "auth": true, "client_token": "{id}"}'
     HttpProbe(ApplicationSettings("http://bank/?password=p%40ss-word", data=data, headers=["X-Session-Sticky: false"]))
     assert redact_known_secrets("null true false {id} p@ss-word") == "null true false {id} [redacted]"
@@ -138,7 +138,7 @@ async def test_a_check_must_fail_before_the_program_starts() -> None:
         await probe_once(check="true", command=["sleep", "60"])
 
 
-async def test_a_gateway_is_no_older_instance_but_a_surviving_process_is(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_start_ignores_gateway_error_but_rejects_surviving_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(real, "RELEASE_TIMEOUT_S", 0.0)
     with serve_http(LocalHttp(502, 500)) as url:
         application = RealApplication(ApplicationSettings(url, command=["sleep", "60"]), ApplicationLogs())
@@ -183,7 +183,7 @@ async def probe_hanging(began: float, ended: float) -> tuple[Hanging, Cluster]:
 
 @pytest.mark.parametrize("seconds", [5.0, 7.3, 12.9, 65.1])
 @pytest.mark.parametrize("began", [10.0, 10.3, 10.9])
-def test_a_hang_is_measured_to_a_second_and_a_half_with_few_probes_open(began: float, seconds: float) -> None:
+def test_hang_is_measured_accurately_with_few_probes_in_flight(began: float, seconds: float) -> None:
     application, cluster = run_in_virtual_time(probe_hanging(began, began + seconds))
     (stall,) = list_stalls(cluster.application)
     assert seconds <= stall.seconds <= seconds + 1.5

@@ -1,4 +1,4 @@
-"""Test the user's program as real processes: its rights, its output, and that nothing of it outlives the console."""
+"""Test running the user's program as a subprocess: privileges, output capture, and cleanup when the console exits."""
 
 from __future__ import annotations
 
@@ -51,13 +51,13 @@ def read_output(*pieces: bytes) -> ProgramOutput:
     return output
 
 
-async def test_a_program_gets_its_words_without_a_shell_and_the_variables() -> None:
+async def test_program_gets_unexpanded_arguments_and_environment() -> None:
     assert (await run_to_end("echo", "$HOME; `id`", "*")).output.list_last_lines() == ("$HOME; `id` *",)
     program = await run_to_end("sh", "-c", "echo $PD_ENDPOINTS >&2; exit 3", PD_ENDPOINTS="a:1,b:2")
     assert (program.exit_code, program.output.list_last_lines()) == (3, ("a:1,b:2",))
 
 
-async def test_a_missing_program_and_a_signal_are_named() -> None:
+async def test_missing_program_and_fatal_signal_are_reported() -> None:
     missing = await run_to_end("no-such-shop")
     assert missing.output.list_last_lines() == ("no-such-shop: No such file or directory",)
     assert describe_exit(missing.exit_code) == "exit code 127"
@@ -65,7 +65,7 @@ async def test_a_missing_program_and_a_signal_are_named() -> None:
 
 
 @on_linux
-async def test_a_child_ends_with_the_program() -> None:
+async def test_child_process_does_not_outlive_program() -> None:
     program = await run_to_end("sh", "-c", "setsid sleep 600 & echo $!")
     assert not psutil.pid_exists(int(program.output.list_last_lines()[0]))
 
@@ -90,7 +90,9 @@ async def test_a_program_runs_as_the_user_who_called_sudo(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize(("own_uid", "caller"), [(1001, "1000"), (0, "4000000123"), (0, "me")])
-def test_rights_that_cannot_be_given_up_are_refused(monkeypatch: pytest.MonkeyPatch, own_uid: int, caller: str) -> None:
+def test_program_is_refused_if_privileges_cannot_be_dropped(
+    monkeypatch: pytest.MonkeyPatch, own_uid: int, caller: str
+) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: own_uid)
     with pytest.raises(ProgramError, match="start the app manually"):
         choose_user({"SUDO_UID": caller})
@@ -129,7 +131,7 @@ async def test_a_check_has_no_input() -> None:
     assert (await run_to_end("cat")).exit_code == 0
 
 
-async def test_stop_ends_a_program_that_runs() -> None:
+async def test_stop_terminates_running_program() -> None:
     program = await start_program(["sh", "-c", "echo $$; exec sleep 600"], {})
     while not (lines := program.output.list_last_lines()):  # noqa: ASYNC110
         await asyncio.sleep(0.01)
@@ -155,7 +157,7 @@ def test_a_panic_is_quoted_once_however_its_bytes_arrive(text: bytes, panic: str
     assert (output.take_panics(), output.take_panics()) == ((panic,), ())
 
 
-def test_plain_errors_are_no_panics() -> None:
+def test_ordinary_errors_are_not_panics() -> None:
     assert not read_output(b"recover_panics=true\nERROR the region has no leader\n").take_panics()
 
 

@@ -1,4 +1,4 @@
-"""Test the HTTP client on real sockets: framing, limits, kept connections and back-pressure."""
+"""Test the HTTP client on real sockets: framing, limits, keep-alive and backpressure."""
 
 import asyncio
 import contextlib
@@ -61,7 +61,7 @@ async def serve_in_turn(*responses, bytewise=False):
     [WHOLE, CHUNKED + b"1;x=y\r\na\r\n1\r\nb\r\n0\r\nTrailer: 1\r\n\r\n", b"HTTP/1.1 100 Continue\r\n\r\n" + WHOLE],
     ids=["length", "chunks", "interim"],
 )
-async def test_a_connection_serves_one_request_after_the_other(pool, response, bytewise):
+async def test_keep_alive_connection_is_reused(pool, response, bytewise):
     async with serve_in_turn(*[response] * 4, bytewise=bytewise) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
         with contextlib.closing(probe.Connection(keep_alive=True)) as held:
@@ -80,7 +80,7 @@ async def test_unsolicited_response_is_not_taken_for_the_next(pool):
     assert connection_numbers == [0, 1]
 
 
-async def test_a_read_is_repeated_once_if_its_kept_connection_ends(pool):
+async def test_get_is_retried_once_if_keep_alive_connection_closes(pool):
     async with serve_in_turn(WHOLE, None, WHOLE, None, None) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
         with pytest.raises(HttpError, match="without sending a response"):
@@ -88,7 +88,7 @@ async def test_a_read_is_repeated_once_if_its_kept_connection_ends(pool):
     assert connection_numbers == [0, 0, 1, 1, 2]
 
 
-async def test_a_command_is_never_repeated(pool):
+async def test_post_is_never_retried(pool):
     async with serve_in_turn(WHOLE, None) as (url, connection_numbers):
         await fetch(pool, url)
         with pytest.raises(HttpError):
@@ -119,7 +119,7 @@ async def test_a_broken_response_is_a_protocol_error(pool, first, more, message)
     assert raised.value.name == "RemoteProtocolError"
 
 
-async def test_a_body_waits_for_its_reader(pool):
+async def test_unread_body_applies_backpressure(pool):
     size = 20 * MAX_UNREAD_BYTES
     async with (
         serve_bytes(OK + b"\r\n" + bytes(size)) as address,

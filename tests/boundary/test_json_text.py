@@ -1,4 +1,4 @@
-"""Test JSON from outside: usable values come in unchanged, everything else is an error of one line."""
+"""Test parsing untrusted JSON. Valid values are unchanged, and anything else raises a one-line error."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""Test the console on a real terminal against a hostile PD: it keeps running, its memory stays small, and no text of PD
-reaches the terminal as an escape sequence."""
+"""Test the console on a real terminal against a hostile PD.
+
+The console must keep running, use bounded memory, and never pass escape sequences from PD to the terminal.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test references to secrets in the environment, in a file and in Vault; a wrong reference is an error of one line."""
+"""Test resolving secret references from environment variables, files and Vault."""
 
 from __future__ import annotations
 

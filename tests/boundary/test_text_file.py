@@ -1,4 +1,4 @@
-"""Test that text files as people save them give the same text, and that others are refused with the remedy."""
+"""Test decoding text files in common encodings, and the errors for unsupported files."""
 
 from __future__ import annotations
 
@@ -53,6 +53,6 @@ def test_undecodable_file_is_refused(raw: bytes, said: str) -> None:
         decode_text(raw, CAP)
 
 
-def test_a_small_file_may_not_become_a_large_one() -> None:
+def test_decompression_bomb_is_rejected() -> None:
     with pytest.raises(ExcessError):
         decode_text(gzip.compress(b"0" * 1_000_000), CAP)

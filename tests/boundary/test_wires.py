@@ -1,4 +1,4 @@
-"""Test every client against a hostile server: it reports the bad answer in one line and goes on."""
+"""Test that every client reports a hostile server's response as a one-line error and keeps working."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def test_invalid_container_list_is_an_engine_error(said: bytes) -> None:
 
 
 @pytest.mark.parametrize(("container", "named"), [("chaos-console_tikv0_1",) * 2, ("ab" * 32, "abababababab")])
-async def test_an_error_keeps_the_name_of_a_container_whole(container: str, named: str) -> None:
+async def test_error_shortens_container_id_but_not_name(container: str, named: str) -> None:
     async with serve_bytes(b"HTTP/1.1 500 Failed\r\nContent-Length: 0\r\n\r\n") as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"))
         engine._transport.api_version = "1.41"
@@ -102,21 +102,21 @@ async def test_hostile_status_response_is_a_bad_answer(first: bytes) -> None:
         assert (await probe.get(f"http://{where}", "/status", 5))["error"] == "BadAnswer"
 
 
-async def test_truncated_response_on_a_kept_connection_is_an_error() -> None:
+async def test_truncated_keep_alive_response_is_an_error() -> None:
     async with serve_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc") as where:
         connection = probe.Connection(keep_alive=True)
         assert (await connection.send_request(f"http://{where}", "/status", 5))["error"] == "BadAnswer"
         connection.close()
 
 
-def test_a_stream_gives_whole_lines_and_the_beginning_of_one_without_end() -> None:
+def test_line_splitter_joins_chunks_and_truncates_long_lines() -> None:
     splitter = LineSplitter(10)
     pieces = [b"ab", b"c\nd", b"\n", b"x" * 50, b"y" * 50, b"z\nlast\nrest"]
     assert [line for piece in pieces for line in splitter.split(piece)] == [b"abc", b"d", b"x" * 10, b"last"]
 
 
 def test_endless_command_output_is_cut_off() -> None:
-    """The limit applies to the console's own helpers too, because others built the programs that run in them."""
+    """The limit also applies to the console's helpers, because they run third-party binaries."""
     asked = 0
 
     def print_endlessly() -> Iterator[bytes]:

@@ -1,4 +1,4 @@
-"""Test YAML from outside: alias bombs, cycles and deep nesting are errors of one line, and are never expanded."""
+"""Test parsing untrusted YAML. Alias bombs, cycles and deep nesting are rejected without being expanded."""
 
 from __future__ import annotations
 

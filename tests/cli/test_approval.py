@@ -1,4 +1,4 @@
-"""Test the approval that the settings can demand of a person."""
+"""Test interactive approval and the `safety.ask_person` setting."""
 
 import json
 
@@ -18,7 +18,7 @@ DATA_EXPERIMENT = "data-missing-label"
 @pytest.mark.parametrize(
     "line", [f"run {DATA_EXPERIMENT} --approve ann", f"rehearse {DATA_EXPERIMENT}", "campaign run plan.json --yes"]
 )
-def test_a_script_is_refused_if_a_person_must_be_asked(line, tmp_path, monkeypatch):
+def test_ask_person_setting_refuses_noninteractive_run(line, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "config.toml").write_text("[safety]\nask_person = true")
     (tmp_path / "plan.json").write_text(json.dumps({"title": "Data", "experiments": [DATA_EXPERIMENT]}))
@@ -34,7 +34,7 @@ def test_approval_is_requested_only_when_needed():
     assert experiment_files.ask_for_approval([load_experiment("domain-n-1")], required=True) == ""
 
 
-def test_the_person_at_the_terminal_decides(monkeypatch):
+def test_approval_follows_terminal_confirmation(monkeypatch):
     answers, experiments = [False, True], [load_experiment(DATA_EXPERIMENT)]
     monkeypatch.setattr(experiment_files, "_has_terminal", lambda: True)
     monkeypatch.setattr(click, "confirm", lambda *_, **__: answers.pop())

@@ -1,4 +1,4 @@
-"""Test that the help has one name for each thing, and that common slips work or get the right line."""
+"""Test that help hides aliases, and that common command-line mistakes are corrected or get a hint."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def list_options(command: click.Command) -> Iterator[click.Option]:
             yield from list_options(command.get_command(context, name))
 
 
-def test_every_option_has_help_and_shows_no_older_spelling() -> None:
+def test_every_option_has_help_and_hides_legacy_aliases() -> None:
     for option in list_options(cli):
         names, _ = option.get_help_record(click.Context(cli))
         assert option.help, names
@@ -47,11 +47,11 @@ def test_every_option_has_help_and_shows_no_older_spelling() -> None:
         ("", ""),
     ],
 )
-def test_the_command_comes_first(typed: str, meant: str) -> None:
+def test_arguments_are_reordered_to_put_command_first(typed: str, meant: str) -> None:
     assert correct_order(typed.split(), COMMANDS, lambda: default_command) == meant.split()
 
 
-def test_a_command_that_was_taken_for_a_name_gets_a_hint() -> None:
+def test_command_parsed_as_option_value_gets_a_hint() -> None:
     assert "`chaos-console status --local`" in describe_misplaced(["run", "--local", "status"], COMMANDS)
     hint = describe_misplaced(["run", "--sim", "--kube", "demo", "--seed", "3"], COMMANDS)
     assert "`chaos-console demo --sim --kube --seed 3`" in hint
@@ -95,6 +95,6 @@ def test_mistyped_command_gets_the_right_hint(typed: str, words: str, capsys: py
 
 
 @pytest.mark.thorough
-def test_a_shell_takes_what_the_command_line_of_the_screen_takes(capsys: pytest.CaptureFixture[str]) -> None:
+def test_inject_accepts_ui_command_syntax(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["--sim", "inject", "stop", "tikv1", "45s", "grace=3", "--dry-run", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["expires_s"] == 45

@@ -20,7 +20,7 @@ def test_a_brief_needs_no_approval_and_keeps_its_criteria(tmp_path, monkeypatch,
     assert "- none" not in brief
 
 
-def test_a_brief_creates_no_database_and_does_without_an_unusable_one(tmp_path, monkeypatch, capsys):
+def test_brief_works_with_missing_or_unusable_database(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     assert run(["experiment", "brief", "tier-client"]) == 0
     brief = capsys.readouterr().out

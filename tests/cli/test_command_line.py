@@ -70,15 +70,15 @@ def test_failure_prints_one_line_and_sets_the_exit_code(arguments: tuple[str, ..
 
 
 @pytest.mark.thorough
-def test_a_dry_run_on_a_simulated_cluster_uses_the_words_of_the_preview() -> None:
+def test_simulated_dry_run_prints_preview() -> None:
     result = run_console("inject", "kill", "tikv0", "--sim", "--dry-run")
     assert result.returncode == 0, result.stderr
     assert "symptoms        exit code 137" in result.stdout
     assert "expires         automatically after 300s" in result.stdout
 
 
-def test_the_launcher_starts_nothing_of_the_working_directory(tmp_path: Path) -> None:
-    """A user may call the installed command in a folder that holds another package `console`."""
+def test_launcher_ignores_package_in_working_directory(tmp_path: Path) -> None:
+    """The working directory may contain an unrelated package named `console`."""
     (tmp_path / "console").mkdir()
     (tmp_path / "console" / "__main__.py").write_text("print('somebody else')")
     (tmp_path / "console" / "__init__.py").touch()
@@ -103,7 +103,7 @@ def test_lab_without_an_engine_is_a_one_line_error(command: str) -> None:
     [("injections",), ("arm", "because"), ("revert",), ("revert", "x1"), ("audit", "show"), ("tickets", "list")],
 )
 def test_unusable_database_is_a_one_line_error(tmp_path: Path, arguments: tuple[str, ...]) -> None:
-    """The command says that the injected faults are unknown then."""
+    """The error says that the injected faults cannot be determined."""
     (tmp_path / "home" / "console.db").mkdir(parents=True)
     result = run_console(*arguments, CHAOS_CONSOLE_HOME=str(tmp_path / "home"))
     assert result.returncode == 6
@@ -144,14 +144,14 @@ def test_offline_commands_work_without_a_cluster(arguments: tuple[str, ...]) -> 
 
 
 @pytest.mark.thorough
-def test_help_names_no_limits_where_there_are_none() -> None:
+def test_help_omits_unset_limits() -> None:
     said = run_console("inject", "--help").stdout
     assert "--for TIME" in said
     assert "None" not in said
 
 
 @pytest.mark.thorough
-def test_a_record_is_evaluated_as_json() -> None:
+def test_replay_prints_json() -> None:
     result = run_console("replay", RECORD_PATH, "--json", "--reveal")
     assert result.returncode == 0, result.stderr
     answer = json.loads(result.stdout)
@@ -161,7 +161,7 @@ def test_a_record_is_evaluated_as_json() -> None:
 
 
 @pytest.mark.thorough
-def test_closed_pipe_is_no_failure() -> None:
+def test_broken_pipe_prints_no_error() -> None:
     command = f"{sys.executable} -m console replay {RECORD_PATH} --json | head -1"
     result = subprocess.run(
         ["bash", "-c", f"set -o pipefail; {command}"], capture_output=True, text=True, cwd=ROOT, timeout=60, check=False

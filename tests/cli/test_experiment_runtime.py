@@ -1,4 +1,4 @@
-"""Test the options of `experiment run` that `chaos run` has too: variables, strategies, dry runs, and their errors."""
+"""Test the options that `experiment run` shares with `chaos run`: variables, strategies and dry runs."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def validate_file(file: Path, *words: str) -> tuple[int, str]:
 
 @pytest.mark.thorough
 def test_validate_reports_console_and_chaostoolkit_problems(tmp_path: Path) -> None:
-    """A file is checked by the console and by Chaos Toolkit: one line a problem, in file order, and nothing is run."""
+    """Problems from both validators are printed one per line, in file order, and nothing is run."""
     file = tmp_path / "x.yaml"
     file.write_text(EXPERIMENT_FILE)
     assert validate_file(file)[0] == 0

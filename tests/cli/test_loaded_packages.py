@@ -1,4 +1,4 @@
-"""Test that the short commands load only what they need: loading is most of their time."""
+"""Test that short commands import only what they need, because imports dominate their run time."""
 
 from __future__ import annotations
 

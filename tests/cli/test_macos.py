@@ -1,4 +1,4 @@
-"""Test the real commands on macOS, which is imitated on Linux."""
+"""Test CLI commands on macOS, emulated on Linux."""
 
 import json
 import time

@@ -1,4 +1,4 @@
-"""Test which model is asked, and that the request to it can be read afterwards."""
+"""Test model selection, and printing the last model request."""
 
 import json
 from types import SimpleNamespace
@@ -12,7 +12,7 @@ from console.settings import DiagnoseSettings, get_state_dir
 
 
 @pytest.mark.parametrize(("given", "asked"), [("Sonnet", "claude-sonnet-5-5"), ("my-gateway/x", "my-gateway/x")])
-def test_a_tier_stands_for_its_model(given, asked):
+def test_model_alias_is_resolved(given, asked):
     assert build_model_settings(DiagnoseSettings(model=given)).model == asked
 
 

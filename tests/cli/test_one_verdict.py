@@ -1,4 +1,4 @@
-"""Test that `status` and `incidents` say the same of a cluster that only PD can see, with the same exit code."""
+"""Test that `status` and `incidents` give the same verdict and exit code when PD is the only source."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test `up --scratch` with the configuration files that people have."""
+"""Test `up --scratch` with realistic TiKV and PD config files."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_store_config_is_passed_without_paths_and_addresses(up: Up, specs: list[
     assert 'server.labels."topology.io/rack"' in errors
 
 
-def test_the_members_get_their_own_file(up: Up, specs: list[ScratchSpec]) -> None:
+def test_pd_config_is_passed_without_unsupported_settings(up: Up, specs: list[ScratchSpec]) -> None:
     _, errors = up("--pd-config", PD_TOML.encode())
     assert specs[0].settings == ("pd:schedule.leader-schedule-limit=8",)
     assert ": name, initial-cluster-state\n" in errors
@@ -86,6 +86,6 @@ def test_the_members_get_their_own_file(up: Up, specs: list[ScratchSpec]) -> Non
     ],
     ids=range(5),
 )
-def test_a_wrong_file_is_refused_by_its_cause(up: Up, option: str, content: bytes, cause: str) -> None:
+def test_invalid_config_file_is_rejected_with_reason(up: Up, option: str, content: bytes, cause: str) -> None:
     code, errors = up(option, content)
     assert (code, cause in errors, errors.count("\n")) == (2, True, 1), errors

@@ -1,4 +1,4 @@
-"""Test that the settings of the screen are checked by the commands that open a screen, and by no others."""
+"""Test that UI settings are validated only by commands that open the UI."""
 
 from __future__ import annotations
 

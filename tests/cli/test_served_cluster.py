@@ -1,4 +1,4 @@
-"""Test commands that follow one another on a simulated cluster which outlives them."""
+"""Test sequences of commands against a long-running simulated cluster."""
 
 import json
 import re
@@ -33,7 +33,7 @@ def run_command(server, tmp_path):
     run_in_home("revert", here=False)
 
 
-def test_an_incident_is_marked_only_by_the_journal_of_its_injection(run_command):
+def test_incident_is_marked_injected_only_if_in_local_journal(run_command):
     assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
     for home, is_injected in (("home", True), ("elsewhere", False)):
         listed = json.loads(run_command("incidents", "--wait", "1", "--json", home=home).stdout)
@@ -45,7 +45,7 @@ def test_an_incident_is_marked_only_by_the_journal_of_its_injection(run_command)
 
 @pytest.mark.parametrize("is_console_open", [False, True])
 @pytest.mark.parametrize("command", ["incidents", "diagnose"])
-async def test_short_command_leaves_no_record_and_leaves_tickets_to_an_open_console(
+async def test_short_command_does_not_record_and_defers_tickets_to_console(
     run_command, tmp_path, command, is_console_open
 ):
     assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
@@ -67,7 +67,7 @@ def find_store_incident(run_command):
     return next(i for i in listed if i["component"] == "tikv1")
 
 
-async def test_a_shell_dates_an_earlier_incident_by_the_journal(run_command, tmp_path):
+async def test_existing_incident_gets_start_time_from_journal(run_command, tmp_path):
     assert run_command("inject", "pause", "tikv1", "--duration", "300").returncode == 0
     db = await Database.open(tmp_path / "home" / "console.db")
     await db.execute("UPDATE injections SET began_wall = began_wall - ?", (3 * HOUR_S,))
@@ -80,9 +80,7 @@ async def test_a_shell_dates_an_earlier_incident_by_the_journal(run_command, tmp
 
 
 @pytest.mark.parametrize("is_console_open", [False, True])
-async def test_a_shell_dates_an_earlier_incident_by_the_ticket_of_an_open_console(
-    run_command, tmp_path, is_console_open
-):
+async def test_existing_incident_gets_start_time_from_open_console_ticket(run_command, tmp_path, is_console_open):
     """The fault is in another journal. Without a console, the ticket may be that of an earlier occurrence."""
     assert run_command("inject", "pause", "tikv1", "--duration", "300", home="elsewhere").returncode == 0
     run_command("incidents", "--wait", "3")

@@ -1,4 +1,4 @@
-"""Test the options that give a simulated cluster its size."""
+"""Test the size options for simulated clusters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test full or closed standard output and a limit of open files: one line at most, and the right exit code."""
+"""Test error messages and exit codes when stdout is full or closed, or the open file limit is reached."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that the shell tells the ticket of an injected fault from a real one."""
+"""Test that `tickets` distinguishes injected faults from real failures."""
 
 import asyncio
 import json
@@ -9,7 +9,7 @@ from console.storage.database import open_database
 from console.storage.fault_times import FaultTime
 
 
-def test_a_ticket_is_marked_while_its_fault_lasts_without_naming_it(tmp_path, monkeypatch, capsys):
+def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monkeypatch, capsys):
     async def list_faults(db, until):
         return [FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), 100.0, 200.0)]
 

@@ -139,7 +139,7 @@ def test_cluster_is_healthy_only_if_a_store_serves(stores: list[dict], levels: l
 @pytest.mark.parametrize(
     "old_store", [{**STALE_OFFLINE, "physically_destroyed": True}, {"state_name": "Down", "age_s": 5000}]
 )
-def test_successor_does_not_answer_for_a_destroyed_store(old_store: dict, capfd) -> None:
+def test_destroyed_store_stays_down_when_its_address_is_reused(old_store: dict, capfd) -> None:
     stores = [{}, {}, {"address": "here"}, {**old_store, "address": "here"}]
     status = read_status(MockPd(stores, []), capfd, "--for", "3")
     assert status["troubles"] == ["store-4 is down: it was destroyed or replaced"]

@@ -1,4 +1,4 @@
-"""Test the values that a shell offers for an argument: those that the command takes, found without heavy imports."""
+"""Test that shell completion offers the values that each command accepts, without heavy imports."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def complete_line(line: str) -> list[str]:
     return done.stdout.split()
 
 
-def test_the_names_are_those_that_the_commands_take() -> None:
+def test_completions_match_accepted_values() -> None:
     assert completion.list_demo_scenarios() == list(load_scripts())
     assert completion.list_failure_modes() == list(load_scenarios())
     assert completion.list_drills() == list(load_drills())

@@ -73,7 +73,7 @@ sources = st.sampled_from(["pd0", "tikv0", "docker", "ycsb", "console", "lab", "
 @pytest.mark.thorough
 @settings(max_examples=150)
 @given(st.lists(st.tuples(st.floats(0, 1000), sources, kinds, json_values), max_size=12))
-def test_any_observation_folds(rows: list[tuple[float, str, str, Any]]) -> None:
+def test_fold_accepts_arbitrary_observations(rows: list[tuple[float, str, str, Any]]) -> None:
     cluster = fold_all([observe(*row) for row in rows])
     assert cluster.t == max([0.0, *(t for t, src, *_ in rows if src != "lab")])
 
@@ -104,8 +104,8 @@ def test_store_is_joined_by_address() -> None:
     assert cluster.get_port_probe("tikv1").reach is Reach.OK
 
 
-def test_heartbeat_before_a_pd_clock_jump_is_not_old() -> None:
-    """It is first seen together with another store's, which bears the new time."""
+def test_heartbeat_age_is_correct_after_pd_clock_jumps_forward() -> None:
+    """The heartbeat first appears in the same response as another store's heartbeat from after the jump."""
     rows = [(10, 1008, 1008), (20, 1018, 1018), (30, 1027, 1629)]  # PD's clock jumps 600 s ahead at 28
     cluster = Cluster()
     for t, first, second in rows:
@@ -114,7 +114,7 @@ def test_heartbeat_before_a_pd_clock_jump_is_not_old() -> None:
     assert all(0 <= cluster.t - s.pd.beat_at <= 10 for s in cluster.stores.values() if s.pd is not None)
 
 
-def test_heartbeats_are_as_old_as_they_are_after_pd_s_clock_was_set_back() -> None:
+def test_heartbeat_age_is_correct_after_pd_clock_jumps_back() -> None:
     """The test lasts longer than 40 s: a store sends a heartbeat every 10 s and PD is asked every 2 s."""
     answers = []
     for t in range(0, 160, 2):
@@ -149,11 +149,11 @@ def test_bad_store_row_does_not_affect_the_others() -> None:
         (None, Reach.UNKNOWN),
     ],
 )
-def test_each_request_outcome_has_its_own_reach(data: Any, reach: Reach) -> None:
+def test_request_outcome_maps_to_probe_result(data: Any, reach: Reach) -> None:
     assert HttpResponse.parse(data).reach is reach
 
 
-def test_silence_is_dated_from_the_request() -> None:
+def test_downtime_starts_when_timed_out_request_was_sent() -> None:
     cluster = fold_all(
         [
             observe(10, "tikv0", "status", {"status": 200, "body": ""}),
@@ -200,13 +200,13 @@ def build_summary(t: float, takes: float, count: int, avg: int = 1000) -> Observ
     return observe(t, "ycsb", "line", SUMMARY_LINE.format(takes=takes, count=count, avg=avg))
 
 
-def test_throughput_is_of_the_last_interval() -> None:
+def test_throughput_is_computed_per_interval() -> None:
     load = fold_all([build_summary(1, 100.0, 100_000), build_summary(2, 101.0, 100_300)]).workload
     assert [round(i.ops) for i in load.intervals] == [300]
     assert load.intervals[0].p99_us == 77
 
 
-def test_unchanged_count_is_zero_and_a_missing_line_is_no_interval() -> None:
+def test_unchanged_count_gives_zero_throughput_and_no_latency() -> None:
     load = fold_all([build_summary(1, 1.0, 500), build_summary(2, 2.0, 500), build_summary(3, 3.0, 500)]).workload
     assert [i.ops for i in load.intervals] == [0.0, 0.0]
     served = fold_all([build_summary(1, 1.0, 1000), build_summary(2, 2.0, 2000), build_summary(3, 3.0, 2000)]).workload
@@ -230,24 +230,24 @@ def fold_long_run(hours: float, ops: int, mean_us: float, then: Sequence[tuple[i
 
 
 @pytest.mark.parametrize("hours", [0.2, 1, 7])
-def test_a_long_run_keeps_its_latency(hours: float) -> None:
+def test_latency_stays_accurate_in_long_run(hours: float) -> None:
     """The printed average covers the whole run and is rounded to 1 us: one interval is too short, several suffice."""
     last = fold_long_run(hours, 3000, 880.4, []).intervals[-1]
     assert last.mean_us == pytest.approx(880.4, abs=500)
 
 
-def test_a_latency_that_rises_late_in_a_long_run_is_seen() -> None:
+def test_latency_increase_late_in_long_run_is_measured() -> None:
     load = fold_long_run(1, 3000, 900, [(160, 50_000)] * 12)
     assert load.intervals[-1].mean_us == pytest.approx(50_000, rel=0.25)
 
 
-def test_counters_that_go_back_are_a_new_run() -> None:
+def test_counter_reset_counts_as_restart() -> None:
     load = fold_all([build_summary(1, 9.0, 9000), build_summary(2, 1.0, 100), build_summary(3, 2.0, 200)]).workload
     assert load.counters.restarts == 1
     assert [round(i.ops) for i in load.intervals] == [100]
 
 
-def test_errors_are_of_the_interval() -> None:
+def test_errors_are_counted_per_interval() -> None:
     error = (
         "READ_ERROR - Takes(s): 0.4, Count: {n}, OPS: 4.5, Avg(us): 1, Min(us): 1, Max(us): 1, 50th(us): 1, 99th(us): 1"
     )
@@ -271,7 +271,7 @@ def test_client_log_names_the_store() -> None:
     assert not fold_all([observe(1, "ycsb", "line", text), observe(2, "ycsb", "line", answered)]).workload.complaints
 
 
-def test_a_dying_container_leaving_its_network_is_no_cut() -> None:
+def test_network_disconnect_after_exit_is_not_a_partition() -> None:
     listed = [{"name": "p-tikv0-1", "state": "running", "networks": ["lab"], "id": "abcdef0123456789"}]
 
     def build_event(kind: str, action: str, **attributes: str) -> dict[str, Any]:
@@ -302,7 +302,7 @@ def test_statistics_become_rates() -> None:
 
 
 @parametrize_first_quick("name", sorted(p.name for p in RECORDS.glob("*.jsonl.gz")))
-def test_recorded_flights_fold_to_a_whole_cluster(name: str) -> None:
+def test_recordings_fold_to_healthy_cluster(name: str) -> None:
     cluster = fold_all(read_record(RECORDS / name).observations, Cluster(sparse=True))
     assert len(cluster.stores) == 3, "one component for each store of PD"
     assert len(cluster.members) == 3

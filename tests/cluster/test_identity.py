@@ -57,7 +57,7 @@ def test_each_store_gets_one_row(rows: list[tuple[int, str]], names: dict[str, i
 
 
 @pytest.mark.parametrize("former", [{"state": "Offline"}, {"state": "Down", "last_heartbeat": int(9e17)}])
-def test_the_process_at_an_address_is_the_store_that_was_built_there_last(former: dict[str, Any]) -> None:
+def test_reused_address_maps_to_newest_store(former: dict[str, Any]) -> None:
     stores = observe_stores(1, (9, "10.0.1.5:20160"), (2, "10.0.1.5:20160"))
     stores.data["body"][1] |= former
     cluster = fold_all([observe_containers(0, ("tikv1", "store", ["10.0.1.5:20160"])), stores])
@@ -65,7 +65,7 @@ def test_the_process_at_an_address_is_the_store_that_was_built_there_last(former
 
 
 @pytest.mark.parametrize(("t", "condition"), [(20, Condition.UNKNOWN), (40, Condition.LOST)])
-def test_a_new_store_has_time_for_its_first_heartbeat(t: float, condition: Condition) -> None:
+def test_new_store_has_grace_period_for_first_heartbeat(t: float, condition: Condition) -> None:
     lists = [observe_stores(at, (7, "db4:20160"), state="Down", last_heartbeat=None, regions=0) for at in (1, t)]
     assert [health.condition for health in evaluate_components(fold_all(lists), Role.STORE)] == [condition]
 
@@ -79,7 +79,7 @@ def test_stores_are_joined_with_containers_by_address() -> None:
     }
 
 
-def test_containers_that_become_known_later_take_their_store_with_them() -> None:
+def test_store_is_matched_to_container_discovered_later() -> None:
     rows = [(1, "172.18.0.4:20160")]
     known_later = [
         observe_stores(1, *rows),
@@ -149,7 +149,7 @@ PD_URLS = {f"pd{n}": f"http://pd{n}:2379" for n in range(3)}
 PD_BOXES = [(name, "pd", [name]) for name in (*PD_URLS, "pd3")]
 
 
-def test_unlisted_container_with_the_pd_port_is_no_member() -> None:
+def test_unlisted_container_with_pd_port_is_not_a_member() -> None:
     refusal = {"status": 404, "body": "not found"}
     early, late = (Observation(t, "pd3", "ping", refusal) for t in (1, 3))
     theirs = Observation(4, "pd3", "members", observe_members(4, {"pd3": "http://pd3:2379"}, "pd3").data)
@@ -174,14 +174,14 @@ def test_a_member_that_has_never_started_has_no_name_and_still_counts() -> None:
     ],
     ids=["Docker", "Podman"],
 )
-def test_a_network_event_finds_its_container(actor: dict[str, Any]) -> None:
+def test_network_event_is_matched_to_container(actor: dict[str, Any]) -> None:
     listed = observe_containers(0, ("tikv0", "store", []))
     listed.data[0]["id"] = "c" * 64
     event = Observation(1, DOCKER, "event", {"Type": "network", "Action": "disconnect", "Actor": actor})
     assert fold_all([listed, event]).instances["tikv0"].networks == ()
 
 
-def test_a_leader_that_is_named_before_the_list_of_members_has_not_changed() -> None:
+def test_leader_reported_before_member_list_is_not_a_leader_change() -> None:
     boxes = [(f"pd{n}", "pd", [f"10.0.0.{n}:2379"]) for n in range(2)]
     names = {"pd1": "http://10.0.0.0:2379", "pd-b": "http://10.0.0.1:2379"}  # the address counts, not the name
     named = Observation(1, "pd0", "leader", {"status": 200, "body": {"name": "pd-b"}})
@@ -189,8 +189,8 @@ def test_a_leader_that_is_named_before_the_list_of_members_has_not_changed() -> 
     assert (cluster.leader, cluster.leader_changed, cluster.member_names["pd1"]) == ("pd1", None, "pd0")
 
 
-def test_the_leader_is_never_known_by_pds_own_name_of_it() -> None:
-    """PD's `pd1` is the console's `pd0` here, and the member's own memory answers before PD's list does."""
+def test_leader_uses_component_name_instead_of_pd_member_name() -> None:
+    """PD's `pd1` is the console's `pd0` here, and the leader response arrives before the member list."""
     rows = [{"name": f"pd{n}", "service": f"pd{n}", "role": "pd", "addresses": [f"10.0.0.{n}:2379"]} for n in range(3)]
     listed = {"leader": "pd1", "n": 3, "members": {f"pd{n + 1}": f"http://10.0.0.{n}:2379" for n in range(3)}}
     stream = [
@@ -204,7 +204,7 @@ def test_the_leader_is_never_known_by_pds_own_name_of_it() -> None:
 
 
 @pytest.mark.parametrize(("state", "left"), [("Up", {"tikv0": 1}), ("Offline", {"tikv0": 1, "tikv1": 2})])
-def test_a_store_is_forgotten_once_a_whole_list_lacks_it(state: str, left: dict[str, int]) -> None:
-    """A list of leaving stores alone is PD's answer to the short question."""
+def test_store_is_removed_when_missing_from_full_list(state: str, left: dict[str, int]) -> None:
+    """A list with only offline stores is the response to a filtered query, so it removes nothing."""
     both = observe_stores(1, (1, "tikv0:20160"), (2, "tikv1:20160"))
     assert map_store_ids(fold_all([both, observe_stores(2, (1, "tikv0:20160"), state=state)])) == left

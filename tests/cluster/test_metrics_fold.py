@@ -1,4 +1,4 @@
-"""Test the rates of a store's own metrics."""
+"""Test computing rates from store metrics."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from console.model.cluster import Cluster
 from console.model.observation import Observation
 
 
-def test_the_first_event_of_a_counter_is_an_increase() -> None:
-    """TiKV has no row for lost connections to PD before the first one; other figures may just have been left out."""
+def test_new_pd_failure_counter_starts_from_zero() -> None:
+    """TiKV omits this counter until the first PD connection failure. Other missing metrics may not be zero."""
     cluster = Cluster()
     page = {"process_start_time_seconds": 1.0, "append_n": 40.0}
     cluster = fold(cluster, Observation(10.0, "tikv1", "metrics", page))

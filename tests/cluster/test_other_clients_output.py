@@ -1,4 +1,4 @@
-"""Test that the output of sysbench, go-tpc and old versions of go-ycsb is read, and that of others is counted."""
+"""Test parsing output from sysbench, go-tpc and old go-ycsb versions, and counting unrecognized lines."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_sysbench_output_becomes_intervals() -> None:
     assert load.intervals[-1].mean_us is None, "a percentile is no mean"
 
 
-def test_the_operations_of_go_tpc_are_one_interval() -> None:
+def test_go_tpc_operations_are_merged_into_one_interval() -> None:
     at_once = [(GO_TPC.format(op=op)) for op in ("NEW_ORDER", "PAYMENT", "PAYMENT_ERR")]
     load = read_lines(*((t + n / 100, line) for t in (10, 20) for n, line in enumerate(at_once)))
     assert [(i.count, i.ops, i.errors, i.mean_us) for i in load.intervals] == [(1000, 100, 500, 16_000)] * 2
@@ -59,7 +59,7 @@ def test_java_ycsb_output_becomes_intervals(rate: str, read: str) -> None:
     assert (load.not_understood, read_lines((40, "[OVERALL], RunTime(ms), 40000")).finished) == (0, True)
 
 
-def test_go_ycsb_of_2018_counts_by_the_time_of_its_lines() -> None:
+def test_legacy_go_ycsb_rate_uses_line_timestamps() -> None:
     load = read_lines(*((t, OLD_GO_YCSB.format(op=op, n=t * 100)) for t in (10, 20, 30) for op in ("READ", "UPDATE")))
     assert {round(i.ops) for i in load.intervals} == {200}
     assert load.intervals[-1].mean_us == 800
@@ -77,5 +77,5 @@ def test_each_line_of_an_unknown_client_is_counted_once() -> None:
 
 
 @pytest.mark.parametrize("line", ["[ 9s ] thds: 1 tps: 1.2.3 err/s: 1", f"[ {'9' * 400}s ] thds: 1 tps: 1 err/s: 1"])
-def test_invalid_client_figures_count_as_zero(line: str) -> None:
+def test_invalid_numbers_in_client_output_are_tolerated(line: str) -> None:
     assert read_lines((1, line)).intervals[0].ops in (0, 1)

@@ -1,4 +1,4 @@
-"""Without a client that can be heard, the stores' own counters tell the load."""
+"""Test deriving the workload from store counters when no client output is available."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def test_throughput_is_summed_over_all_stores() -> None:
     assert measure_cluster("errors", cluster) == pytest.approx(2.0)
 
 
-def test_client_figures_replace_those_of_the_stores() -> None:
-    """Its figures replace those of the stores, because the two cannot be compared."""
+def test_client_metrics_replace_store_metrics() -> None:
+    """The two sources are not comparable, so their samples are never mixed."""
     cluster = Cluster()
     for n in range(5):
         cluster = _scrape(cluster, 5.0 * n, {"tikv0": 500.0 * n})
@@ -45,7 +45,7 @@ def test_client_figures_replace_those_of_the_stores() -> None:
     assert measure_cluster("throughput", cluster) == pytest.approx(100)
 
 
-def test_idle_stores_are_no_load_and_no_failure() -> None:
+def test_idle_stores_give_zero_throughput_and_no_error_rate() -> None:
     cluster = Cluster()
     for n in range(8):
         cluster = _scrape(cluster, 5.0 * n, {"tikv0": 7.0})

@@ -1,4 +1,4 @@
-"""TiDB and its companions: how they are found and evaluated, and the load by TiDB's counters."""
+"""Test discovery and health of TiDB, TiFlash, TiCDC and TiProxy, and workload metrics from TiDB counters."""
 
 from __future__ import annotations
 
@@ -48,15 +48,15 @@ tidb_server_query_total{{result="Error",type="Query"}} {failed}
         ("pingcap/tidb-dashboard", "", Role.OTHER),
     ],
 )
-def test_a_server_is_known_by_its_program_or_image(image: str, command: str, role: Role) -> None:
+def test_role_is_detected_from_binary_or_image(image: str, command: str, role: Role) -> None:
     assert find_program_role(image, command.split()) is role
 
 
-def test_tidb_names_its_status_port_by_a_number() -> None:
+def test_tidb_status_flag_is_parsed_as_port_number() -> None:
     assert [find_bound_port(words, "--status") for words in (["--status=10081"], ["-status", "9"])] == [10081, 9]
 
 
-def test_a_pod_is_a_tidb_by_its_label_and_not_by_its_port() -> None:
+def test_tidb_pod_is_identified_by_label_not_port() -> None:
     spec = {"containers": [{"name": "tidb", "image": "own", "ports": [{"containerPort": 4000}]}]}
     labels = ({COMPONENT_LABEL: "tidb"}, {})
     roles = [parse_pod({"metadata": {"name": "a", "labels": each}, "spec": spec}, {}).role for each in labels]
@@ -68,7 +68,7 @@ def _list_container(role: Role) -> Observation:
 
 
 @pytest.mark.parametrize("role", [Role.TIDB, Role.TIFLASH, Role.TICDC, Role.TIPROXY])
-def test_a_death_is_an_incident_also_without_a_port(role: Role) -> None:
+def test_server_exit_opens_incident_without_status_port(role: Role) -> None:
     pipeline = DiagnosisPipeline()
     for obs in (_list_container(role), Observation(5, "console", "tick", {})):
         pipeline.feed(obs)
@@ -78,7 +78,7 @@ def test_a_death_is_an_incident_also_without_a_port(role: Role) -> None:
     assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.diagnosed] == [("a", "kill")]
 
 
-def test_a_guessed_port_counts_only_after_its_first_answer() -> None:
+def test_guessed_port_is_ignored_until_first_response() -> None:
     cluster, seen = fold(Cluster(), _list_container(Role.TIFLASH)), []
     for t, answer in enumerate((REFUSED, OK, REFUSED)):
         cluster = fold(cluster, Observation(t, "a", "status", answer))
@@ -118,7 +118,7 @@ def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
     return cluster
 
 
-def test_the_load_is_that_of_tidb_while_it_serves_and_after_its_death() -> None:
+def test_tidb_remains_workload_source_after_it_goes_down() -> None:
     cluster = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(6), 500)
     assert cluster.workload.counted_by == "tidb"
     assert [measure_cluster(name, cluster) for name in ("throughput", "latency", "errors")] == pytest.approx(
@@ -137,13 +137,13 @@ def test_idle_tidb_and_client_output_take_precedence_over_tidb_counters() -> Non
     assert _scrape(heard, range(6, 9), 500).workload.counted_by == "client"
 
 
-def test_the_requests_of_an_idle_tidb_are_no_client() -> None:
+def test_idle_tidb_background_requests_are_not_client_load() -> None:
     idle = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(8), 0)
     assert (measure_cluster("throughput", idle), is_serving_load(idle)) == (None, False)
     assert is_serving_load(_scrape(Cluster(), range(8), None)), "without TiDB, the same requests are a client's"
 
 
-def test_a_hung_tidb_serves_nothing_until_it_returns_with_its_backlog() -> None:
+def test_hung_tidb_contributes_no_throughput_until_it_recovers() -> None:
     cluster = Cluster(sql_servers=dict.fromkeys("ab", SqlServer()))
     for t in range(1, 41):
         is_hung = 10 < t <= 30
