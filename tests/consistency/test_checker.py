@@ -1,4 +1,4 @@
-"""Test the checker against known verdicts and two other evaluates, and its evidence, budget and `not tested`."""
+"""Test the checker against known verdicts and two reference checkers, plus its evidence and search budget."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def read_events(events: Any, folder: Path) -> History:
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not KNOWN_HISTORIES, reason="CHAOS_KNOWN_HISTORIES names no folder of histories")
-def test_jepsens_histories_of_etcd_get_their_known_verdicts() -> None:
+def test_jepsen_etcd_histories_match_known_verdicts() -> None:
     known = json.loads(Path(KNOWN_HISTORIES, "verdicts.json").read_text())
     verdicts = {name: History(Path(KNOWN_HISTORIES, name), Model.REGISTER).evaluate().verdict for name in known}
     assert len(verdicts) == 102
@@ -98,7 +98,7 @@ def test_stale_read_is_shrunk_to_three_operations_and_explained() -> None:
         ([("add", 1), ("read", (1, 9))], "although no client added it"),
     ],
 )
-def test_each_kind_of_violation_has_its_sentence(rows: list[Any], reason: str) -> None:
+def test_each_violation_type_is_explained(rows: list[Any], reason: str) -> None:
     analysis = check_history(build_operations(*rows), Model.REGISTER)
     assert analysis.verdict is Verdict.VIOLATED
     assert reason in analysis.reason
@@ -114,11 +114,11 @@ def test_each_kind_of_violation_has_its_sentence(rows: list[Any], reason: str) -
         ([("add", 1), ("read", None, NOT_DONE)], Verdict.NOT_TESTED),
     ],
 )
-def test_an_unknown_write_may_happen_late_and_nothing_is_valid_by_default(rows: list[Any], verdict: Verdict) -> None:
+def test_indeterminate_write_may_apply_late_and_no_reads_is_not_tested(rows: list[Any], verdict: Verdict) -> None:
     assert check_history(build_operations(*rows), Model.REGISTER).verdict is verdict
 
 
-def test_only_repeated_values_need_the_budget(tmp_path: Path) -> None:
+def test_search_budget_applies_only_to_repeated_values(tmp_path: Path) -> None:
     repeated, unique = (read_events(generate_events(Random(1), 300, 5, n), tmp_path).operations for n in (3, 0))
     assert check_history(repeated, Model.REGISTER).verdict is Verdict.VALID
     assert check_history(repeated, Model.REGISTER, budget=500).verdict is Verdict.UNKNOWN

@@ -1,4 +1,4 @@
-"""Test `history check` on files: Jepsen's forms, files as people save them, and what cannot be read."""
+"""Test `history check` with Jepsen formats, common file encodings and invalid files."""
 
 from __future__ import annotations
 
@@ -140,7 +140,7 @@ def test_unreadable_history_is_a_one_line_error(
     assert output.count("\n") == 1
 
 
-def test_the_folder_of_a_run_stands_for_its_one_history(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_directory_resolves_to_its_history_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     def check_folder() -> tuple[int, str]:
         return run_command(["history", "check", str(tmp_path)]), capsys.readouterr().err
 
@@ -235,7 +235,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_only_a_contradiction_is_violated_and_only_a_test_is_valid(check: Any, name: str) -> None:
+def test_history_check_verdicts_and_exit_codes(check: Any, name: str) -> None:
     rows, options, expected_code, words = CASES[name]
     code, output = check(json.dumps(build_events(*rows)), *options.split())
     assert code == expected_code, output

@@ -1,4 +1,4 @@
-"""Test the oracles in virtual time: each finds its planted bug, and no other alarm is raised."""
+"""Test in virtual time that each oracle finds its planted bug and reports no false positives."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def check(tmp_path: Path) -> Check:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("act", ["kill", *sorted(SIMULATED_FAULTS - {"kill"})])
-def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
+def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
     results = check(act, zones=count_zones(act)).oracles
     assert {result.oracle: result.violations for result in results} == dict.fromkeys(Oracle, 0), results
 
@@ -108,11 +108,11 @@ def test_absent_store_leaves_the_cluster_unsettled_and_its_replicas_untested(che
 
 
 @pytest.mark.thorough
-def test_a_check_whose_console_has_died_removes_its_keys_without_waiting_for_the_oracles(check: Check) -> None:
+def test_orphaned_check_removes_keys_and_skips_oracles(check: Check) -> None:
     assert check("nothing", concludes=False).oracles == ()
 
 
-async def test_only_the_leader_gives_timestamps_over_the_wire_beside_its_http() -> None:
+async def test_only_pd_leader_serves_timestamps() -> None:
     with SimServer(seed=3, warmup=30.0) as server:
         pd = server.call(lambda world: world.pd)
         members = pd.members

@@ -1,4 +1,4 @@
-"""Test the recorder's process over real sockets: its way to the stores, and that no key outlives it."""
+"""Test the recorder process over real sockets: store connectivity and key cleanup."""
 
 from __future__ import annotations
 

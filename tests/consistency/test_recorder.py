@@ -1,4 +1,4 @@
-"""Test the whole check in virtual time: it finds each planted bug, and raises no alarm under faults without one."""
+"""Test the consistency check end to end in virtual time: it finds planted bugs and has no false positives."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def check(tmp_path: Path) -> Check:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
-def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
+def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
     analysis = check(act, zones=count_zones(act))[0].analysis
     assert (analysis.verdict, analysis.reason) == (Verdict.VALID, "")
     assert analysis.checked > MIN_TESTED_OPERATIONS
@@ -90,7 +90,7 @@ def test_disks_that_all_skip_fsync_lose_writes(check: Check, monkeypatch: pytest
 
 
 @pytest.mark.thorough
-def test_a_leader_that_is_cut_off_leaves_writes_unknown_until_the_election(check: Check) -> None:
+def test_partitioned_leader_leaves_writes_indeterminate_until_election(check: Check) -> None:
     state, _ = check(FaultWord.ISOLATE_PEERS)
     assert state.analysis.unknown > 0
     assert 8 < state.longest_gap_s < FAULT_S  # virtual seconds
@@ -157,8 +157,8 @@ def test_stale_reads_are_caught(check: Check) -> None:
 
 
 @pytest.mark.thorough
-def test_check_load_is_no_incident_and_a_violation_is_one() -> None:
-    """The load is so small that the check's requests are a large part of each store's."""
+def test_check_traffic_opens_no_incident_but_violation_does() -> None:
+    """The workload is so light that the check accounts for much of each store's traffic."""
 
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
@@ -191,7 +191,7 @@ def test_check_load_is_no_incident_and_a_violation_is_one() -> None:
     ],
 )
 def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
-    """The operator's word that the cluster is raw overrules only the lack of knowledge."""
+    """Declaring the cluster raw overrides the refusal only when the workload type is unknown."""
 
     async def play() -> None:
         spec = ClusterSpec(mode="txn" if obstacle == "txn" else "raw")
@@ -224,9 +224,7 @@ async def wait_for_leaders(session: Session, count: int) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("may_lead", [True, False])
-def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
-    monkeypatch: pytest.MonkeyPatch, may_lead: bool
-) -> None:
+def test_fault_is_not_tested_unless_store_regains_leaders(monkeypatch: pytest.MonkeyPatch, may_lead: bool) -> None:
     async def decline(*_: object) -> None:
         """PD moves no leader."""
 
@@ -255,7 +253,7 @@ def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
     assert ("pause on tikv0 affected no operations" in analysis.reason) is not may_lead
 
 
-def test_a_scan_that_failed_is_no_empty_set(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_scan_is_not_an_empty_set(monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(*_: object) -> Any:
         return raw_client._RAW_MESSAGES["RawScanAnswer"].FromString(b"\x12\x05\x0a\x03\x1a\x01x")  # kvs.error.abort
 

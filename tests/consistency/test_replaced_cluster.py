@@ -1,4 +1,4 @@
-"""Test that a check and a load write nothing into a cluster that has replaced their own."""
+"""Test that the consistency check and the built-in workload stop writing if the cluster is replaced."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def replace_cluster(lab: WorldLab) -> None:
 
 
 @pytest.mark.parametrize("writer", ["check", "load"])
-def test_writer_ends_with_one_line_and_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str) -> None:
+def test_writer_stops_with_error_and_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str) -> None:
 
     async def play(lab: WorldLab) -> Any:
         db = Database.open_in_memory(tmp_path)
@@ -102,7 +102,7 @@ def test_another_cluster_is_not_split() -> None:
     run_in_world(play)
 
 
-def test_a_store_that_refuses_the_id_ends_the_work_while_pd_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_store_id_mismatch_detects_replacement_when_pd_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     async def list_no_members() -> dict[str, str]:
         return {}
 

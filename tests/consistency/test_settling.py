@@ -1,4 +1,4 @@
-"""Test that the oracle `unsettled` demands nothing that TiFlash or a TiDB may rightly prevent."""
+"""Test that the `unsettled` oracle tolerates normal TiFlash and TiDB behavior."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_only_learners_on_tikv_count() -> None:
 
 
 @pytest.mark.thorough
-def test_stalled_timestamp_is_not_measured_beside_a_tidb() -> None:
+def test_stalled_timestamp_is_not_measured_with_tidb() -> None:
     assert settle(advances=False).violations == 1
     result = settle(advances=False, through_sql=True)
     assert (result.violations, "not measured" in result.message) == (0, True)

@@ -35,7 +35,7 @@ TIDB = InstanceFacts(
         (replace(TIDB, labels={}), True, f"tidb0: the container has no label {ALLOW_LABEL}=true"),
     ],
 )
-def test_beside_a_tidb_the_check_is_never_raw(tidb: InstanceFacts, is_registered: bool, refusal: str) -> None:
+def test_check_always_uses_sql_when_tidb_is_present(tidb: InstanceFacts, is_registered: bool, refusal: str) -> None:
     async def play() -> None:
         lab = build_lab()
         lab.world.pd.registered |= {b"/topology/tidb/tidb0:4000/info": b"{}"} if is_registered else {}
@@ -80,7 +80,7 @@ def write_reads(path: Path, *balances: Any) -> Path:
         ({"0": 10}, "read a total of 10 in 1 account in line 3, although client 0 read a total of 10 in 2 accounts"),
     ],
 )
-def test_a_bank_keeps_its_accounts_and_overdraws_none(tmp_path: Path, second: Any, reason: str) -> None:
+def test_bank_model_rejects_missing_accounts_and_overdrafts(tmp_path: Path, second: Any, reason: str) -> None:
     analysis = History(write_reads(tmp_path / "h", {"0": 5, "1": 5}, second), Model.BANK).evaluate()
     assert analysis.verdict is (Verdict.VIOLATED if reason else Verdict.VALID)
     assert reason in analysis.reason

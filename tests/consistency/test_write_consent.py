@@ -1,4 +1,4 @@
-"""Test who may write to which cluster, and that what is written cannot break a transactional client."""
+"""Test the write consent rules, and that the console's writes cannot break a transactional client."""
 
 from __future__ import annotations
 
@@ -81,7 +81,9 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
         (RAW, "unlabeled", "no label", "no label"),
     ],
 )
-def test_the_write_rules(client: tuple[str, ...], cluster: str, check_refusal: str, canary_refusal: str) -> None:
+def test_write_consent_depends_on_client_and_cluster(
+    client: tuple[str, ...], cluster: str, check_refusal: str, canary_refusal: str
+) -> None:
     async def play(_: Session, lab: WorldLab) -> list[str]:
         instances = [replace(c, command=client) if c.role is Role.LOAD else c for c in await lab.list_instances()]
         if "tidb" in cluster:

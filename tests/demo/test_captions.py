@@ -25,7 +25,7 @@ def test_detection_caption_says_whether_pd_has_noticed() -> None:
     assert describe_detection(replace(build_timer(), pd_noticed=29.0)).endswith("control plane, took 19.0s.")
 
 
-def test_detection_caption_says_that_pd_cannot_notice_a_kind() -> None:
+def test_detection_caption_says_when_fault_is_invisible_to_pd() -> None:
     assert describe_detection(replace(build_timer(pd=None), pd_sees=False)).endswith("cannot see it.")
 
 
@@ -42,7 +42,7 @@ def test_detection_caption_says_that_pd_cannot_notice_a_kind() -> None:
         ),
     ],
 )
-def test_the_last_caption_says_what_clients_and_data_suffered(check: CheckState | None, words: str) -> None:
+def test_final_caption_summarizes_client_impact_and_consistency(check: CheckState | None, words: str) -> None:
     outcome = FaultOutcome(
         "kill tikv1", 0.1, 19.0, "clients stalled 12s", is_injected=True, is_in_force=False, began_before_session=False
     )

@@ -1,4 +1,4 @@
-"""Test that a demo without a screen leaves the faults of other processes alone."""
+"""Test demo reports, and that a headless demo does not revert faults injected by other processes."""
 
 import asyncio
 import time
@@ -51,7 +51,7 @@ def test_the_fault_of_another_process_outlasts_the_demo(play, monkeypatch):
         ]
 
 
-def test_the_report_of_a_demo_names_the_target_that_was_chosen(tmp_path, monkeypatch):
+def test_demo_report_names_chosen_target(tmp_path, monkeypatch):
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     assert run(["demo", "--auto", "--sim", "--seed", "1", "--target", "random:pd"]) == ExitCode.OK
     (report,) = (path.read_text() for path in tmp_path.glob("experiments/*/report.md"))

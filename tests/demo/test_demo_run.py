@@ -16,7 +16,7 @@ from console.storage import Database, runs
 
 
 @pytest.mark.thorough
-async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
+async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     import asyncio
 
     script = load_scripts()["store-pause"]
@@ -40,8 +40,8 @@ async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_program_plays_a_whole_demo() -> None:
-    """The outage that the audience saw stands in the run, with advice."""
+async def test_python_api_runs_complete_demo() -> None:
+    """The run records the outage and includes advice."""
     lines: list[str] = []
     demo = ChaosDemo("store-kill", simulated=True, target="random", print_line=lambda chapter, line: lines.append(line))
     run = await demo.run()

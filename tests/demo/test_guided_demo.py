@@ -1,4 +1,4 @@
-"""Test the guided demo: its chapters, one exit code, and its faults are reverted whatever happens."""
+"""Test the guided demo: chapters, exit codes, and reverting faults on every exit path."""
 
 from __future__ import annotations
 
@@ -248,7 +248,7 @@ async def test_presenter_can_stop_the_demo_in_any_chapter() -> None:
         assert lines
 
 
-async def test_to_end_the_last_chapter_is_no_interruption() -> None:
+async def test_stopping_in_last_chapter_is_not_an_interruption() -> None:
     stage = DemoSession()
     stage.on_wait = stop_at(stage, len(CHAPTERS))
     code, _, demo = await play_demo(stage, auto=False)
@@ -263,7 +263,7 @@ async def test_abandoned_wait_is_reported_and_is_no_failure() -> None:
     assert f"deviation: {demo.skipped[0]}" in [line for _, line in lines]
 
 
-async def test_clients_that_feel_nothing_are_waited_for_once() -> None:
+async def test_missing_client_impact_skips_only_one_wait() -> None:
     stage = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", 21.0), ("workload", None)))
     code, _, demo = await play_demo(stage)
     assert (code, len(demo.skipped)) == (0, 1)
@@ -372,7 +372,7 @@ async def test_caption_names_the_chosen_target() -> None:
 
 
 @pytest.mark.parametrize(("last", "code"), [(len(CHAPTERS) - 2, 130), (len(CHAPTERS) - 1, 0), (len(CHAPTERS), 0)])
-async def test_to_quit_after_the_recovery_is_stored_as_a_whole_demo(last: int, code: int) -> None:
+async def test_quitting_after_recovery_counts_as_completed(last: int, code: int) -> None:
     def quit_console(number: int) -> None:
         if number == last:
             raise asyncio.CancelledError

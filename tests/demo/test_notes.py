@@ -55,7 +55,7 @@ def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "other", [b"{", b"[]", b'{"number": 1}', b"\xff", b"[" * 90_000, b'{"over": ' + b" " * 200_000 + b"1}"]
 )
-def test_another_kind_of_file_is_no_demo(tmp_path: Path, other: bytes) -> None:
+def test_malformed_notes_file_is_ignored(tmp_path: Path, other: bytes) -> None:
     (tmp_path / "demo-notes.json").write_bytes(other)
     notes, said = NotesFile(tmp_path), list[str]()
     steps = iter([lambda: notes.write_chapter(Chapter(7, 7, "Report", "The results.")), notes.write_end])

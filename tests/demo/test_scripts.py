@@ -1,4 +1,4 @@
-"""Test that every shipped demo plays to its end, and that a bad script is an error of one line."""
+"""Test that every bundled demo runs to completion, and that an invalid script gives a one-line error."""
 
 from __future__ import annotations
 
@@ -50,12 +50,12 @@ def test_script_plays_to_its_end(name: str) -> None:
     assert not played.frames[-1].active
 
 
-def test_every_script_is_played() -> None:
+def test_every_script_has_a_test_case() -> None:
     assert EXPECTED_LINES.keys() == load_scripts().keys()
 
 
 @pytest.mark.thorough
-def test_the_demo_shows_the_race_with_pd_and_ends_on_the_card() -> None:
+def test_demo_compares_detection_with_pd_and_ends_on_summary() -> None:
     frames = [view for view in play_demo(load_scripts()["store-kill"], seed=2).frames if view.chapter]
     captions = {view.chapter.caption for view in frames}
     assert any(c.startswith("The console detected the fault") and c.endswith("has not noticed yet.") for c in captions)
@@ -93,7 +93,7 @@ def test_self_ending_fault_has_ended_in_every_view() -> None:
     assert not [view for view in frames if UNSEEN in build_cluster_status(view).unhealthy_components.values()]
 
 
-def test_scripts_use_only_existing_kinds() -> None:
+def test_scripts_use_only_existing_fault_types() -> None:
     asked = {p.kind for s in load_scripts().values() for p in s.chapter if p.does is ChapterAct.INJECT}
     assert asked <= {*KINDS, GAME_MASTER}
 
@@ -147,7 +147,7 @@ def test_a_mistake_in_a_chapter_is_named_with_its_number(tmp_path: Path, text: s
 
 
 @pytest.mark.thorough
-def test_the_example_of_the_manual_is_played_to_its_end(tmp_path: Path) -> None:
+def test_example_script_in_manual_runs_to_completion(tmp_path: Path) -> None:
     manual = (Path(__file__).parents[2] / "docs" / "screencasts.md").read_text(encoding="utf-8")
     path = tmp_path / "mine.toml"
     path.write_text(manual.partition("```toml\n")[2].partition("```")[0], encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Test that the tutorial recognizes what the learner did, and goes on only then."""
+"""Test that the tutorial advances only when the user completes or skips a step."""
 
 from __future__ import annotations
 

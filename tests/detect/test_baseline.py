@@ -1,4 +1,4 @@
-"""Test the one model of "unusual": quiet on noise, quick on a change, the same at every scale, and its end."""
+"""Test anomaly detection against a baseline: noise tolerance, detection delay, scale invariance and recovery."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def draw_noise(seed: int, n: int, level: float, spread: float = 0.15) -> list[fl
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_an_hour_of_noise_is_never_unusual(seed: int) -> None:
+def test_hour_of_noise_is_not_anomalous(seed: int) -> None:
     assert not any(evaluate_values(FALL, draw_noise(seed, 3600, 3000, spread=0.25))[1])
 
 
 @pytest.mark.thorough
 @given(st.integers(0, 1000), st.floats(1, 1e6))
-def test_a_fall_is_found_and_dated_at_every_scale(seed: int, level: float) -> None:
+def test_drop_and_its_start_time_are_detected_at_any_scale(seed: int, level: float) -> None:
     series, unusual = evaluate_values(FALL, draw_noise(seed, 60, level, 0.05) + draw_noise(seed, 20, level / 4, 0.05))
     assert unusual.index(True) == 60 + FALL.run - 1
     assert series.since == 60
@@ -47,20 +47,20 @@ def test_anomaly_ends_with_the_first_baseline_value() -> None:
     assert series.since == 60
 
 
-def test_no_value_is_unusual_before_the_warm_up() -> None:
+def test_no_anomaly_during_warm_up() -> None:
     assert not any(evaluate_values(RISE, [1, 1, 500])[1])
 
 
 @pytest.mark.parametrize(("expected", "then", "is_unusual"), [(1, 5, False), (1, 12, True), (100, 150, False)])
-def test_a_value_needs_both_the_ratio_and_the_difference(expected: float, then: float, is_unusual: bool) -> None:
+def test_anomaly_requires_both_ratio_and_difference_thresholds(expected: float, then: float, is_unusual: bool) -> None:
     assert evaluate_values(RISE, [expected] * 10 + [then])[0].is_unusual is is_unusual
 
 
 @pytest.mark.parametrize(("then", "is_extreme"), [(50, False), (100, True)])
-def test_extreme_value_needs_the_ratio_twice(then: float, is_extreme: bool) -> None:
+def test_extreme_value_requires_higher_ratio(then: float, is_extreme: bool) -> None:
     assert evaluate_values(RISE, [10] * 10 + [then])[0].is_extreme is is_extreme
 
 
 @pytest.mark.parametrize(("tuning", "then", "is_unusual"), [(FALL, 10, False), (RISE, 1000, True)])
-def test_only_a_series_that_adapts_gets_used_to_a_level(tuning: Tuning, then: float, is_unusual: bool) -> None:
+def test_only_adaptive_series_accepts_new_baseline(tuning: Tuning, then: float, is_unusual: bool) -> None:
     assert evaluate_values(tuning, [100] * 30 + [then] * int(NEW_NORMAL_S + 30))[0].is_unusual is is_unusual

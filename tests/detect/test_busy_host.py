@@ -1,4 +1,4 @@
-"""Test that a busy host, a lost engine and a new PD leader are no faults of the cluster, and that idle clients are."""
+"""Test that a busy host, an engine outage or a new PD leader causes no false positives and hides no real faults."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def freeze_store(stream: Stream, name: str, start: float, end: float) -> Iterato
 
 
 @pytest.mark.thorough
-def test_old_death_makes_no_incident_of_a_short_freeze(well: tuple[Detection, Stream]) -> None:
+def test_short_freeze_after_earlier_exit_opens_no_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(
@@ -58,7 +58,7 @@ def test_old_death_makes_no_incident_of_a_short_freeze(well: tuple[Detection, St
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("closed_at", "is_reported"), [(41.5, True), (60.0, False)])
-def test_idle_connection_that_expires_during_a_silence_opens_no_second_incident(
+def test_connection_close_during_timeouts_opens_no_second_incident(
     well: tuple[Detection, Stream], closed_at: float, is_reported: bool
 ) -> None:
     detection, stream = well
@@ -68,7 +68,7 @@ def test_idle_connection_that_expires_during_a_silence_opens_no_second_incident(
     assert any(finding.symptom is Symptom.CLOSED for finding in incident.findings) is is_reported
 
 
-def test_brief_uncorroborated_silence_is_a_flicker(well: tuple[Detection, Stream]) -> None:
+def test_brief_unconfirmed_timeout_is_transient(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, stream.run(40, 41.75))
@@ -100,14 +100,14 @@ def test_lost_engine_is_not_a_lost_cluster(well: tuple[Detection, Stream]) -> No
 
 
 @pytest.mark.parametrize("empty", ["0B", "0 B", "0"])
-def test_new_pd_leader_without_disk_figures_reports_no_full_disk(well: tuple[Detection, Stream], empty: str) -> None:
+def test_new_pd_leader_without_disk_metrics_reports_no_full_disk(well: tuple[Detection, Stream], empty: str) -> None:
     detection, stream = well
     stream.leader, stream.capacity = "pd1", empty
     found = feed_all(detection, stream.run(40, 52))
     assert Symptom.NO_SPACE not in {f.symptom for i in found for f in i.findings}
 
 
-def test_operations_that_take_five_times_as_long_are_seen_whatever_the_throughput(
+def test_fivefold_latency_is_detected_at_normal_throughput(
     well: tuple[Detection, Stream],
 ) -> None:
     detection, stream = well
@@ -194,7 +194,7 @@ def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
-def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int) -> None:
+def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0))
     feed_all(detection, starve_console(delay_store(stream, chance, 60, 75, 0)))
@@ -207,7 +207,7 @@ def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int)
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
-def test_a_latency_that_begins_while_the_console_is_delayed_is_dated_by_the_last_fast_answer(seed: int) -> None:
+def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0))
     feed_all(detection, starve_console(delay_store(stream, chance, 60, 75, 100)))
@@ -218,7 +218,7 @@ def test_a_latency_that_begins_while_the_console_is_delayed_is_dated_by_the_last
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
-def test_late_answers_over_a_short_path_are_no_incident_on_a_busy_host(seed: int) -> None:
+def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0))
     for second in range(60, 90):
@@ -230,7 +230,7 @@ def test_late_answers_over_a_short_path_are_no_incident_on_a_busy_host(seed: int
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
-def test_latency_ends_with_its_fault_although_the_host_got_busier_meanwhile(seed: int) -> None:
+def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
     feed_all(detection, delay_store(stream, chance, 0, 60, 0, noise_ms=2))
     (found,) = feed_all(detection, delay_store(stream, chance, 60, 80, 100, noise_ms=2))
@@ -242,7 +242,7 @@ def test_latency_ends_with_its_fault_although_the_host_got_busier_meanwhile(seed
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("pressure", "mean_us", "sure"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)])
-def test_clients_have_to_be_far_slower_on_a_busy_host(
+def test_busy_host_raises_client_latency_threshold(
     well: tuple[Detection, Stream], pressure: float, mean_us: int, sure: bool
 ) -> None:
     detection, stream = well
@@ -256,7 +256,7 @@ def test_clients_have_to_be_far_slower_on_a_busy_host(
     ("pressure", "shares", "sure"),
     [(5, (0.45,), True), (90, (0.45,), False), (90, (0.1,), True), (90, (0.45, 0.1), True)],
 )
-def test_a_busy_host_may_halve_the_throughput_for_a_while(
+def test_halved_throughput_is_tolerated_on_busy_host(
     well: tuple[Detection, Stream], pressure: float, shares: tuple[float, ...], sure: bool
 ) -> None:
     detection, stream = well

@@ -1,4 +1,4 @@
-"""Test that a client is not blamed for lines that the engine of its host does not deliver."""
+"""Test that a client is not blamed for missing output while its container engine is unresponsive."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .builders import run_detector
 
 
 @pytest.mark.parametrize(("engine_answered_at", "is_blamed"), [(19.0, False), (28.0, True)])
-def test_silence_counts_once_the_engine_has_answered(engine_answered_at: float, is_blamed: bool) -> None:
+def test_missing_client_output_counts_only_if_engine_responds(engine_answered_at: float, is_blamed: bool) -> None:
     intervals = tuple(Interval(t, 1.0, 100, 100.0, None, 0, None) for t in range(1, 21))
     cluster = Cluster(
         t=30.0,

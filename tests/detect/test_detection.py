@@ -1,4 +1,4 @@
-"""Test detection on small streams: each vantage point alone, one incident per cause, and none in steady state."""
+"""Test detection on short streams: each signal in isolation, one incident per cause, and none in steady state."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_steady_state_raises_nothing(well: tuple[Detection, Stream]) -> None:
     assert feed_all(detection, stream.run(30, 200)) == ()
 
 
-def test_a_refused_status_port_is_seen_by_the_probe_at_once(well: tuple[Detection, Stream]) -> None:
+def test_probe_detects_refused_status_port_immediately(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     incident = get_only(feed_all(detection, stream.run(30, 31)))
@@ -51,7 +51,7 @@ def test_a_refused_status_port_is_seen_by_the_probe_at_once(well: tuple[Detectio
     assert incident.find_detection_times() == {"probe": 30.0}
 
 
-def test_silence_needs_more_than_one_lost_response(well: tuple[Detection, Stream]) -> None:
+def test_incident_requires_more_than_one_timeout(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     assert feed_all(detection, stream.observe_at(30)) == ()
@@ -60,7 +60,7 @@ def test_silence_needs_more_than_one_lost_response(well: tuple[Detection, Stream
     assert incident.began == pytest.approx(29.5)
 
 
-def test_silence_of_all_components_is_no_incident(well: tuple[Detection, Stream]) -> None:
+def test_timeouts_on_all_components_open_no_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     for name in STORES:
         stream.broken[name, "status"] = SILENT_ANSWER
@@ -78,7 +78,7 @@ def test_late_observer_blames_no_component_for_silence(well: tuple[Detection, St
     assert detection.incidents == ()
 
 
-def test_docker_sees_a_death_with_its_code(well: tuple[Detection, Stream]) -> None:
+def test_docker_event_reports_exit_with_code(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.states["tikv2"] = "exited"
     incident = get_only(
@@ -109,7 +109,7 @@ def test_stores_are_not_blamed_for_a_new_pd_leader(well: tuple[Detection, Stream
 
 
 @pytest.mark.thorough
-def test_a_lost_pd_leader_is_one_incident_and_no_store_is_down(well: tuple[Detection, Stream]) -> None:
+def test_pd_leader_loss_is_one_incident_and_blames_no_store(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.states["pd0"] = "exited"
     for kind in ("stores", "members", "health", "ping"):
@@ -158,7 +158,7 @@ def test_missing_client_output_is_blamed_on_the_client(well: tuple[Detection, St
     assert [f.symptom for f in incident.findings] == ["no-lines"]
 
 
-def test_a_load_that_was_stopped_in_order_is_no_incident(well: tuple[Detection, Stream]) -> None:
+def test_graceful_workload_stop_opens_no_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["ycsb", "line"] = None
     stream.states["ycsb"] = "exited"
@@ -204,7 +204,7 @@ def test_a_lost_source_is_not_a_dead_cluster(well: tuple[Detection, Stream]) -> 
     assert feed_all(detection, [*extra, *stream.run(30, 60)]) == ()
 
 
-def test_the_injectors_own_lines_change_nothing(well: tuple[Detection, Stream]) -> None:
+def test_injector_observations_do_not_affect_detection(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     other = Detection()
     feed_all(other, Stream().run(0, 30))
@@ -215,7 +215,7 @@ def test_the_injectors_own_lines_change_nothing(well: tuple[Detection, Stream]) 
     assert detection.incidents == other.incidents
 
 
-def test_the_data_plane_knows_no_command_and_no_flag() -> None:
+def test_data_plane_mode_hides_engine_commands_and_flags() -> None:
     assert reduce_to_data_plane(build_event(1, "pause", "tikv0")) is None
     assert reduce_to_data_plane(build_event(1, "kill", "tikv0", signal="9")) is None
     assert reduce_to_data_plane(Observation(1, "docker", "stats/x", {})) is None
@@ -230,7 +230,7 @@ def test_the_data_plane_knows_no_command_and_no_flag() -> None:
 
 
 @pytest.mark.thorough
-def test_falling_slow_score_belongs_to_an_earlier_slowness(well: tuple[Detection, Stream]) -> None:
+def test_falling_slow_score_does_not_keep_incident_open(well: tuple[Detection, Stream]) -> None:
     """The slow score doubles every 3 s of a slow disk and takes minutes to fall (docs/facts/tikv.md 2.5)."""
     detection, stream = well
     for t, score in ((30, 8), (33, 16), (36, 32)):
@@ -280,7 +280,7 @@ def test_gap_of_years_is_processed_quickly() -> None:
 
 
 @pytest.mark.thorough
-def test_leaders_that_leave_one_after_the_other_are_counted_from_before_the_first(
+def test_gradual_leader_loss_is_counted_from_initial_count(
     well: tuple[Detection, Stream],
 ) -> None:
     """Three members report the same count each second; the other stores have taken over the missing leaders."""
@@ -295,8 +295,8 @@ def test_leaders_that_leave_one_after_the_other_are_counted_from_before_the_firs
 
 
 @pytest.mark.thorough
-def test_record_of_an_idle_console_has_no_late_heartbeats() -> None:
-    """The console asked PD for its stores every eight seconds and recorded so; a silent store is still late there."""
+def test_slow_polling_in_recording_causes_no_late_heartbeats() -> None:
+    """The recording notes that PD was polled every 8s. A store that stops sending heartbeats is still detected."""
     detection, stream = Detection(sparse=True), Stream()
 
     def thin_observations(start: int, end: int) -> Iterable[Observation]:

@@ -1,4 +1,4 @@
-"""Test that a capped link is recognized by the bytes that leave a container, with figures of a real link."""
+"""Test detecting a bandwidth cap from container egress, using rates measured on a real link."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_cap_ends_when_egress_rises_again() -> None:
     ],
     ids=["capped", "less load", "frozen", "ended"],
 )
-def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
+def test_two_sparse_samples_detect_cap_on_unresponsive_store(
     then: tuple[float, ...], is_silent: bool, capped: bool
 ) -> None:
     detector, ledger = EgressDetector(), Ledger()
@@ -66,7 +66,7 @@ def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
 
 
 @pytest.mark.parametrize(("leader", "capped"), [("pd0", True), ("pd1", False)])
-def test_a_member_that_no_longer_leads_sends_less_without_a_cap(leader: str, capped: bool) -> None:
+def test_lower_egress_of_former_pd_leader_is_not_a_cap(leader: str, capped: bool) -> None:
     detector, ledger = EgressDetector(), Ledger()
     for t, rate in enumerate((*BASELINE_RATES, *(28e3,) * 8)):
         container = Instance("lab-pd0-1", "pd0", Role.PD, stats=InstanceStats(at=float(t), tx_rate=rate))

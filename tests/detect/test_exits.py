@@ -1,4 +1,4 @@
-"""Test how the end of a server is named by its exit status and its log, and whether it rejects a run."""
+"""Test classifying a server exit by its status and log, and whether the exit rejects a run."""
 
 from __future__ import annotations
 
@@ -53,11 +53,11 @@ def test_exit_is_classified_by_its_status_and_log(name: str, code: int | None, h
     assert ("none detected" in format_card(pipeline)) == (fault != "crash")
 
 
-def test_a_segmentation_fault_counts_although_a_fault_ordered_the_end() -> None:
+def test_segfault_during_injected_stop_counts_as_crash() -> None:
     assert count_crashes(end_server("tikv1", 139, signal="15"), [OrderedEnd("tikv1", 0.0, math.inf)]) == 1
 
 
-def test_exit_without_a_status_is_not_surely_a_kill() -> None:
+def test_exit_without_status_may_be_kill_or_crash() -> None:
     pipeline = end_server("tikv1", None, reason=EndReason.SILENT)
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]

@@ -1,4 +1,4 @@
-"""Test that the stores' counters show other clients and where they go, with figures of a real TiKV."""
+"""Test detecting other clients and hot stores from store counters, using rates measured on real TiKV."""
 
 from __future__ import annotations
 
@@ -53,14 +53,12 @@ def find_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = ran
         pytest.param([*[(150, (759, 83, 0))] * 2, BASELINE, BASELINE], None, id="ended"),
     ],
 )
-def test_only_requests_beyond_those_of_the_client_are_a_load(scrapes: list[Scrape], expected: str | None) -> None:
+def test_only_requests_above_client_rate_count_as_foreign_load(scrapes: list[Scrape], expected: str | None) -> None:
     assert find_load(*scrapes) == expected
 
 
 @pytest.mark.parametrize(("requests", "expected"), [((812, 50, 0), "tikv0"), ((676, 142, 0), "")])
-def test_a_store_with_most_leaders_is_hot_only_if_the_others_get_no_more(
-    requests: tuple[int, ...], expected: str
-) -> None:
+def test_busiest_store_is_hot_only_if_other_stores_stay_near_baseline(requests: tuple[int, ...], expected: str) -> None:
     assert find_load(*[(120, requests)] * 2, baseline=(120, (150, 35, 0))) == expected
 
 
@@ -92,7 +90,7 @@ def test_a_store_that_got_all_leaders_in_an_outage_is_not_hot() -> None:
 
 
 @pytest.mark.parametrize(("onset", "beginnings"), [(38, [30]), (125, [30, 125])])
-def test_a_load_does_not_take_the_beginning_of_an_older_slowness(onset: float, beginnings: list[float]) -> None:
+def test_foreign_load_does_not_inherit_start_of_much_older_slowdown(onset: float, beginnings: list[float]) -> None:
     fusion = Fusion()
     fusion.update_incidents(35, [Finding(Vantage.WORKLOAD, Symptom.FALLEN, None, 30, 35, "throughput fell")])
     fusion.update_incidents(onset, [Finding(Vantage.PROBE, Symptom.FOREIGN_LOAD, None, onset, onset, "other clients")])

@@ -1,4 +1,4 @@
-"""Test how findings become incidents, by the smallest case of each rule and by courses that a real TiKV has shown."""
+"""Test grouping findings into incidents, using a minimal case per rule and sequences observed on real TiKV."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def list_times(*findings: Finding) -> list[tuple[str, float, float | None, float
     return [(i.component, i.began, i.cause_ended, i.ended) for i in fuse(*findings)]
 
 
-def test_an_incident_has_three_times() -> None:
+def test_incident_records_start_cause_end_and_recovery() -> None:
     assert list_times(build(Symptom.PAUSED, "tikv0", 10, 30), build(Symptom.STALLED, None, 11, 38)) == [
         ("tikv0", 10, 30, 38)
     ]
@@ -56,7 +56,7 @@ def test_an_incident_has_three_times() -> None:
 @pytest.mark.parametrize("first", [Symptom.PAUSED, Symptom.NO_NETWORK, Symptom.FAR, Symptom.SILENT])
 @pytest.mark.parametrize("second", [Symptom.EXITED, Symptom.PAUSED, Symptom.CPU_LIMITED, Symptom.EVICTED])
 @pytest.mark.parametrize("gap", [1, 5, 23])
-def test_a_fact_opens_its_own_incident_whatever_came_before(first: Symptom, second: Symptom, gap: int) -> None:
+def test_direct_evidence_opens_new_incident_after_any_earlier_fault(first: Symptom, second: Symptom, gap: int) -> None:
     stall = build(Symptom.STALLED, None, 11, 80)
     times = list_times(build(first, "tikv0", 10, 30), build(second, "tikv0", 30 + gap, 75), stall)
     earlier, later = (t for t in times if t[0] == "tikv0")
@@ -64,7 +64,7 @@ def test_a_fact_opens_its_own_incident_whatever_came_before(first: Symptom, seco
     assert earlier[3] <= later[1], "the first one does not stay open through the second"
 
 
-def test_two_causes_at_once_on_one_store_are_two_incidents() -> None:
+def test_concurrent_causes_on_one_store_are_separate_incidents() -> None:
     quota, pause = build(Symptom.CPU_LIMITED, "tikv0", 10, 70), build(Symptom.PAUSED, "tikv0", 22, 37)
     assert list_times(quota, pause, build(Symptom.SILENT, "tikv0", 23, 37)) == [
         ("tikv0", 10, 70, 70),
@@ -72,25 +72,25 @@ def test_two_causes_at_once_on_one_store_are_two_incidents() -> None:
     ]
 
 
-def test_a_latency_in_the_aftermath_of_a_partition_is_a_new_incident() -> None:
+def test_latency_during_partition_recovery_is_new_incident() -> None:
     partition, slow = build(Symptom.NO_NETWORK, "tikv0", 10, 29), build(Symptom.CLIENT_SLOW, None, 12, 56)
     times = list_times(partition, slow, build(Symptom.FAR, "tikv0", 34, 54))
     assert [t[:3] for t in times] == [("tikv0", 10, 29), ("tikv0", 34, 54)]
 
 
-def test_an_after_effect_belongs_to_its_cause_for_a_bounded_time() -> None:
+def test_lingering_stall_is_attributed_to_cause_for_limited_time() -> None:
     pause = build(Symptom.PAUSED, "tikv0", 10, 30)
     assert len(fuse(pause, build(Symptom.STALLED, None, 11, 50))) == 1
     assert [t[:2] for t in list_times(pause, build(Symptom.STALLED, None, 11, 200))] == [("tikv0", 10), ("cluster", 30)]
 
 
-def test_links_that_peers_still_miss_after_a_return_are_its_aftermath() -> None:
+def test_peer_loss_shortly_after_restart_joins_same_incident() -> None:
     crash = build(Symptom.EXITED, "tikv1", 30, 50)
     assert len(fuse(crash, build(Symptom.PEERS_LOST, "tikv1", 35, 60))) == 1
     assert len(fuse(crash, build(Symptom.PEERS_LOST, "tikv1", 35, 120))) == 2
 
 
-def test_slow_commits_of_a_store_that_catches_up_are_its_aftermath() -> None:
+def test_slow_commits_during_catch_up_join_same_incident() -> None:
     pause = build(Symptom.PAUSED, "tikv1", 10, 60)
     assert len(fuse(pause, build(Symptom.COMMIT_WAITS, "tikv1", 80, 90))) == 1
     assert len(fuse(pause, build(Symptom.COMMIT_WAITS, "tikv1", 130, 140))) == 2
@@ -104,9 +104,7 @@ def test_simultaneous_equal_symptoms_have_one_cause(symptom: Symptom, onset: flo
 
 
 @pytest.mark.parametrize(("down_s", "code", "count"), [(2, 137, 1), (20, 101, 1), (20, 137, 3)])
-def test_deaths_are_one_loop_unless_somebody_kills_a_store_that_was_started_by_hand(
-    down_s: int, code: int, count: int
-) -> None:
+def test_repeated_exits_are_one_incident_except_kills_with_slow_restart(down_s: int, code: int, count: int) -> None:
     assert len(fuse(*(build(Symptom.EXITED, "tikv0", t, t + down_s, value=code) for t in (10, 40, 70)))) == count
 
 
@@ -124,12 +122,12 @@ def test_incident_is_dropped_if_its_finding_had_ended_before() -> None:
     assert [i.began for i in fusion.incidents] == [10, 31]
 
 
-def test_a_link_that_comes_and_goes_is_one_incident() -> None:
+def test_flapping_link_is_one_incident() -> None:
     (incident,) = fuse(*(build(Symptom.SILENT, "tikv0", t, t + 5) for t in (10, 20, 30, 40)))
     assert (incident.began, incident.cause_ended, incident.findings[0].times) == (10, 45, 4)
 
 
-def test_a_heavy_loss_that_silences_a_port_now_and_then_is_one_incident() -> None:
+def test_packet_loss_with_intermittent_timeouts_is_one_incident() -> None:
     silences = (build(Symptom.SILENT, "tikv1", *times) for times in ((10, 20), (30, 41)))
     assert list_times(*silences, build(Symptom.PATCHY, "tikv1", 21, 28)) == [("tikv1", 10, 41, 41)]
 
@@ -141,7 +139,7 @@ def test_client_findings_join_the_incident_that_began_with_them() -> None:
         assert [i.component for i in incidents if len(i.findings) > 1] == [component]
 
 
-def test_a_later_cause_does_not_take_the_effects_of_the_one_before() -> None:
+def test_later_incident_does_not_inherit_earlier_symptoms() -> None:
     partition, complaint = (
         build(Symptom.NO_NETWORK, "tikv2", 42, 67),
         build(Symptom.CLIENT_NO_SUCH_HOST, "tikv2", 58, 67),
@@ -150,7 +148,7 @@ def test_a_later_cause_does_not_take_the_effects_of_the_one_before() -> None:
     assert [i.began for i in incidents] == [42, 72]
 
 
-def test_a_lost_pd_leader_does_not_follow_from_a_store() -> None:
+def test_pd_leader_loss_is_not_attributed_to_store_failure() -> None:
     lost = build(Symptom.LEADER_LOST, "pd0", 11, 20)
     assert len(fuse(build(Symptom.SILENT, "tikv0", 10, 40), lost)) == 2
     assert len(fuse(build(Symptom.SILENT, "pd0", 10, 40), lost)) == 1
@@ -162,22 +160,22 @@ def test_later_incident_is_not_detected_by_earlier_client_findings() -> None:
     assert later.find_detection_times() == {"probe": 70}
 
 
-def test_earlier_client_slowness_does_not_date_a_fault() -> None:
+def test_earlier_client_slowdown_does_not_set_fault_start_time() -> None:
     fall = build(Symptom.FALLEN, None, 30, 90, seen=62)
     assert [i.began for i in fuse(build(Symptom.STORE_LIMITED, "tikv2", 60, 90), fall) if i.facts] == [60]
 
 
-def test_additional_load_outlasts_the_wait_of_a_store() -> None:
+def test_foreign_load_keeps_incident_open_after_cpu_wait_ends() -> None:
     (incident,) = fuse(build(Symptom.CPU_WAITS, "tikv0", 10, 16), build(Symptom.FOREIGN_LOAD, None, 12, 200))
     assert incident.ended == 200
 
 
-def test_a_store_that_waits_twice_under_one_load_has_one_incident() -> None:
+def test_repeated_cpu_waits_under_same_load_are_one_incident() -> None:
     waits = [build(Symptom.CPU_WAITS, "tikv0", *times) for times in ((10, 16), (30, 40))]
     assert len(fuse(*waits, build(Symptom.FOREIGN_LOAD, None, 12, 42))) == 1
 
 
-def test_a_connection_that_broke_earlier_opens_no_incident_when_leaders_move_there() -> None:
+def test_stale_connection_error_opens_no_new_incident() -> None:
     pause, cut = build(Symptom.PAUSED, "tikv2", 10, 30), build(Symptom.PEERS_LOST, "tikv0", 150, 200)
     complaint = build(Symptom.CLIENT_NO_CONNECTION, "tikv2", 170, 190, alone=False)
     assert [i.components for i in fuse(pause, cut, complaint)] == [("tikv2",), ("tikv0",)]
@@ -193,7 +191,7 @@ def test_a_connection_that_broke_earlier_opens_no_incident_when_leaders_move_the
         (Symptom.PAUSED, 1, True),
     ],
 )
-def test_single_signal_is_sure_after_the_time_of_its_symptom(symptom: Symptom, seconds: int, is_sure: bool) -> None:
+def test_single_signal_is_confirmed_after_per_symptom_delay(symptom: Symptom, seconds: int, is_sure: bool) -> None:
     assert [i.sure for i in fuse(build(symptom, "tikv1", 10, 10 + seconds))] == [is_sure]
 
 
@@ -203,7 +201,7 @@ def test_second_signal_confirms_unless_it_is_noise(alone: bool, is_sure: bool) -
     assert [i.sure for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), felt)] == [is_sure]
 
 
-def test_a_rolling_restart_is_a_relation_between_incidents() -> None:
+def test_rolling_restart_incidents_list_earlier_restarts() -> None:
     steps = [build_restart(f"tikv{n}", 10 + 20 * n) for n in range(3)]
     assert [i.restarted_before for i in fuse(*steps)] == [(), ("tikv0",), ("tikv0", "tikv1")]
 
@@ -219,7 +217,7 @@ def test_a_rolling_restart_is_a_relation_between_incidents() -> None:
     ],
     ids=["a fault between", "a kill", "another role", "the same again", "much later"],
 )
-def test_other_sequences_are_no_rolling_restart(then: list[Finding]) -> None:
+def test_other_sequences_are_not_rolling_restarts(then: list[Finding]) -> None:
     incidents = fuse(build_restart("tikv0", 10), *then)
     assert [i.restarted_before for i in incidents] == [()] * (1 + len(then))
 
@@ -228,13 +226,13 @@ def test_other_sequences_are_no_rolling_restart(then: list[Finding]) -> None:
     ("symptom", "pressure", "is_info"),
     [(Symptom.CLIENT_SLOW, 90.0, True), (Symptom.CLIENT_SLOW, 1.0, False), (Symptom.STALLED, 90.0, False)],
 )
-def test_unexplained_slowness_on_a_busy_host_alerts_nobody(symptom: Symptom, pressure: float, is_info: bool) -> None:
+def test_unexplained_slowdown_on_busy_host_has_info_severity(symptom: Symptom, pressure: float, is_info: bool) -> None:
     (incident,) = fuse(build(symptom, None, 10, 100))
     cluster = Cluster(t=100.0, observer=Observer(pressure=pressure))
     assert (diagnose(incident, cluster, rank_hypotheses(incident, cluster)).severity == "info") is is_info
 
 
 @pytest.mark.parametrize("symptom", [Symptom.EVICTED, Symptom.STORE_LIMITED, Symptom.SCHEDULING_STOPPED])
-def test_a_setting_of_pd_does_not_take_the_beginning_of_older_slowness(symptom: Symptom) -> None:
+def test_pd_config_change_does_not_inherit_start_of_earlier_slowdown(symptom: Symptom) -> None:
     incidents = fuse(build(Symptom.CLIENT_SLOW, None, 10, 60), build(symptom, "tikv1", 30, 60))
     assert [(i.components, i.began) for i in incidents] == [((), 10), (("tikv1",), 30)]

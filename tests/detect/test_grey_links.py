@@ -1,5 +1,7 @@
-"""Test how lossy or slow links and CPU quotas are detected from the console's own connections and the engine's
-counters, and that a busy host raises no such incident."""
+"""Test detecting packet loss, latency and CPU throttling from probe connections and engine counters.
+
+A busy host must not cause false positives.
+"""
 
 from __future__ import annotations
 
@@ -92,7 +94,7 @@ def test_intermittent_responses_are_loss_and_not_silence(well: tuple[Detection, 
     assert Symptom.PATCHY in list_symptoms(patchy, "tikv0")
 
 
-def test_one_silence_of_seconds_is_not_patchy(well: tuple[Detection, Stream]) -> None:
+def test_single_freeze_is_not_reported_as_intermittent(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     frozen = feed_all(
         detection,
@@ -125,7 +127,7 @@ def test_cpu_quota_raises_a_throttling_finding(well: tuple[Detection, Stream]) -
 
 
 @pytest.mark.thorough
-def test_single_throttling_burst_is_no_incident(well: tuple[Detection, Stream]) -> None:
+def test_single_throttling_burst_opens_no_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     assert feed_all(detection, throttle_store(stream, 30, 50, lambda t: 0.5 if t == 36 else 0.0)) == ()
 
@@ -144,7 +146,7 @@ ENDING_DELAY_MS = (*DELAYED_PATH_MS[:11], 69.0, 67.0, 6.0)
 def test_queueing_is_distinguished_from_latency_by_round_trip_times(
     well: tuple[Detection, Stream], lengths: tuple[float, ...], queue: bool
 ) -> None:
-    """The lengths were measured on busy live clusters, at 50 ms of latency and at caps of 1,000 and 200 kbit/s."""
+    """The RTTs were measured on busy live clusters, with 50ms latency and with caps of 1,000 and 200 kbit/s."""
     detection, stream = well
     reported = iter(lengths)
     far = feed_all(

@@ -1,4 +1,4 @@
-"""Test that a hung disk is found between scrapes that are far apart, and that a pause is not taken for one."""
+"""Test detecting a hung disk from infrequent scrapes, without mistaking a pause for one."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from .builders import run_detector
 
 
 @pytest.mark.parametrize(("answers_since", "is_hung"), [(0.0, True), (58.0, False)], ids=["answered", "was paused"])
-def test_a_standstill_between_distant_scrapes_counts_if_the_store_answered(answers_since: float, is_hung: bool) -> None:
+def test_no_writes_between_scrapes_is_hung_disk_if_store_responded(answers_since: float, is_hung: bool) -> None:
     metrics = StoreMetrics(60.0, {"slow_score": 32.0}, {"append_n": 0.0, "probe_n": 0.0}, 15.0)
     probes = {"tikv1": {"status": Probe(Reach.OK, since=answers_since, at=60.0)}}
     ledger = Ledger()

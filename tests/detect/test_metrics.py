@@ -1,4 +1,4 @@
-"""Test what a store's own waits say: of itself, and of the host that it shares with the others."""
+"""Test that store latency metrics distinguish a slow store from a busy shared host."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ def list_findings(*clusters: Cluster) -> set[tuple[Symptom, str | None]]:
     return {(symptom, component) for _, symptom, component in ledger.active if ledger.find(symptom, component).alone}
 
 
-def test_a_store_that_waits_alone_has_a_slow_disk() -> None:
+def test_slow_appends_on_one_store_indicate_slow_disk() -> None:
     assert list_findings(scrape_appends(30, {"tikv1": 40})) == {(Symptom.DISK_WAITS, "tikv1")}
 
 
-def test_stores_that_wait_together_share_a_busy_host() -> None:
+def test_slow_appends_on_all_stores_indicate_busy_host() -> None:
     waits = {"tikv0": 40.0, "tikv1": 50.0, "tikv2": 45.0}
     clusters = [scrape_appends(30.0 + 5 * n, waits) for n in range(4)]
     assert list_findings(*clusters) == {(Symptom.HOST_WAITS, None)}
@@ -53,7 +53,7 @@ def test_busy_host_raises_the_slow_disk_threshold() -> None:
     assert list_findings(scrape_appends(30, {"tikv1": 80}, pressure=80)) == {(Symptom.DISK_WAITS, "tikv1")}
 
 
-def test_a_few_writes_are_no_measurement_unless_none_ends() -> None:
+def test_sparse_writes_are_ignored_unless_extremely_slow() -> None:
     assert not list_findings(scrape_appends(30, {"tikv1": 30}, count=0.5))
     assert list_findings(scrape_appends(30, {"tikv1": 4600}, count=0.2)) == {(Symptom.DISK_WAITS, "tikv1")}
 
@@ -66,7 +66,7 @@ def test_slow_disk_finding_gives_the_write_latency() -> None:
     assert finding.text == "tikv1's Raft log writes take 40ms (baseline 4ms)"
 
 
-def test_slow_commits_end_when_the_store_leads_nothing_any_more() -> None:
+def test_slow_commit_finding_ends_when_store_stops_committing() -> None:
     def scrape_commits(t: float, count: float, ms: float) -> Cluster:
         metrics = StoreMetrics(t, {}, {"commit_n": count, "commit_s": count * ms / 1000})
         return Cluster(t=t, stores={"tikv1": Store("tikv1", metrics=metrics)})

@@ -1,4 +1,4 @@
-"""Test that the lines which a client wrote before the session open no incident."""
+"""Test that client errors logged before the session started do not open an incident."""
 
 from console.detect import Detection
 from console.model.observation import Observation
@@ -9,7 +9,7 @@ REFUSED = (
 )
 
 
-def test_a_complaint_counts_once_it_is_repeated_in_the_session():
+def test_client_error_counts_only_when_repeated_during_session():
     detection = Detection()
     detection.feed(Observation(0.5, "ycsb", "line", REFUSED))
     assert not detection.incidents

@@ -1,4 +1,4 @@
-"""Test that a jump of PD's clock loses no store: PD misses them all until the next heartbeats."""
+"""Test that a PD clock jump marks no store as down, although all heartbeats briefly look stale."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ JUMP_AT = 42.0
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("ahead", [37.0, 600.0, -37.0, -600.0])
-def test_pd_clock_jump_is_no_incident(ahead: float) -> None:
+def test_pd_clock_jump_opens_no_incident(ahead: float) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     stream.clock_jump = (JUMP_AT, ahead)
     for observation in stream.run(0, JUMP_AT + 60):

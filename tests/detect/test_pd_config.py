@@ -1,4 +1,4 @@
-"""Test that a store limit which blocks all moves is told from one that is only tuned."""
+"""Test detecting store limits, evictions and schedulers that disrupt PD scheduling, while ignoring normal tuning."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ def test_lowered_store_limit_is_reported_with_its_old_value() -> None:
     [(15, 15), (15, 200, 15), (200, 15), (15, 10), (15, 0.1, 15), (0.1, 0.1), (None, None)],
     ids=["as ever", "raised and set back", "set back", "tuned", "over", "always so", "not told"],
 )
-def test_tuned_store_limit_is_no_finding(rates: tuple[float | None, ...]) -> None:
+def test_tuned_store_limit_is_not_reported(rates: tuple[float | None, ...]) -> None:
     assert list_limit_findings(*rates) == []
 
 
-def test_limits_that_end_by_themselves_stop_scheduling_too() -> None:
-    """PD's `/config` hides them; they are in its etcd."""
+def test_temporary_zero_limits_are_reported_as_scheduling_stopped() -> None:
+    """Temporary limits are stored in PD's etcd and do not appear in `/config`."""
     detector, ledger = PdConfigDetector(), Ledger()
     limits = dict.fromkeys(("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit"), 4)
     for t, temporary in enumerate(({}, dict.fromkeys(limits, 0.0))):
@@ -57,7 +57,7 @@ def follow_hold(named: list[int] | None, *states: tuple[int, int], ledger: Ledge
     return [f.text for f in ledger.active.values() if f.symptom is Symptom.HELD_AS_SLOW]
 
 
-def test_slow_store_eviction_is_a_fact() -> None:
+def test_slow_store_eviction_is_reported() -> None:
     assert follow_hold([7], (1, 0)) == ["PD evicted tikv1 because it was slow"]
     assert follow_hold([], (100, 0)) == []
 
@@ -68,13 +68,13 @@ def test_old_pd_evicts_a_slow_store_until_leaders_return() -> None:
     assert follow_hold(None, (1, 4), (1, 0)) == []
 
 
-def test_eviction_is_no_separate_incident_while_its_cause_lasts() -> None:
+def test_eviction_is_not_reported_while_its_cause_is_active() -> None:
     ledger = Ledger()
     ledger.report(Symptom.PAUSED, "tikv1", 0.0)
     assert follow_hold([7], (100, 0), ledger=ledger) == []
 
 
-def test_each_scheduler_for_tests_is_a_fact_of_its_own() -> None:
+def test_each_testing_scheduler_gets_separate_finding() -> None:
     detector, ledger = PdConfigDetector(), Ledger()
     added = ("balance-leader-scheduler", "random-merge-scheduler", "shuffle-leader-scheduler")
     run_detector(detector, ledger, Cluster(t=1.0, schedulers=added))

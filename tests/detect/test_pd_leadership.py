@@ -1,4 +1,4 @@
-"""Test that a PD leader that keeps changing is one incident with a name of its own, and a few changes are none."""
+"""Test that frequent PD leader changes are diagnosed as unstable leadership, and occasional ones are not."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ def test_unstable_leadership_is_one_incident_that_names_the_leaders(each_s: int,
 
 
 @pytest.mark.thorough
-def test_three_changes_are_no_instability() -> None:
+def test_three_leader_changes_are_not_unstable_leadership() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     run_terms(stream, pipeline, "01200000", 30)
     assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
 
 
 @pytest.mark.thorough
-def test_a_change_after_a_failure_has_that_cause() -> None:
+def test_failovers_are_not_unstable_leadership() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     start = 20
     for leader, next_leader in ((0, 1), (1, 2), (2, 0), (0, 1), (1, 2)):
@@ -68,7 +68,7 @@ def test_transfer_back_belongs_to_the_first_transfer(absence_s: int, transfers: 
     assert pipeline.diagnosed[0].diagnosis.component == "pd0"
 
 
-def test_a_late_answer_that_names_the_old_leader_is_no_change() -> None:
+def test_stale_response_with_old_leader_is_not_a_leader_change() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     run_terms(stream, pipeline, "0", 20)
     stream.broken["pd0", "members"] = {"status": 200, "body": {"leader": "pd0", "n": 3}}

@@ -32,7 +32,7 @@ def test_placement_conflict_is_reported_and_ends_with_the_rule() -> None:
     assert not is_conflict_reported(build_cluster(5, 3), build_cluster(10, 4), build_cluster(15, 3))
 
 
-def test_preexisting_or_explained_shortage_is_no_conflict() -> None:
+def test_preexisting_or_explained_shortage_is_not_a_conflict() -> None:
     assert not is_conflict_reported(build_cluster(5, 4))  # a lab with fewer stores than replicas
     assert not is_conflict_reported(build_cluster(5, 3), build_cluster(10, 3, state="Down"))  # a store that is away
     assert not is_conflict_reported(build_cluster(5, None), build_cluster(10, None))  # a PD without placement rules

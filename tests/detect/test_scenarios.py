@@ -1,4 +1,4 @@
-"""Test detection and rules together on small streams: grey faults, planned operations and a stalled console."""
+"""Test detection and diagnosis together on short streams: gray failures, planned operations and a stalled console."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_constant_response_delay_is_diagnosed_as_latency() -> None:
 
 
 @pytest.mark.thorough
-def test_slow_appends_are_the_disk_and_slow_commits_alone_are_not() -> None:
+def test_slow_appends_and_commits_are_diagnosed_as_slow_disk() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 60))
     stream.extra["tikv2"] = {"append_s": 150.0, "commit_s": 150.0}
@@ -147,7 +147,7 @@ def test_port_closed_before_the_exit_event_belongs_to_the_operation() -> None:
 
 
 @pytest.mark.thorough
-def test_crashes_one_after_the_other_are_no_rolling_restart() -> None:
+def test_sequential_kills_are_not_a_rolling_restart() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
@@ -168,7 +168,7 @@ def test_stalled_console_blames_no_component() -> None:
     assert watch.diagnosed == ()
 
 
-def test_limits_at_zero_are_scheduling_stopped_and_their_return_ends_it() -> None:
+def test_zero_limits_are_diagnosed_as_scheduling_stopped_until_restored() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 20))
     limits = {"leader-schedule-limit": 4, "region-schedule-limit": 2048, "replica-schedule-limit": 64}
@@ -187,7 +187,7 @@ def test_limits_at_zero_are_scheduling_stopped_and_their_return_ends_it() -> Non
 
 
 @pytest.mark.thorough
-def test_a_port_that_comes_and_goes_is_flapping() -> None:
+def test_intermittent_port_is_diagnosed_as_flapping() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
     silent = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}

@@ -1,4 +1,4 @@
-"""Test that a status port which waits for the console's own scrape is no failure, and that a failure still is one."""
+"""Test distinguishing a failed store from a status port that is blocked by the console's own metrics scrape."""
 
 from __future__ import annotations
 
@@ -54,17 +54,17 @@ def list_symptoms(detection: Detection) -> set[Symptom]:
 
 
 @pytest.mark.thorough
-def test_silence_at_every_scrape_is_no_incident_on_a_busy_host() -> None:
+def test_timeouts_during_scrapes_are_ignored_on_busy_host() -> None:
     assert not list_symptoms(observe_minute(lambda t: t % 5 < 2))
 
 
 @pytest.mark.thorough
-def test_scrape_silence_is_an_incident_on_an_idle_host() -> None:
+def test_timeouts_during_scrapes_are_reported_on_idle_host() -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 5 < 2, pressure=5.0))
 
 
 @pytest.mark.thorough
-def test_lasting_silence_is_an_incident_on_a_busy_host() -> None:
+def test_sustained_timeouts_are_reported_on_busy_host() -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t > 45))
 
 
@@ -74,7 +74,7 @@ def test_lasting_silence_is_an_incident_on_a_busy_host() -> None:
     [(True, None, False), (False, 0.3, False), (False, 0.0, True), (False, None, True)],
     ids=["PD hears it", "it computes", "frozen", "no sign of life"],
 )
-def test_a_store_that_works_may_take_long_for_its_metrics(
+def test_long_scrape_is_tolerated_if_store_shows_activity(
     is_heard: bool, cpu_share: float | None, is_lost: bool
 ) -> None:
     detection = observe_minute(lambda t: t > 45, is_heard=is_heard, cpu_share=cpu_share)
@@ -84,19 +84,19 @@ def test_a_store_that_works_may_take_long_for_its_metrics(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("baseline_ms", [1.0, 300.0])
-def test_a_flapping_link_is_seen_however_slow_the_baseline_answers_are(baseline_ms: float) -> None:
+def test_flapping_link_is_detected_at_any_baseline_latency(baseline_ms: float) -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 10 < 5, is_cut=True, baseline_ms=baseline_ms))
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("since", "is_lost"), [(57, False), (45, True)])
-def test_the_health_of_the_store_agrees_with_the_incidents(since: int, is_lost: bool) -> None:
+def test_store_health_agrees_with_incidents(since: int, is_lost: bool) -> None:
     detection = observe_minute(lambda t: t >= since)
     assert evaluate_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
 
 
 @pytest.mark.thorough
-def test_a_latency_ends_with_the_first_fast_answers_although_a_busy_host_makes_others_late() -> None:
+def test_latency_ends_at_first_fast_responses_on_busy_host() -> None:
     detection, stream = Detection(), Stream()
     for step in range(4 * 130):
         t = step / 4
@@ -115,7 +115,7 @@ def test_a_latency_ends_with_the_first_fast_answers_although_a_busy_host_makes_o
     [(range(1, 5), False), (range(5), True), (range(1, 14), True), (range(30, 34), True)],
     ids=["first scrape", "never answered", "too long", "no metrics at all"],
 )
-def test_a_store_that_has_answered_may_wait_for_its_first_scrape(silent: range, is_lost: bool) -> None:
+def test_previously_responsive_store_has_grace_period_for_first_scrape(silent: range, is_lost: bool) -> None:
     detection, stream = Detection(), Stream()
     stream.stopped_beats["tikv1"] = silent.start
     for t in range(silent.stop):
@@ -126,7 +126,7 @@ def test_a_store_that_has_answered_may_wait_for_its_first_scrape(silent: range, 
     assert evaluate_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
 
 
-def test_a_death_during_a_scrape_is_not_dated_by_the_scrape() -> None:
+def test_exit_during_scrape_is_not_backdated_to_scrape_start() -> None:
     detection, stream = observe_minute(lambda t: t > 52, is_heard=True), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     for obs in stream.observe_at(60.25):
@@ -136,14 +136,14 @@ def test_a_death_during_a_scrape_is_not_dated_by_the_scrape() -> None:
 
 
 @pytest.mark.parametrize(("calm_s", "is_busy"), [(40, True), (70, False)])
-def test_a_host_counts_as_busy_for_a_minute_more(calm_s: int, is_busy: bool) -> None:
+def test_host_counts_as_busy_for_a_minute_after_pressure_drops(calm_s: int, is_busy: bool) -> None:
     detection = Detection()
     for t in range(0, 10 + calm_s, 2):
         detection.feed(Observation(t, "console", "host", {"pressure": 95.0 if t < 10 else 30.0}))
     assert detection.cluster.observer.is_host_busy is is_busy
 
 
-def test_the_diagnosis_does_not_depend_on_a_scrape_in_its_moment() -> None:
+def test_store_counts_as_responsive_during_scrape() -> None:
     detection = observe_minute(lambda t: t >= 57)
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 20, 35, "PD has had no heartbeat of tikv1")
     incident = Incident("i1", 20, 35, (late,), ("tikv1",))

@@ -1,4 +1,8 @@
-"""Test that a slow score dates a beginning and never keeps an incident open: it falls for minutes after a fault."""
+"""Test detection based on PD's slow scores.
+
+A score takes minutes to fall after a fault, so a rise marks the start of an incident but a high value never keeps
+one open.
+"""
 
 from __future__ import annotations
 
@@ -50,23 +54,23 @@ def test_rising_score_opens_a_slow_disk_finding_and_falling_ends_it() -> None:
     assert evaluate_scores(*rising, *(report_scores(30.0 + 10 * n, 1, 61 - 3 * n, 1) for n in range(3))) is None
 
 
-def test_the_first_score_of_a_session_may_be_old() -> None:
+def test_high_score_at_session_start_is_ignored() -> None:
     assert evaluate_scores(report_scores(0, 1, 97, 1), report_scores(10, 1, 94, 1)) is None
 
 
-def test_a_store_that_appends_as_baseline_has_a_healthy_disk() -> None:
+def test_rising_score_is_ignored_if_appends_are_normal() -> None:
     assert (
         evaluate_scores(*(report_scores(10.0 * n, 1, score, 1, appends=70) for n, score in enumerate((1, 8, 64))))
         is None
     )
 
 
-def test_scores_that_rise_together_come_from_the_host() -> None:
+def test_scores_rising_on_all_stores_are_ignored() -> None:
     assert evaluate_scores(report_scores(0, 1, 1, 1), report_scores(10, 8, 9, 16)) is None
 
 
 @pytest.mark.parametrize(("before", "alone"), [(1, True), (82, False)])
-def test_a_score_that_was_high_already_needs_a_second_signal(before: int, alone: bool) -> None:
+def test_already_high_score_needs_confirmation(before: int, alone: bool) -> None:
     clusters = [report_scores(10.0 * n, 1, before, 1, appends=0) for n in range(5)]
     finding = evaluate_scores(*clusters, report_scores(50, 1, 97, 1, appends=0))
     assert finding is not None
@@ -74,7 +78,7 @@ def test_a_score_that_was_high_already_needs_a_second_signal(before: int, alone:
 
 
 @pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
-def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_signal(pressure: float, alone: bool) -> None:
+def test_score_with_stale_metrics_needs_confirmation_on_busy_host(pressure: float, alone: bool) -> None:
     before, later = report_scores(10, 1, 1, 1, appends=70), report_scores(30, 1, 85, 1)
     stores = {name: replace(s, metrics=before.stores[name].metrics) for name, s in later.stores.items()}
     finding = evaluate_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))
@@ -83,7 +87,7 @@ def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_signal
 
 
 @pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
-def test_a_score_that_rises_before_the_first_scrape_waits_for_it(pressure: float, alone: bool) -> None:
+def test_score_before_first_scrape_needs_confirmation_on_busy_host(pressure: float, alone: bool) -> None:
     finding = evaluate_scores(
         report_scores(0, 1, 1, 1), replace(report_scores(10, 1, 8, 1), observer=Observer(pressure=pressure))
     )
@@ -105,7 +109,7 @@ def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Obser
     )
 
 
-def test_link_scores_only_confirm_the_figures_of_the_stores() -> None:
+def test_link_score_needs_confirmation_if_store_has_link_metrics() -> None:
     detector, ledger = SlowScoreDetector(), Ledger()
     run_detector(detector, ledger, report_link_scores(0, {0: {}, 1: {}, 2: {}}))
     figures = Observation(10, "tikv1", "metrics", {"net_n/0": 100.0})
@@ -114,8 +118,8 @@ def test_link_scores_only_confirm_the_figures_of_the_stores() -> None:
     assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].alone
 
 
-def test_late_links_locate_one_store() -> None:
-    """As PD v8.5.7 shows a store under loss: high scores on the links to it, none elsewhere."""
+def test_high_link_scores_identify_affected_store() -> None:
+    """Under packet loss, PD v8.5.7 reports high scores only on the affected store's links."""
     detector, ledger = SlowScoreDetector(), Ledger()
     for t, scores in (
         (0, {0: {}, 1: {}, 2: {}}),

@@ -1,4 +1,4 @@
-"""Test that a store that takes long to stop has its incident from the request on."""
+"""Test that the incident for a slow shutdown starts at the stop request."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def evaluate_exit(signal: str, exit_code: str, *, blind: bool = False) -> tuple[
 
 
 @pytest.mark.parametrize("exit_code", ["0", "137"], ids=["in order", "killed after its grace"])
-def test_a_stop_begins_with_its_request(exit_code: str) -> None:
+def test_stop_incident_starts_at_sigterm(exit_code: str) -> None:
     assert evaluate_exit("15", exit_code) == ("stop", ASKED)
 
 
-def test_another_signal_announces_no_exit() -> None:
+def test_unrelated_signal_does_not_set_start_time() -> None:
     assert evaluate_exit("10", "137") == ("kill", EXITED)
 
 
-def test_the_data_plane_knows_nothing_of_the_request() -> None:
+def test_stop_incident_starts_at_exit_in_data_plane_mode() -> None:
     assert evaluate_exit("15", "0", blind=True) == ("stop", EXITED)

@@ -1,4 +1,4 @@
-"""Test that broken links between stores are traced to the store that is cut off."""
+"""Test that broken links between stores are attributed to the partitioned store."""
 
 from __future__ import annotations
 
@@ -63,24 +63,24 @@ def scrape_late_tests(t: float, rate: float, latency_ms: float) -> Cluster:
 QUIET_LINKS = [scrape_late_tests(5.0 * n, 0.0, 0.0) for n in range(6)]
 
 
-def test_rows_of_late_tests_show_a_lost_or_a_slow_link() -> None:
-    """Measured on TiKV 8.5.8: 9.7 tests a second of 3.2 s under a partition, 5.9 of 1.2 s under a loss of 30 %."""
+def test_slow_link_probes_distinguish_partition_from_slow_link() -> None:
+    """Measured on TiKV 8.5.8: 9.7 probes/s taking 3.2s in a partition, and 5.9/s taking 1.2s at 30% loss."""
     cut, slow = scrape_late_tests(30, 9.7, 3200), scrape_late_tests(30, 5.9, 1200)
     assert list_cut_off(*QUIET_LINKS, cut)[-1]
     assert not list_cut_off(*QUIET_LINKS, slow)[-1]
     assert list_cut_off(*QUIET_LINKS, slow, symptom=Symptom.PEERS_SLOW)[-1]
 
 
-def test_a_busy_host_causes_single_late_tests() -> None:
+def test_occasional_slow_link_probes_are_ignored() -> None:
     assert not list_cut_off(*QUIET_LINKS, scrape_late_tests(30, 0.4, 160), symptom=Symptom.PEERS_SLOW)[-1]
 
 
-def test_fewer_late_tests_after_a_starved_host_are_no_lost_link() -> None:
+def test_fewer_slow_link_probes_after_overload_is_not_a_partition() -> None:
     starved = [scrape_late_tests(5.0 * n, 1.6, 250) for n in range(6)]
     assert not any(list_cut_off(*starved, scrape_late_tests(30, 0.2, 160)))
 
 
-def test_the_old_report_of_one_peer_keeps_no_store_cut_off() -> None:
+def test_stale_peer_report_does_not_prolong_partition() -> None:
     cut, healed = scrape_late_tests(30, 9.7, 3200), scrape_late_tests(35, 0.0, 0.0)
     healed = replace(healed, stores={**healed.stores, "tikv2": cut.stores["tikv2"]})
     assert list_cut_off(*QUIET_LINKS, cut, healed)[-2:] == [True, False]

@@ -14,13 +14,13 @@ def test_every_symptom_has_a_row_and_a_detector() -> None:
     assert set(SYMPTOMS) == set(Symptom) == {symptom for detector in DETECTORS for symptom in detector.raises}
 
 
-def test_a_detector_runs_after_those_that_it_reads() -> None:
+def test_detectors_run_after_their_dependencies() -> None:
     for n, detector in enumerate(DETECTORS):
         assert set(detector.reads) <= {symptom for earlier in DETECTORS[:n] for symptom in earlier.raises}, detector
 
 
 @pytest.mark.parametrize("symptom", Symptom)
 @pytest.mark.parametrize("is_past", [False, True])
-def test_the_words_of_a_symptom_are_one_plain_clause(symptom: Symptom, is_past: bool) -> None:
+def test_symptom_description_is_one_plain_clause(symptom: Symptom, is_past: bool) -> None:
     finding = Finding(Vantage.PROBE, symptom, "tikv1", 0, 0, "", value=58.3, baseline=1.66, other="tikv2")
     assert not set(describe_finding(finding, is_past=is_past)) & set("[]{}|:;")

@@ -1,4 +1,4 @@
-"""Test that a client which hung before the session began is noticed by its own total."""
+"""Test detecting client stalls and recovery, including a client that hung before the session started."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def open_beside_hanging_client(seconds: float) -> tuple[Detection, Stream]:
     return detection, stream
 
 
-def test_a_client_that_hangs_from_the_first_second_is_an_incident_within_ten() -> None:
+def test_client_hung_at_session_start_is_detected_within_10s() -> None:
     detection, stream = open_beside_hanging_client(10)
     assert [i.findings[0].symptom for i in detection.incidents] == [Symptom.STALLED]
     stream.ops = 20  # a few operations are no recovery
@@ -38,7 +38,7 @@ def test_stall_ends_when_throughput_recovers() -> None:
 
 @pytest.mark.thorough
 def test_lower_client_target_ends_the_incident() -> None:
-    """After an outage a client with a target catches up, and that rate must not count as usual for ten minutes."""
+    """A rate-limited client catches up after an outage. That burst must not become the baseline for ten minutes."""
     detection, stream = Detection(), Stream()
     for ops, start, end in ((3 * BASELINE_OPS, 0, 60), (BASELINE_OPS, 60, 160)):
         stream.ops = ops
@@ -50,7 +50,7 @@ def test_lower_client_target_ends_the_incident() -> None:
 
 
 @pytest.mark.thorough
-def test_a_client_that_has_caught_up_with_its_target_is_no_incident() -> None:
+def test_throughput_drop_after_catch_up_opens_no_incident() -> None:
     detection, stream = Detection(), Stream()
     stream.count = 20 * BASELINE_OPS  # in the 100 s before the session, so that it is 80 s behind
     for ops, start, end in ((3 * BASELINE_OPS, 0, 40), (BASELINE_OPS, 40, 140)):

@@ -1,4 +1,4 @@
-"""Test that an answer of a model that was cut short is not taken for complete."""
+"""Test validating model answers, including truncated ones."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .model_requests import build_kill_bundle
 
 
 @pytest.mark.parametrize("reason", ["max_tokens", "model_context_window_exceeded"])
-def test_an_answer_at_a_limit_names_the_limit(reason: str) -> None:
+def test_truncated_answer_reports_token_limit(reason: str) -> None:
     with pytest.raises(DiagnosisError, match="token limit"):
         check_complete(SimpleNamespace(stop_reason=reason))
 

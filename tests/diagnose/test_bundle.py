@@ -1,4 +1,4 @@
-"""Test what every model is told: one clock, a baseline from before the incident, and defined words."""
+"""Test the evidence bundle sent to models: relative times, a pre-incident baseline, and defined terms."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def build_cluster(t: float, probe: Probe) -> Cluster:
     return Cluster(t, stores={"tikv1": Store("tikv1"), "tikv2": Store("tikv2")}, probes={"tikv2": {"status": probe}})
 
 
-def test_the_baseline_time_is_from_before_the_incident() -> None:
+def test_baseline_latency_predates_incident() -> None:
     calm = BaselineHistory()
     for t in range(90, 130):
         calm.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
@@ -26,7 +26,7 @@ def test_the_baseline_time_is_from_before_the_incident() -> None:
     assert "tikv2 status port: ok in 90.0 ms\n" in build_bundle(INCIDENT, now).text
 
 
-def test_all_times_are_on_one_clock_and_no_figure_is_impossible() -> None:
+def test_times_are_relative_and_invalid_metrics_are_omitted() -> None:
     stats = InstanceStats(120, cpu_pct=10, throttled_pct=188)
     cluster = Cluster(
         120,
@@ -42,13 +42,13 @@ def test_all_times_are_on_one_clock_and_no_figure_is_impossible() -> None:
         assert part not in text
 
 
-def test_no_list_of_components_gives_the_suspect_away() -> None:
+def test_component_order_does_not_reveal_suspect() -> None:
     bundle = build_bundle(INCIDENT, build_cluster(120, Probe()))
     assert bundle.text.endswith("tikv1, tikv2")
     assert build_answer_schema(bundle)["properties"]["component"]["enum"][-2:] == ["tikv1", "tikv2"]
 
 
-def test_every_word_of_an_answer_is_defined() -> None:
+def test_system_prompt_defines_every_diagnosis() -> None:
     prompt = build_system_prompt(FAULTS)
     assert all(f"\n- {word}: " in prompt for word in DIAGNOSIS_WORDS)
     assert FAULTS["bandwidth"].signature in prompt

@@ -1,4 +1,4 @@
-"""Test the commands that a diagnosis offers: for the engine of a host, and for pods."""
+"""Test the commands that a diagnosis suggests for container engines and Kubernetes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_command_names_the_container_and_its_host(container: str, platform: str,
 
 
 @pytest.mark.parametrize(("store_id", "commands"), [("4", ["pd-ctl scheduler add evict-leader-scheduler 4"]), ("", [])])
-def test_a_command_with_a_blank_is_left_out(store_id: str, commands: list[str]) -> None:
+def test_command_with_unfilled_placeholder_is_omitted(store_id: str, commands: list[str]) -> None:
     known = KnownComponent("tikv1", "tikv1", store_id=store_id)
     assert list(fill_commands(load_signatures()[FaultWord.LATENCY], known)) == commands
 

@@ -65,7 +65,7 @@ def test_ongoing_stall_gets_no_comparison() -> None:
     assert "account" not in narrative
 
 
-def test_client_that_waits_for_a_paused_store_outlasts_the_election() -> None:
+def test_election_timeout_does_not_explain_stall_on_paused_store() -> None:
     assert "(10 ticks × 200ms). That does not account for this " in play(TUNED, "pause", 30).narrative
 
 

@@ -1,4 +1,4 @@
-"""Test that every clue can occur: for each there is a finding or a state of the cluster that yields it."""
+"""Test deriving clues from findings and cluster state, and that every clue can be produced."""
 
 from __future__ import annotations
 
@@ -74,21 +74,21 @@ def test_every_clue_can_be_produced(clue: Clue) -> None:
     assert clue in MADE[clue].clues
 
 
-def test_the_shapes_of_throughput_exclude_each_other() -> None:
+def test_throughput_patterns_are_mutually_exclusive() -> None:
     assert set(collect_after_rates(500.0).clues) == {Symptom.FALLEN, Clue.PLATEAU}
 
 
-def test_an_aftermath_says_nothing_about_the_cause() -> None:
+def test_recovery_symptoms_yield_no_clues() -> None:
     assert collect_evidence(build_finding(Symptom.SILENT, is_aftermath=True)).clues == {}
 
 
-def test_a_queue_outranks_the_delay_that_it_causes() -> None:
+def test_queueing_clue_supersedes_delay_clue() -> None:
     assert set(collect_evidence(build_finding(Symptom.QUEUED), build_finding(Symptom.DELAYED)).clues) == {
         Symptom.QUEUED
     }
 
 
-def test_a_clue_is_missed_only_where_it_could_be_seen() -> None:
+def test_clue_counts_as_missing_only_if_observable() -> None:
     assert not collect_evidence(build_finding(Symptom.SILENT)).is_missing(Symptom.PAUSED), "no engine is asked"
     assert collect_evidence(cluster=build_running_cluster()).is_missing(Symptom.PAUSED)
 

@@ -1,4 +1,4 @@
-"""Test the diagnosis by a server such as llama.cpp: who gets the key, the stream, its deadlines and its failures."""
+"""Test diagnosis with a local server such as llama.cpp: API key handling, streaming, timeouts and errors."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ async def test_a_redirect_is_not_followed(server: Server) -> None:
 
 
 @pytest.mark.thorough
-async def test_reading_is_limited_only_by_the_whole_deadline(server: Server) -> None:
+async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server) -> None:
     server[0].behaviour.read_s = 3
     assert isinstance((await collect_chunks(create_client(server[1], silence=2)))[-1], DiagnosisAnswer)
     _, line = await collect_failure(create_client(server[1], timeout=0.2))
@@ -108,7 +108,7 @@ async def test_reading_is_limited_only_by_the_whole_deadline(server: Server) -> 
         ("stall", "raise diagnose.silence"),
     ],
 )
-async def test_each_failure_has_its_own_line(server: Server, scenario: str, said: str) -> None:
+async def test_each_failure_has_specific_message(server: Server, scenario: str, said: str) -> None:
     server[0].queue_scenarios([scenario])
     _, line = await collect_failure(create_client(server[1], silence=0.3 if scenario == "stall" else None))
     assert said in line

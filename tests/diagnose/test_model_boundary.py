@@ -1,4 +1,4 @@
-"""Test the texts exchanged with a model: fenced and limited in size; every answer is read or fails with one line."""
+"""Test that prompts are fenced and size-limited, and that any response is parsed or gives a one-line error."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_each_prompt_gets_a_new_fence() -> None:
 
 
 @parametrize_first_quick("name", filter(None, HOSTILE_NAMES))
-def test_a_command_holds_a_name_as_one_word(name: str) -> None:
+def test_component_name_is_shell_quoted_in_command(name: str) -> None:
     made = build_named_bundle(name)
     reported = next(t for t, known in made.components.items() if known.name == name)
     found = parse_answer(json.dumps(build_answer(component=reported)), made).diagnosis

@@ -1,4 +1,4 @@
-"""Test the diagnosis by a model, against a server that streams and fails as the real one can."""
+"""Test model diagnosis against a mock server that reproduces the real API's streaming and errors."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
         ("text", "does not match the schema", True),
     ],
 )
-async def test_each_failure_has_its_own_line_and_keeps_the_partial_text(
+async def test_each_failure_has_specific_message_and_keeps_partial_text(
     endpoint: ScriptedEndpoint, scenario: str, said: str, keeps: bool
 ) -> None:
     endpoint.queue_scenarios([scenario])

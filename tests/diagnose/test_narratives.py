@@ -1,7 +1,7 @@
-"""Test the words of every kind of fault, during and after it, against `narratives.txt`.
+"""Compare the narratives for every fault type, during and after the fault, with `narratives.txt`.
 
-A change of that file is reviewed by reading it aloud.
-`make test ARGS='tests/diagnose/test_narratives.py --snapshot-update'` writes it anew.
+Review changes to that file by reading them aloud. To regenerate it, run
+`make test ARGS='tests/diagnose/test_narratives.py --snapshot-update'`.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ def format_unstaged() -> str:
 
 
 @pytest.mark.thorough
-def test_the_texts_are_those_that_were_reviewed(request: pytest.FixtureRequest) -> None:
+def test_narratives_match_snapshot(request: pytest.FixtureRequest) -> None:
     text = "\n".join((*(format_case(*case) for case in CASES), format_unstaged())) + "\n"
     if request.config.getoption("--snapshot-update"):
         SNAPSHOT.write_text(text)
@@ -105,7 +105,7 @@ def test_narrative_is_short_during_and_after_the_fault(act: str, target: str) ->
 
 
 @pytest.mark.parametrize("fault", load_signatures())
-def test_every_first_sentence_is_short_with_three_names(fault: str) -> None:
+def test_first_sentence_stays_short_with_three_components(fault: str) -> None:
     signature = load_signatures()[fault]
     words = {"c": "a, b and c", "has": "have", "was": "were", "age": "28s", "lasted": "28s"}
     for adapted in (signature, *(signature.adapt_to([clue]) for clue in signature.when)):

@@ -1,4 +1,4 @@
-"""Test the diagnosis of recorded flights of a real cluster: fault, component and times (docs/flight-record.md)."""
+"""Test the diagnosed fault, component and times for recordings of a real cluster (docs/flight-record.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test what flights of an assembled cluster taught (docs/evaluation.md), each lesson as a short sparse stream."""
+"""Regression tests for cases found in evaluation runs (docs/evaluation.md), each reduced to a short sparse stream."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def set_pd_answer(stream: Stream, member: str, answer: Any) -> None:
 
 
 def test_pd_health_is_stale_once_another_member_hangs() -> None:
-    """The frozen leader lets its followers hang one after the other, but neither a store nor a follower failed."""
+    """A frozen leader makes its followers hang one by one, although no store or follower has failed."""
     recorder, stream = start_recorder()
     stream.states["pd0"] = "paused"
     recorder.feed([build_event(40.0, "pause", "pd0")])
@@ -104,7 +104,7 @@ def test_late_findings_of_the_old_leader_join_the_same_incident() -> None:
     assert recorder.get_diagnosis() == ("pause", "pd0")
 
 
-def test_two_members_that_refuse_together_are_a_lost_majority_without_the_engine() -> None:
+def test_pd_quorum_loss_is_diagnosed_without_engine_data() -> None:
     recorder, stream = Recorder(), Stream()
     only_data = (o for o in stream.run(0, 40) if o.src != "docker")
     recorder.feed(only_data)
@@ -136,8 +136,8 @@ def test_kill_and_stop_are_reported_as_ambiguous_without_an_exit_code() -> None:
     assert ranked[0].confidence < 0.75
 
 
-def test_a_start_that_fails_does_not_rename_the_stop_before_it() -> None:
-    """The store was stopped in order; its next start fails by itself."""
+def test_failed_start_does_not_change_earlier_stop_diagnosis() -> None:
+    """The store shuts down gracefully and then crashes on its next start."""
     recorder, stream = start_recorder(blind=True)
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -148,7 +148,7 @@ def test_a_start_that_fails_does_not_rename_the_stop_before_it() -> None:
     assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.diagnosed] == [("stop", 40), ("crash", 60.2)]
 
 
-def test_pds_operators_name_the_store_that_is_emptied() -> None:
+def test_pd_operators_identify_evicted_store() -> None:
     recorder, stream = start_recorder()
     said = (
         "evict-leader-scheduler {evict leader: from store 2 to one in [1 3], or to 1 (for compatibility)} (kind:leader"
@@ -160,7 +160,7 @@ def test_pds_operators_name_the_store_that_is_emptied() -> None:
     assert recorder.only_incident.incident.ended is None, "the scheduler stays when its operators are done"
 
 
-def test_store_that_sends_everything_is_diagnosed_as_bandwidth() -> None:
+def test_flat_throughput_is_diagnosed_as_cap_on_only_serving_store() -> None:
     recorder, stream, sent = Recorder(), Stream(), dict[str, float]()
     recorder.feed(add_shared_stats(stream.run(0, 40), ONE_SERVES, sent))
     stream.ops = 200  # flat: a cap
@@ -178,7 +178,7 @@ def test_trickling_link_is_loss_and_not_partition() -> None:
     assert recorder.get_diagnosis() == ("loss", "tikv2")
 
 
-def test_gap_in_the_record_is_no_incident() -> None:
+def test_gap_in_recording_opens_no_incident() -> None:
     recorder, stream = start_recorder()
     recorder.watch.advance(47.0)
     recorder.feed(add_stats(stream.run(47, 60)))
@@ -187,10 +187,10 @@ def test_gap_in_the_record_is_no_incident() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("stores", "client", "others"), [(1.6, 0.7, True), (0.05, 0.01, False)])
-def test_stores_that_are_sent_more_than_the_client_sends_have_other_clients(
+def test_store_traffic_above_client_traffic_is_diagnosed_as_overload(
     stores: float, client: float, others: bool
 ) -> None:
-    """A quiet client is no sign of others: then the stores only send each other their own traffic."""
+    """An idle client does not imply other clients, because stores still exchange background traffic."""
     recorder, stream, sent, own = Recorder(), Stream(), dict[str, float](), [0.0]
 
     def add_client_stats(observed: Iterable[Observation], load: float, mine: float) -> Iterator[Observation]:
@@ -235,7 +235,7 @@ def test_leader_loss_and_pending_peers_of_a_live_store_are_a_peer_partition() ->
     assert recorder.get_diagnosis() == ("isolate-peers", "tikv0")
 
 
-def test_briefly_lagging_peers_are_no_incident() -> None:
+def test_briefly_lagging_peers_open_no_incident() -> None:
     recorder, stream = Recorder(), Stream()
     recorder.feed(stream.run(0, 60))
     stream.leaders["tikv0"] = 2

@@ -48,14 +48,14 @@ class Stage:
 
 
 @pytest.mark.parametrize("act", ["stop", "kill", "pause"])
-def test_a_lost_leader_of_pd_is_never_called_a_follower(act: str) -> None:
+def test_failed_pd_leader_is_never_described_as_follower(act: str) -> None:
     stage = Stage()
     reported = stage.play(act, stage.pipeline.cluster.leader, 20)
     assert not [d.narrative for d in reported if "follower" in d.narrative]
     assert f"{stage.pipeline.cluster.leader} took over" in reported[-1].narrative
 
 
-def test_a_stopped_leader_is_no_follower_if_the_lead_goes_back_to_where_it_came_from() -> None:
+def test_failover_to_previous_leader_is_described_as_takeover() -> None:
     stage = Stage(seed=3)
     first = stage.pipeline.cluster.leader
     stage.play("leader-transfer", first, 20)
@@ -64,7 +64,7 @@ def test_a_stopped_leader_is_no_follower_if_the_lead_goes_back_to_where_it_came_
     assert f"{first} took over" in reported[-1].narrative
 
 
-def test_a_member_that_handed_over_long_before_its_stop_is_a_follower() -> None:
+def test_member_stopped_long_after_transfer_is_described_as_follower() -> None:
     stage = Stage()
     first = stage.pipeline.cluster.leader
     stage.play("leader-transfer", first, 20)
@@ -78,13 +78,13 @@ def test_crash_loop_is_diagnosed_by_its_exits_and_not_by_its_port() -> None:
 
 
 @pytest.mark.parametrize(("seed", "severity"), [(2, 1.0), (1, 0.5)])
-def test_a_loss_that_leaves_a_nearly_constant_rate_is_not_called_a_cap(seed: int, severity: float) -> None:
+def test_packet_loss_with_steady_rate_is_not_diagnosed_as_cap(seed: int, severity: float) -> None:
     reported = Stage(seed).play("loss", "tikv1", 30, severity)
     assert reported[-1].fault == FaultWord.LOSS
     assert FaultWord.BANDWIDTH not in {d.fault for d in reported}
 
 
-def test_cap_is_the_rival_of_a_loss_if_no_signal_distinguishes_them() -> None:
+def test_ambiguous_packet_loss_mentions_bandwidth_cap() -> None:
     last = Stage(2).play("loss", "tikv1", 30)[-1]
     assert last.confidence < SURE_CONFIDENCE
     assert last.narrative.endswith("It may also be a bandwidth cap.")

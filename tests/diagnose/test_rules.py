@@ -1,4 +1,4 @@
-"""Test the rules: more evidence never lowers a score, names do not matter, missing vantage points count for nothing."""
+"""Test rule-based diagnosis: scores are monotonic in evidence and independent of names and unavailable signals."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_exit_and_return_is_diagnosed_as_restart() -> None:
 
 
 @pytest.mark.thorough
-def test_running_store_that_refuses_is_a_partition_even_without_the_flag() -> None:
+def test_refusing_store_is_diagnosed_as_partition_in_data_plane_mode() -> None:
     watch, stream = start_pipeline(blind=True), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     stream.stopped_beats["tikv1"] = 30.0
@@ -145,7 +145,7 @@ def test_a_narrative_is_short_and_says_what_to_do() -> None:
 
 
 def test_process_that_exits_by_itself_is_not_described_as_killed() -> None:
-    """A process ends by itself with a panic (2, 101), an abort (134) or a refused flag (1), and the text says so."""
+    """The process exits on a panic (2, 101), an abort (134) or an invalid flag (1)."""
     watch, stream = start_pipeline(), Stream()
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -160,7 +160,7 @@ def test_process_that_exits_by_itself_is_not_described_as_killed() -> None:
 
 @pytest.mark.thorough
 def test_a_later_incident_mentions_the_ongoing_stall() -> None:
-    """A store is cut off, returns, and dies before any operation succeeds: clients never count as healthy."""
+    """A store is partitioned, reconnects, and exits before any operation succeeds, so clients never recover."""
     watch, stream = DiagnosisPipeline(), Stream()
     for obs in stream.run(0, 30):
         watch.feed(obs)
@@ -183,7 +183,7 @@ def test_a_later_incident_mentions_the_ongoing_stall() -> None:
     assert evaluate_level(watch.cluster, [j.incident for j in watch.diagnosed]) is Level.ORANGE
 
 
-def test_leadership_that_goes_back_is_the_end_of_its_transfer_and_no_second_one() -> None:
+def test_leader_transfer_and_return_are_one_incident() -> None:
     watch, stream = start_pipeline(), Stream()
     for leader, start, end in (("pd1", 30, 42), ("pd0", 42, 60)):
         stream.leader = leader
@@ -194,8 +194,8 @@ def test_leadership_that_goes_back_is_the_end_of_its_transfer_and_no_second_one(
     assert diagnosed.diagnosis.confidence > 0.9
 
 
-def test_a_component_without_a_fact_is_explained_beside_one_that_has_one() -> None:
-    """It happens when all servers of a lab are replaced while an incident of one is open."""
+def test_hypotheses_include_components_without_direct_evidence() -> None:
+    """This happens when all of a lab's servers are replaced while one has an open incident."""
     death = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv0", 1.0, 1.0, "exited", fault=FaultWord.KILL)
     refusal = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 1.0, 1.0, "refused")
     incident = Incident("i1", 1.0, 1.0, (death, refusal), ("tikv0", "tikv1"))

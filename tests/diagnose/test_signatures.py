@@ -1,4 +1,4 @@
-"""Test the signatures: each that is inferred can win, and a file with a mistake is refused by name."""
+"""Test that every inferred signature can rank first, and that invalid signatures are rejected."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_every_signature_can_win(fault: str) -> None:
     assert best[1] > second[1]
 
 
-def test_a_cut_in_one_direction_is_the_closest_rival_of_a_full_cut() -> None:
+def test_one_way_partition_ranks_second_for_full_partition() -> None:
     """TCP needs both directions, so the two look the same."""
     ranked = rank_faults(*WINS[FaultWord.ISOLATE_PEERS], set(Signal))
     assert [fault for fault, _ in ranked[:2]] == [FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY]
@@ -69,7 +69,7 @@ def test_evidence_without_a_signature_ranks_unknown_first() -> None:
     assert rank_faults(*WINS[FaultWord.UNKNOWN], set(Signal))[0][0] == FaultWord.UNKNOWN
 
 
-def test_every_word_of_an_answer_has_a_signature() -> None:
+def test_every_diagnosis_has_a_signature() -> None:
     assert set(DIAGNOSIS_WORDS) == set(load_signatures())
 
 
@@ -83,7 +83,7 @@ def test_every_word_of_an_answer_has_a_signature() -> None:
         ({"when": {"on-pd": {"acton": "x"}}}, "acton"),
     ],
 )
-def test_a_mistake_in_a_table_is_refused_by_name(change: dict[str, object], named: str) -> None:
+def test_invalid_signature_error_names_bad_key_or_value(change: dict[str, object], named: str) -> None:
     with pytest.raises(ValueError, match=f"signature pause: .*{named}"):
         parse_signature("pause", {**load_tables()["pause"], **change}, load_tables()["groups"])
 

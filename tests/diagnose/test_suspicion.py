@@ -1,4 +1,4 @@
-"""Test which diagnosis is shown when a suspicion arises beside a firm incident."""
+"""Test which diagnosis is shown when a suspected incident overlaps a confirmed one."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def build_other(fault: str, *, sure: bool, severity: str = "info") -> DiagnosedI
     ],
     ids=["nameless", "nameless and harmless", "named", "sure", "harmful"],
 )
-def test_a_suspicion_waits_for_the_end_of_a_firm_incident_and_needs_a_name(
+def test_only_confirmed_known_or_critical_fault_displaces_open_incident(
     other: DiagnosedIncident, while_open: bool, afterwards: bool
 ) -> None:
     assert can_displace(other, build_kill(9.0)) is while_open
@@ -45,11 +45,11 @@ def test_a_suspicion_waits_for_the_end_of_a_firm_incident_and_needs_a_name(
     assert can_displace(other, None)
 
 
-def test_a_sure_incident_in_its_recovery_is_graver_than_one_that_is_not_sure() -> None:
+def test_recovering_confirmed_incident_outranks_unconfirmed_one() -> None:
     assert rank_incident(build_kill(9.0)) > rank_incident(build_other("latency", sure=False))
 
 
-def test_suspicion_is_diagnosed_only_once_it_is_firm(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suspected_incident_is_diagnosed_only_once_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
     pipeline: Any = SimpleNamespace(diagnosed=(build_kill(9.0, 12.0), build_other("unknown", sure=False)))
     diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0), streaming=False)

@@ -40,7 +40,7 @@ async def collect_with_looks(
 
 
 async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEndpoint) -> None:
-    """The limit stops a model that asks for ever, before the deadline does."""
+    """The tool budget stops a model that calls tools endlessly before the timeout does."""
     endpoint.behaviour.default = "looks"
     chunks, asked = await collect_with_looks(endpoint, 3)
     assert [name for name, _ in asked] == ["pd_query", "log_tail", "region_check"]
@@ -92,7 +92,7 @@ async def test_forbidden_or_failed_tool_call_is_reported(name: str, asked: dict[
     assert said in await build_model_tools().run_tool(name, asked)
 
 
-async def test_a_log_is_cut_cleaned_and_redacted() -> None:
+async def test_log_tail_is_truncated_sanitized_and_redacted() -> None:
     said = await build_model_tools().run_tool("log_tail", {"component": "tikv1", "lines": 2})
     assert said.splitlines()[-1] == "three"
     assert "one" not in said

@@ -1,4 +1,4 @@
-"""Test that a tape replaces no file of another kind, and that this is checked before the tape is made."""
+"""Test that the output path is checked before recording, so that unrelated files are never overwritten."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from console.demo.tape.output_file import NotWritableError, check_path, format_t
 
 
 @pytest.mark.parametrize("version", [2, 3])
-def test_existing_tape_is_overwritten(tmp_path: Path, version: int) -> None:
+def test_existing_asciicast_is_overwritten(tmp_path: Path, version: int) -> None:
     path = tmp_path / "x.cast"
     for title in ("the first", "the second ✓"):
         check_path(path)
@@ -30,7 +30,7 @@ def test_empty_file_is_overwritten(tmp_path: Path) -> None:
     "content",
     [b"notes\n", b'{"flight_record":1}\n', b'{"version":1}\n', b"\x1f\x8b\x08", b"\n", b"[2]\n", b"x" * 100_000],
 )
-def test_another_file_is_left_alone(tmp_path: Path, content: bytes) -> None:
+def test_non_asciicast_file_is_not_overwritten(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "x.cast"
     path.write_bytes(content)
     with pytest.raises(NotWritableError, match="not an asciicast"):
@@ -48,6 +48,6 @@ def test_another_file_is_left_alone(tmp_path: Path, content: bytes) -> None:
         ("x" * 300, "File name too long"),
     ],
 )
-def test_unusable_tape_path_is_refused(tmp_path: Path, place: str, why: str) -> None:
+def test_unusable_output_path_is_rejected(tmp_path: Path, place: str, why: str) -> None:
     with pytest.raises(NotWritableError, match=why):
         check_path(tmp_path / place)

@@ -1,4 +1,4 @@
-"""Test tapes: the same seed gives the same bytes, and a terminal that plays one shows the console's screen."""
+"""Test that asciicasts are deterministic for a seed and reproduce the console's screen on playback."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_record_is_written_as_asciicast_v3(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
-    """Two processes have different hash seeds, and so different orders of sets."""
+    """The two processes have different hash seeds, so their set iteration order differs."""
     said = [
         subprocess.run(
             [sys.executable, "-m", "console", "demo", "--auto", "--sim", "--seed", "5", "--scenario", DEMO_NAME],
@@ -96,14 +96,14 @@ def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "120", "0x0", "120x", "39x10", "40x9", "9999x40", "-1x40", "1e2x40", "²x40"])
-def test_invalid_tape_size_is_refused(text: str) -> None:
+def test_invalid_terminal_size_is_rejected(text: str) -> None:
     with pytest.raises(SizeError):
         parse_size(text)
 
 
 @pytest.mark.skipif(shutil.which("agg") is None, reason="no agg here")
 @pytest.mark.parametrize("version", [2, 3])
-def test_agg_renders_the_tape(tmp_path: Path, version: int) -> None:
+def test_agg_renders_asciicast(tmp_path: Path, version: int) -> None:
     """agg is asciinema's own program, and refuses an invalid file."""
     tape, picture = tmp_path / "x.cast", tmp_path / "x.gif"
     record_replay(
