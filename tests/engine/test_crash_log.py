@@ -1,4 +1,4 @@
-"""Test that the last words of a container are read from a real engine, and only those of the process that ended."""
+"""Test that a crash log read from a real engine covers only the process that exited."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def image() -> Iterator[str]:
 
 
 @pytest.mark.parametrize("log", ["/dev/stdout", "/data/tikv.log"])
-async def test_a_long_panic_is_read_after_a_restart_and_not_again_after_a_kill(image: str, log: str) -> None:
+async def test_long_panic_is_read_after_restart_but_not_after_later_kill(image: str, log: str) -> None:
     option = [] if log == "/dev/stdout" else [f"--log-file={log}"]
     limits = ("--memory=64m", "--network=none", "--restart=on-failure:1")
     run_docker("run", "-d", "--name", image, *limits, image, "/bin/sh", "-c", SERVER, "tikv-server", log, *option)

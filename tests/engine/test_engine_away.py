@@ -1,4 +1,4 @@
-"""Run on a real engine what depends on one in tests/faults/test_engine_away.py."""
+"""Run the engine-dependent tests from tests/faults/test_engine_away.py on a real engine."""
 
 import pytest
 

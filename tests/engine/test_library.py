@@ -1,7 +1,7 @@
-"""Test the experiments of the library on the shipped lab with stand-ins: one, or all with `make library-live`.
+"""Run library experiments on the bundled lab with mock servers: one by default, or all with `make library-live`.
 
-Each must reach the result that its file states; one that this engine cannot run is skipped with the reason that the
-console's own preflight gives.
+Each must reach the result stated in its file. Experiments that the engine cannot run are skipped with the reason
+from the preflight check.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:
 async def test_experiment_runs_to_its_stated_result(
     name: str, shipped: Shipped, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Confirmed, reverted, with every mandatory gate; canary records went through the store protocol."""
+    """The run is confirmed and reverted, mandatory gates pass, and canary records use the store protocol."""
     relax_deadlines(monkeypatch.setattr)
     run = await _run_experiment(name, shipped, tmp_path)
     if run.refused == "UNAVAILABLE" or "requires a spare store" in run.why:

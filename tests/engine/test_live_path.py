@@ -1,4 +1,4 @@
-"""Test a whole session on a real engine while somebody else changes the cluster with docker."""
+"""Test a full session on a real engine while external Docker commands change the cluster."""
 
 from __future__ import annotations
 

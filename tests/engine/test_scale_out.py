@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.engine, pytest.mark.thorough]
 ADDRESS = "tikv3:20160"
 
 
-async def test_the_new_store_is_reached_like_its_target(hand: Hand) -> None:
+async def test_new_store_is_reachable_like_its_target(hand: Hand) -> None:
     lab = hand.actor.lab
     target = next(each for each in await lab.list_instances() if each.service == "tikv1")
     injection = await hand.inject_or_fail("scale-out", "tikv1")

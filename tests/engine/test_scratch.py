@@ -1,4 +1,4 @@
-"""Test a scratch lab on a real engine, with shell scripts for servers: its faults, its renewal and its removal."""
+"""Test faults, rebuilding and removal of a scratch lab on a real engine, with shell scripts as mock servers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the shipped lab from `up` to `down`, on a real engine with stand-ins for its images."""
+"""Test the bundled lab from `up` to `down` on a real engine with mock images."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ async def test_shipped_lab_is_healthy_and_confirms_an_experiment(shipped: Shippe
     assert all(g["passed"] for g in about["gates"] if g["mandatory"]), about["gates"]
 
 
-async def test_the_limit_of_open_files_is_a_number_the_engine_gives(shipped: Shipped) -> None:
-    """Compose inserts a variable as text, which an engine refuses for this limit."""
+async def test_open_file_limit_is_applied_to_container(shipped: Shipped) -> None:
+    """Compose interpolates variables as strings, but the engine requires a number for this limit."""
     found = shipped.run_docker_now(
         "ps", "-q", "--filter", f"label=com.docker.compose.project={shipped.project}",
         "--filter", "label=com.docker.compose.service=tikv0",

@@ -1,4 +1,4 @@
-"""Test one cluster on two real engines, of which one is killed during a fault, and frozen."""
+"""Test a cluster that spans two real engines, one of which is killed during a fault or frozen."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def two() -> Iterator[TwoEngineBed]:
 
 @pytest.mark.parametrize("kind", ["kill", "partition", "loss", "cpu", "disk-full"])
 async def test_kill_switch_reverts_faults_on_both_engines(two: TwoEngineBed, session: Session, kind: str) -> None:
-    """Both are in effect at once, and the kill switch reverts both."""
+    """Both faults are active at the same time."""
     for target in ("tikv0", "tikv1"):
         await inject(session, kind, target)
     if kind == "kill":
@@ -51,7 +51,7 @@ async def test_kill_switch_reverts_faults_on_both_engines(two: TwoEngineBed, ses
 
 
 async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBed, session: Session) -> None:
-    """The other host's fault is reverted at once; this one's when the engine is back."""
+    """The fault on the other host is reverted immediately, without waiting for the killed engine."""
     for target in ("tikv0", "tikv1"):
         await inject(session, "pause", target)
     two.second.signal(signal.SIGKILL)
@@ -65,7 +65,7 @@ async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBe
 
 
 async def test_frozen_engine_leaves_its_containers_unobserved(session: Session, two: TwoEngineBed) -> None:
-    """Its containers are unseen, and no incident says that they died."""
+    """No incident reports the unobserved containers as down."""
     before = {i.id for i in session.view().incidents}
 
     def read_states() -> set[str]:

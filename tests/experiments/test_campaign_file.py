@@ -1,4 +1,4 @@
-"""Test campaign files: a mistake is named with file, line and field; matrix, order and budget always hold."""
+"""Test campaign files: validation errors with file, line and field, matrix expansion, ordering and budgets."""
 
 from __future__ import annotations
 
@@ -101,8 +101,8 @@ def test_all_mistakes_are_reported_with_their_lines() -> None:
     assert [(p.where, p.field) for p in found] == [("c.yaml:4", "experiments/1"), ("c.yaml:6", "budget/time")]
 
 
-def test_experiments_may_lie_beside_the_campaign(tmp_path: Path) -> None:
-    """Paths are relative to the campaign's file; a mistake in an experiment is reported with its own line."""
+def test_experiment_paths_are_relative_to_campaign_file(tmp_path: Path) -> None:
+    """An error in an experiment is reported with its own file and line."""
     good, bad = tmp_path / "mine.yaml", tmp_path / "bad.yaml"
     text = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]
     good.write_text(text)
@@ -152,7 +152,7 @@ def test_a_matrix_has_every_combination_once(matrix: dict[str, list[int]]) -> No
 
 @settings(max_examples=20)
 @given(st.sampled_from(["tikv0", "tikv1"]), st.integers(1, 600))
-def test_a_variant_differs_in_its_axes_alone(target: str, duration: int) -> None:
+def test_variant_changes_only_matrix_fields(target: str, duration: int) -> None:
     plain = load_experiment()
     found = build_variant(plain, {"target": target, "duration": duration})
     assert (found.method[0].target, found.method[0].duration_s, found.duration_s) == (target, duration, duration)
@@ -177,7 +177,7 @@ def test_invalid_axis_is_refused(name: str, axes: dict[str, Any], said: str) -> 
         build_variant(load_experiment(name), axes)
 
 
-def test_a_parameter_is_an_axis() -> None:
+def test_fault_parameter_can_be_matrix_axis() -> None:
     found = build_variant(load_experiment("infra-api-latency"), {"delay": 77})
     assert found.method[0].params["delay"] == 77
 
@@ -222,7 +222,7 @@ def build_sample(t: float, phase: str = "fault", **more: Any) -> Sample:
 
 
 def test_error_budget_counts_bad_seconds() -> None:
-    """99.9 % of a day allow 86.4 bad seconds; a second is bad if any of four measures is outside its limit."""
+    """A 99.9% SLO allows 86.4 bad seconds a day. A second is bad if any of four metrics is outside its limit."""
     assert SLO_LIMITS.allowed_s == pytest.approx(86.4)
     assert Budget(slo=SLO_LIMITS, error_budget_percent=50).bad_s == pytest.approx(43.2)
     samples = [

@@ -1,4 +1,4 @@
-"""Test Chaos Toolkit files from elsewhere: their providers, references, tolerances and rollbacks."""
+"""Test third-party Chaos Toolkit experiments: providers, references, tolerances and rollbacks."""
 
 from __future__ import annotations
 
@@ -192,7 +192,7 @@ def build_python_probe(module: str, func: str, **arguments: Any) -> dict[str, An
 
 @pytest.mark.thorough
 async def test_one_process_serves_a_run_and_keeps_its_state() -> None:
-    """A module's state is there for the next activity; after one that hangs, a new process serves the next."""
+    """Module state persists between activities. After an activity hangs, the next one runs in a new process."""
     toolkit = ToolkitProcess(FOREIGN_EXPERIMENT)
     try:
         first, second = [await toolkit.perform_activity(build_python_probe("os", "getpid")) for _ in (1, 2)]
@@ -229,7 +229,7 @@ async def test_an_activity_finds_nothing_on_standard_input() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_providers_timeout_is_a_number_before_anything_is_done() -> None:
+async def test_non_numeric_provider_timeout_fails_validation() -> None:
     step = {
         **FOREIGN_EXPERIMENT["method"][0],
         "provider": {**FOREIGN_EXPERIMENT["method"][0]["provider"], "timeout": "10s"},

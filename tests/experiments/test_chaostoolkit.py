@@ -76,7 +76,7 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
 
 @pytest.mark.thorough
 def test_guard_refusal_fails_the_activity(cluster: SimServer) -> None:
-    """The activity fails with the guard's own sentence, and the journal stays empty."""
+    """The activity fails with the guard's message, and the journal stays empty."""
     from chaoslib.exceptions import ActivityFailed
 
     from console.experiments.chaostoolkit.actions import inject, revert_all

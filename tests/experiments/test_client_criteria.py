@@ -1,4 +1,4 @@
-"""Test that criteria and the outage of a run claim of clients only what a source has measured."""
+"""Test that criteria and outage reports include only client impact that was actually measured."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ def build_measures(counted_by: str, rounds: dict, ops: float = 90.0) -> RunMeasu
         ("stores", STALL, False),
     ],
 )
-def test_the_worst_case_passes_only_by_a_count_of_clients(
+def test_worst_case_criteria_need_client_metrics_to_pass(
     criterion: str, counted_by: str, stalls: dict, passed: bool | None
 ) -> None:
     measures = build_measures(counted_by, stalls)
     assert parse_criterion(criterion).evaluate(measures).passed is passed
 
 
-def test_counters_that_fall_far_enough_fail_the_lowest_throughput() -> None:
+def test_low_store_counters_fail_minimum_throughput() -> None:
     measures = build_measures("stores", NO_READS, ops=30.0)
     assert parse_criterion("throughput_min >= 50%").evaluate(measures).passed is False
 
@@ -59,7 +59,7 @@ def test_counters_that_fall_far_enough_fail_the_lowest_throughput() -> None:
     ("stalls", "seconds", "words"),
     [(STALL, 6.0, "probes stalled for 6s"), (NO_STALL, None, "did not stall"), (NO_READS, None, "not measured")],
 )
-def test_counters_never_give_the_outage(stalls: dict, seconds: float | None, words: str) -> None:
+def test_outage_is_never_derived_from_store_counters(stalls: dict, seconds: float | None, words: str) -> None:
     outage_s, message = summarize_outage(build_measures("stores", stalls).impact)
     assert outage_s == seconds
     assert words in message

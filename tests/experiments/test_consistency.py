@@ -96,7 +96,9 @@ class CheckedWorld(FakeWorld):
         ({"oracles": UNTESTED}, {"success_criteria": ["unequal_replicas = 0"]}, 6, "measured: tikv1 is silent"),
     ],
 )
-async def test_the_check_decides_with_the_other_gates(world: Any, fields: Any, code: int, why: str) -> None:
+async def test_consistency_check_and_other_gates_determine_exit_code(
+    world: Any, fields: Any, code: int, why: str
+) -> None:
     cluster = CheckedWorld(**world)
     run = await run_experiment(cluster, build_experiment(**fields))
     assert run.exit_code == code
@@ -111,7 +113,7 @@ async def test_a_file_that_does_not_ask_for_the_check_runs_without_it() -> None:
     assert "## Consistency" not in build_report(run)
 
 
-async def test_reads_are_stale_only_during_the_fault_and_the_report_marks_the_contradiction() -> None:
+async def test_stale_reads_are_limited_to_fault_and_marked_in_report() -> None:
     world = CheckedWorld(analysis=VIOLATED)
     run = await run_experiment(world, build_experiment(consistency="stale-reads"))
     calls = [call for call in world.calls if call not in ("hypothesis", "canary written")]
@@ -127,9 +129,7 @@ async def test_reads_are_stale_only_during_the_fault_and_the_report_marks_the_co
 
 
 @pytest.mark.thorough
-async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluster(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_stale_reads_experiment_is_rejected_on_simulator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     relax_deadlines(monkeypatch.setattr)
     session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
     try:
@@ -193,7 +193,7 @@ def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_
 
 
 @pytest.mark.thorough
-def test_failing_round_is_shrunk_to_the_faults_that_fail_alike(explore: Any) -> None:
+def test_shrinking_preserves_original_failure(explore: Any) -> None:
     def choose_world(experiment: Any) -> CheckedWorld:
         kinds = {step.kind for step in experiment.method}
         if {"random-merge", "kill"} <= kinds:
@@ -210,7 +210,7 @@ def test_failing_round_is_shrunk_to_the_faults_that_fail_alike(explore: Any) -> 
 
 
 @pytest.mark.thorough
-def test_an_exploration_keeps_to_the_guard_and_to_the_budget_of_a_campaign(explore: Any, tmp_path: Path) -> None:
+def test_exploration_respects_guard_and_campaign_budget(explore: Any, tmp_path: Path) -> None:
     assert explore([], "--read-only")["exit_code"] == 3
     (tmp_path / "c.yaml").write_text(
         "title: T\nexperiments: [tier-client]\nbudget: {blast_radius: {target_seconds: 40}}"

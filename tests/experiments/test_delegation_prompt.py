@@ -1,4 +1,4 @@
-"""Test experiment files drafted from a prompt: stated facts are taken over, and missing ones are named."""
+"""Test drafting experiments from a prompt. Stated values are imported, and missing ones are reported as gaps."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def test_fault_can_be_given_by_its_name(word: str) -> None:
 
 
 @pytest.mark.thorough
-def test_a_brief_without_conditions_of_its_own_asks_for_none() -> None:
+def test_brief_without_abort_conditions_reports_no_abort_gap() -> None:
     without = [
         e
         for p in library.list_files()
@@ -135,7 +135,7 @@ When Dr. No's store is gone, the system should:
     [LABELLED, re.sub(r"\*\*(.+):\*\* ?", r"### \1\n\n", LABELLED), "\x1b[1m" + LABELLED.replace(" ", "\xa0")],
     ids=["labels", "headings", "pasted"],
 )
-def test_every_part_is_imported_or_named(text: str) -> None:
+def test_every_section_is_imported_or_reported(text: str) -> None:
     draft = draft_experiment(text)
     e = check_data(draft.data)
     assert (e.title, e.type, e.environment) == ("Lose a store", "Schedule", "test")
@@ -151,12 +151,12 @@ def test_every_part_is_imported_or_named(text: str) -> None:
     assert draft.notes
 
 
-def test_a_duration_without_a_number_is_not_taken_from_elsewhere() -> None:
+def test_non_numeric_duration_is_reported_as_gap() -> None:
     draft = draft_experiment(LABELLED.replace("5 minutes", "until it is well"))
     assert any(gap.startswith("duration") for gap in draft.gaps)
 
 
-def test_a_target_and_a_condition_may_be_plain_words() -> None:
+def test_target_and_abort_conditions_are_parsed_from_prose() -> None:
     draft = draft_experiment(
         "# A loss\n## Failure Injection\nKill the store with the most leaders.\n"
         "## Safety\nAbort if: rebalancing takes more than 2 minutes; throughput drops below 50%"
@@ -178,11 +178,11 @@ def test_prose_is_parsed_where_a_field_is_missing() -> None:
 
 
 @pytest.mark.parametrize("text", ["Do not run it on staging.", "Kill tikv1 on staging, then in production."])
-def test_an_unclear_environment_is_left_open(text: str) -> None:
+def test_ambiguous_environment_is_reported_as_gap(text: str) -> None:
     assert any(gap.startswith("environment") for gap in draft_experiment(text).gaps)
 
 
-def test_a_section_is_no_title_and_a_remark_is_not_on_call() -> None:
+def test_title_and_on_call_exclude_unrelated_text() -> None:
     draft = draft_experiment(
         "## Failure Injection\nKill tikv1.\n## Safety\nOn call: Dee\nNot on Fridays.\n"
         "## Success Criteria\n- Recovery time < 2 minutes"
@@ -191,14 +191,14 @@ def test_a_section_is_no_title_and_a_remark_is_not_on_call() -> None:
     assert any("Not on Fridays" in note for note in draft.notes)
 
 
-def test_dropped_packets_and_a_must_are_read_from_sentences() -> None:
+def test_packet_loss_and_success_criterion_are_parsed_from_prose() -> None:
     draft = draft_experiment("Drop 20% of packets on tikv2 for 45 seconds. Throughput must stay above 80%.")
     arguments = draft.data["method"][0]["provider"]["arguments"]
     assert (arguments["kind"], arguments["target"], list(arguments["params"].values())) == ("loss", "tikv2", [20])
     assert draft.data["extensions"][0]["success_criteria"] == ["throughput > 80%"]
 
 
-def test_a_task_with_deliverables_becomes_a_file_that_runs() -> None:
+def test_prompt_with_deliverables_becomes_valid_experiment() -> None:
     draft = draft_experiment(
         "As the tester, test how the stores cope by removing the most-loaded one.\n\n"
         "CONTEXT:\n- Environment: Test lab\n\n"

@@ -54,12 +54,12 @@ def test_log_criteria_are_not_measured_without_a_log():
     assert evaluate("logged_secrets = 0", run) is None
 
 
-def test_a_lost_store_has_no_figures_and_the_others_have_their_new_load():
+def test_store_table_shows_down_store_and_redistributed_load():
     text = "\n".join(build_stores_section(watch_kill({})))
     assert "| tikv1 | down | 4 → - |" in text
     assert "| tikv0 | healthy | 4 → 6 |" in text
 
 
 @pytest.mark.parametrize(("regions", "spare"), [(12, 0), (16, 2)])
-def test_a_store_that_holds_every_region_is_no_spare(regions, spare):
+def test_store_with_every_region_is_not_a_spare(regions, spare):
     assert evaluate(f"spare_stores = {spare}", watch_kill({}, regions=regions)) is True

@@ -1,4 +1,4 @@
-"""Test the experiments that describe a scratch lab, as far as that needs no real TiKV."""
+"""Test experiments that define a scratch lab, without running real TiKV."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ MANUAL = Path(__file__).parents[2] / "docs" / "findings.md"
 
 
 @pytest.mark.parametrize("name", FINDINGS)
-def test_a_finding_has_a_control_and_a_row(name: str) -> None:
-    """The control differs in the fault or in the lab, never in both, and is evaluated alike."""
+def test_finding_has_control_experiment_and_is_documented(name: str) -> None:
+    """The control changes either the fault or the lab, never both, and uses the same criteria."""
     finding = load_experiment(name)
     control = load_experiment(f"{name}-control")
     methods = [[replace(step, path="") for step in each.method] for each in (finding, control)]
@@ -32,7 +32,7 @@ def test_a_finding_has_a_control_and_a_row(name: str) -> None:
 
 
 @pytest.mark.parametrize(("option", "code"), [("--sim", 2), ("--project=shop", 2), ("--read-only", 3)])
-def test_a_run_with_its_own_lab_takes_no_other_cluster(
+def test_scratch_lab_experiment_rejects_conflicting_options(
     option: str, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("console.cli.experiment_files._list_complaints", lambda *_: [])  # It starts a process.
@@ -40,7 +40,7 @@ def test_a_run_with_its_own_lab_takes_no_other_cluster(
     assert "scratch lab" in capsys.readouterr().err
 
 
-def test_an_archived_file_describes_the_lab_of_its_run() -> None:
+def test_archived_experiment_preserves_lab_spec() -> None:
     spec = ScratchSpec(4, "v8.5.7", ("pd:lease=3",))
     text = yaml.safe_dump(add_lab(load_experiment("domain-n-1").raw, spec))
     assert check_experiment(parse_document(text.encode(), "experiment.yaml")).lab == spec

@@ -31,7 +31,7 @@ async def test_gauges_show_baseline_live_and_delta() -> None:
     assert (latency.limit, latency.kept) == ("<= 200", True)
 
 
-async def test_no_criterion_is_evaluated_before_the_fault_and_no_gate_is_passed_too_soon() -> None:
+async def test_criteria_and_gates_are_not_evaluated_early() -> None:
     found = await collect_statuses(FakeWorld(loss=0.6))
     before = next(s for s in found if s.phase == "baseline")
     assert before.verdicts == ()

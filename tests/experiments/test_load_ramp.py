@@ -1,4 +1,4 @@
-"""Test load steps: the peak and shares of it by the stores' own counts, and the end if these are missing."""
+"""Test load ramps: measuring peak throughput from store counters, and stepping through percentages of it."""
 
 from __future__ import annotations
 
@@ -100,8 +100,8 @@ class LoadedWorld(FakeWorld):
         return await super().revert(reason)
 
 
-async def test_the_peak_is_measured_and_each_step_is_its_share() -> None:
-    """The stores manage 8,000 ops/s, of which the client does 1,000; each step is reverted before the next begins."""
+async def test_each_step_offers_percentage_of_measured_peak() -> None:
+    """The peak is 8,000 ops/s, including 1,000 from the client. Each step is reverted before the next starts."""
     world = LoadedWorld()
     run = await run_experiment(world, read_ramp())
     assert run.status is Status.CONFIRMED, run.why
@@ -126,8 +126,8 @@ async def test_load_steps_are_in_report_and_journal() -> None:
     assert "highest load step mean, excluding the peak" in text
 
 
-async def test_no_step_offers_less_than_the_client_does() -> None:
-    """If the client alone exceeds the share, the second client is limited to 1 operation/s, and not unlimited."""
+async def test_extra_load_is_minimal_if_client_exceeds_step_rate() -> None:
+    """The second client is limited to 1 op/s, because a rate of 0 means unlimited."""
     world = LoadedWorld(ops=7900)
     await run_experiment(world, read_ramp())
     assert [c.split()[-1] for c in list_acts(world) if c.startswith("inject")] == ["0", "1", "1", "1", "1"]
@@ -167,8 +167,8 @@ async def test_unmeasurable_peak_fails_the_run(world: Callable[[], LoadedWorld],
     assert not injected or list_acts(made)[-1] == "put back"
 
 
-async def test_a_store_that_restarts_is_counted_from_there() -> None:
-    """Its counter starts anew: no count is negative, and the gap is not counted."""
+async def test_store_restart_does_not_distort_measured_peak() -> None:
+    """The counter reset must not produce a negative count, and the gap is excluded."""
     run = await run_experiment(LoadedWorld(restart_at=20), read_ramp())
     assert run.loads[0].reached == pytest.approx(8000, rel=0.01)
 
@@ -246,8 +246,8 @@ def test_mistake_names_the_line_of_its_argument() -> None:
     assert [p.where for p in found] == [f"ramp.yaml:{line}"]
 
 
-def test_an_overload_alone_measures_nothing() -> None:
-    """A peak is measured only if a later step uses its share, so other files need no metrics."""
+def test_standalone_overload_does_not_measure_peak() -> None:
+    """The peak is measured only if a later step uses `percent_of_peak`, so other files need no metrics."""
     found = check_experiment(parse_document(library.find_experiment("load-overload").read_bytes(), "x.yaml"))  # type: ignore[union-attr]
     assert isinstance(found, Experiment)
     assert not any(s.measured for s in found.method)
@@ -266,6 +266,6 @@ def test_chaos_run_says_that_it_measures_no_peak() -> None:
 
 @pytest.mark.parametrize(("rate", "target"), [(0, 0), (0.4, 1), (1, 1), (5400, 5400), (5400.2, 5401)])
 def test_rate_is_a_target_and_never_unlimited(rate: float, target: int) -> None:
-    """go-ycsb reads whole numbers, and takes 0 for no limit."""
+    """go-ycsb accepts only integers and treats 0 as unlimited."""
     spec = InjectionSpec("x", {"threads": 128, "rate": rate}, 60)
     assert Overload().build_properties(spec) == ["threadcount=128", f"target={target}"]

@@ -1,4 +1,4 @@
-"""Test how the time of a rebalancing is read from the samples of a run."""
+"""Test deriving the rebalancing time from a run's samples."""
 
 import pytest
 

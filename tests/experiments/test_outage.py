@@ -1,4 +1,4 @@
-"""Test the sentence about the longest outage, and that it stands beside the verdict."""
+"""Test the summary of the longest outage, and that the report shows it next to the verdict."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from console.model.experiment import Sample
         ("coverage < 90%", 4, 4, 60.0, True),
     ],
 )
-def test_coverage_passes_only_if_pd_could_know(criterion, fault_s, outdated_s, coverage, passed):
+def test_coverage_does_not_pass_on_stale_pd_data(criterion, fault_s, outdated_s, coverage, passed):
     samples = [
         Sample(t, "fault", coverage_percent=coverage - 33.0 * (t < outdated_s), reported_coverage_percent=coverage)
         for t in range(fault_s + 5)

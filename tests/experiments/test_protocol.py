@@ -1,4 +1,4 @@
-"""Test experiments in a world with its own clock: every ending, its status and exit code."""
+"""Test the status and exit code of every experiment outcome, on a mock cluster with a virtual clock."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from .fake_world import EXPERIMENT_TEXT, FakeWorld, build_experiment, run_experi
 
 
 async def test_confirmed_run_has_all_phases_and_consistent_figures() -> None:
-    """All phases come in order, and report, journal and plot have the same figures."""
+    """All phases run in order, and the report, journal and plot show the same values."""
     world = FakeWorld()
     run = await run_experiment(world)
     assert (run.status, run.rollback, run.exit_code) == (Status.CONFIRMED, Outcome.COMPLETE, 0), run.why
@@ -71,8 +71,8 @@ async def test_cluster_that_stays_unhealthy_is_rejected_with_its_diagnosis() -> 
     assert run.why.endswith("open incident: tikv1; the diagnosis is kill of tikv1")
 
 
-async def test_a_fresh_lab_is_no_recovery() -> None:
-    """It has no load, and nothing of the cluster that the fault has met."""
+async def test_recovery_is_not_evaluated_after_destructive_fault() -> None:
+    """The rebuilt lab has no workload and shares no state with the cluster that had the fault."""
     baseline = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
     destructive = replace(baseline, method=(replace(baseline.method[0], kind="lying-disk"),))
     run = await run_experiment(FakeWorld(sick_after=True), destructive)
@@ -129,7 +129,7 @@ async def test_unsteady_cluster_gets_no_injection() -> None:
 
 
 @pytest.mark.parametrize(("is_sure", "status"), [(False, Status.CONFIRMED), (True, Status.FAILED)])
-async def test_the_baseline_waits_only_for_an_incident_that_is_not_sure(is_sure: bool, status: Status) -> None:
+async def test_baseline_waits_only_for_unconfirmed_incident(is_sure: bool, status: Status) -> None:
     class DoubtedWorld(FakeWorld):
         def list_incidents(self) -> Sequence[Incident]:
             silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", 0.0, 0.0, "silent")
@@ -140,7 +140,7 @@ async def test_the_baseline_waits_only_for_an_incident_that_is_not_sure(is_sure:
     assert run.status is status, run.why
 
 
-async def test_a_client_elsewhere_is_no_reason_to_refuse_a_run() -> None:
+async def test_run_without_load_generator_skips_canary_check() -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=False)
     run = await run_experiment(world)
     assert (run.exit_code, run.refused) == (0, "")
@@ -167,7 +167,7 @@ async def test_abort_condition_ends_the_run_and_is_named() -> None:
     assert world.reverted_at - world.injected < 10, "not only at its end"
 
 
-async def test_an_abort_condition_may_hold_after_the_restore_alone() -> None:
+async def test_abort_condition_can_apply_only_after_restore() -> None:
     """The condition is ignored during the fault, and afterwards ends the wait for a recovery."""
     after = {"if": "throughput < 50% for 5 s", "phase": "after_restore"}
     world = FakeWorld(loss=0.9, sick_after=True)
@@ -283,8 +283,8 @@ async def test_settings_are_recommended_only_for_a_stall_that_they_account_for(d
     assert ("=200ms" in text) == ("=200ms" in advice)
 
 
-async def test_missing_measure_fails_the_run_without_rejecting_it() -> None:
-    """An abort because a measure is missing is a failure of the run, and does not reject the hypothesis."""
+async def test_missing_metric_fails_run_without_rejecting_it() -> None:
+    """An abort caused by a missing metric fails the run but does not reject the hypothesis."""
 
     class Blind(FakeWorld):
         def cluster(self) -> Cluster:
@@ -299,7 +299,7 @@ async def test_missing_measure_fails_the_run_without_rejecting_it() -> None:
     assert "stale" in run.why
 
 
-async def test_a_run_that_was_refused_has_measured_no_blast_radius() -> None:
+async def test_refused_run_reports_blast_radius_as_not_measured() -> None:
     run = await run_experiment(FakeWorld(), build_experiment(steady_state={"latency_ms": 1}))
     (gate,) = [g for g in run.gates if g.name == "Blast Radius Measured"]
     assert (gate.passed, gate.message) == (None, "not measured: nothing was injected")
@@ -358,7 +358,7 @@ async def test_injections_are_reverted_with_any_rollback_strategy(strategy: str)
     assert said.endswith("injected faults are always reverted")
 
 
-async def test_a_dry_run_injects_nothing_and_confirms_no_more_than_that() -> None:
+async def test_dry_run_injects_nothing_and_evaluates_no_criteria() -> None:
     e = build_experiment()
     world = FakeWorld()
     run = await run_experiment(world, replace(e, runtime=Runtime(dry="actions")))
@@ -368,7 +368,7 @@ async def test_a_dry_run_injects_nothing_and_confirms_no_more_than_that() -> Non
     assert build_journal(run)["chaos-console"]["dry"] == "actions"
 
 
-async def test_the_count_of_logged_secrets_is_not_taken_for_a_secret() -> None:
+async def test_count_of_logged_secrets_is_not_redacted() -> None:
     run = await run_experiment(FakeWorld())
     text = build_report(replace(run, effects=run.effects._replace(secret_lines=2)))
     assert "Possible secrets found in 2 lines" in redact_secrets(text)
@@ -387,7 +387,7 @@ async def test_a_slow_revert_does_not_count_as_service_during_the_fault() -> Non
     assert [(v.actual, v.passed) for v in run.verdicts] == [("0%", False)]
 
 
-async def test_a_step_reverts_one_kind_and_leaves_the_others() -> None:
+async def test_revert_step_reverts_only_given_fault_type() -> None:
     method = [
         build_action("shuffle", "inject", {"kind": "shuffle-leader", "target": "pd-leader"}),
         build_action("kill", "inject", {"kind": "kill", "target": "tikv1"}),

@@ -1,4 +1,4 @@
-"""Test that a run waits for a steady rate, and gives no verdict on what the console did not see."""
+"""Test that a run waits for steady throughput, and gives no verdict if monitoring was insufficient."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test experiments of the library on the simulated cluster: files, row, exit code; all with CHAOS_LIBRARY=all."""
+"""Run library experiments on the simulator and check their stored results. Set CHAOS_LIBRARY=all to run them all."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ EXPERIMENT_NAMES = WITHOUT_TIDB if ALL_EXPERIMENTS else list(SAMPLE)
 
 @pytest.mark.parametrize("name", EXPERIMENT_NAMES)
 async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Confirmed, with every mandatory gate, and no fault left."""
+    """The run is confirmed, all mandatory gates pass, and no fault remains active."""
     relax_deadlines(monkeypatch.setattr)
     e = load_experiment(name)
     options = Options(
@@ -102,7 +102,7 @@ async def test_invalid_chaostoolkit_file_is_refused_before_any_action(tmp_path: 
 
 
 async def test_a_disarmed_session_measures_no_baseline(tmp_path: Path) -> None:
-    """The screen starts no run; a campaign gets one without samples."""
+    """The UI refuses to start a run. A campaign gets a refused run with no samples."""
     session = await open_session(Options(sim=True, seed=3, home=tmp_path))
     try:
         await session.start()

@@ -1,4 +1,4 @@
-"""Test that a failing schedule is cut down to faults that are all needed."""
+"""Test shrinking a failing schedule to a minimal set of faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test experiment files: missing or wrong values are named with file, line and field."""
+"""Test that experiment validation reports missing or invalid values with file, line and field."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def test_library_covers_every_type_and_scope() -> None:
 
 
 def test_operator_can_approve_an_experiment() -> None:
-    """The operator approves beside those named in the file; an empty name approves nothing."""
+    """The operator is added to the approvers in the file. An empty name is not an approval."""
     document = parse_document(yaml.safe_dump(build_data(experiment_type="Data")).encode(), "x.yaml")
     assert not isinstance(check_experiment(add_approval(document, "")), Experiment)
     found = check_experiment(add_approval(document, "ann"))

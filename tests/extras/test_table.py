@@ -1,4 +1,4 @@
-"""Test the table by which the core finds the extras."""
+"""Test the lookup table that the core uses to load extras."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_every_part_can_be_loaded(name: str) -> None:
     assert callable(load_extra(name))
 
 
-def test_the_table_has_the_names_that_the_code_asks_for_and_no_others() -> None:
+def test_table_matches_extras_used_in_source() -> None:
     source = "".join(path.read_text(encoding="utf-8") for path in Path(console.__file__).parent.rglob("*.py"))
     commands = {f"{name} command" for name, (place, _) in COMMANDS.items() if place == IN_EXTRA}
     screens = {name for name in EXTRA_PARTS if name.endswith(" screen")}  # tests/ui/test_keys.py opens each
@@ -27,7 +27,7 @@ def test_the_table_has_the_names_that_the_code_asks_for_and_no_others() -> None:
 
 
 @pytest.mark.thorough
-def test_the_help_and_a_console_load_no_extra() -> None:
+def test_help_and_core_imports_load_no_extras() -> None:
     code = (
         "import sys, console.cli.main, console.cli.run, console.ui.app, console.session.factory;"
         "console.cli.main.run(['--help']);"

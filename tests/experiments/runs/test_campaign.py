@@ -1,4 +1,4 @@
-"""Test campaigns: the ways they end, what they leave on disk, and how they are resumed."""
+"""Test campaign outcomes, output files and resuming."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ async def test_campaign_runs_in_one_process_at_a_time(stage: CampaignSession) ->
 
 
 async def test_process_that_lost_the_lease_stops(stage: CampaignSession) -> None:
-    """A process that was frozen for longer than its lease finds another one at work, and stops."""
+    """A process that was frozen past its lease expiry stops when it finds that another has taken over."""
     stage.hang = "tier-client"
     await begin_campaign(stage, build_campaign())
     first = asyncio.create_task(create_runner(stage).run())

@@ -1,4 +1,4 @@
-"""Test that a run with an incomplete rollback is escalated, and stays on the list."""
+"""Test that an incomplete rollback is escalated and its ticket stays open."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from console.storage.database import open_database
 from .finished_runs import build_run
 
 
-async def test_a_rollback_that_is_not_complete_leaves_a_ticket_that_stays(tmp_path: Path) -> None:
+async def test_incomplete_rollback_creates_held_ticket(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         await escalate_run(db, "lab/1", tmp_path, build_run("r1", 1000.0))
         await escalate_run(db, "lab/1", tmp_path, build_run("r2", 2000.0))

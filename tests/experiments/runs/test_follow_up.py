@@ -1,4 +1,4 @@
-"""Test the script for CI, and that a report reaches the outbox only if its mandatory gates hold."""
+"""Test the generated CI script, and that a report reaches the outbox only if its mandatory gates pass."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ def run() -> Run:
     return asyncio.run(run_experiment(FakeWorld()))
 
 
-def test_the_script_ends_with_the_verdict(run: Run, tmp_path: Path) -> None:
-    """A fake command shows its arguments; a title with a line break adds no line to the script."""
+def test_ci_script_propagates_exit_code(run: Run, tmp_path: Path) -> None:
+    """A mock command echoes its arguments. A newline in the title must not add a line to the script."""
     stand_in = tmp_path / "chaos-console"
     stand_in.write_text('#!/bin/sh\necho "$@"\nexit 1\n')
     stand_in.chmod(0o755)

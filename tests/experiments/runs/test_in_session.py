@@ -1,4 +1,4 @@
-"""Test experiments started from a session: one at a time, within its rights, and shown on the screen as they run."""
+"""Test experiments started from a session: mutual exclusion, permissions and progress in the UI."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def execution(monkeypatch: pytest.MonkeyPatch) -> Execution:
     return made
 
 
-def test_the_library_is_listed_with_what_a_preview_needs() -> None:
+def test_library_listing_includes_preview_fields() -> None:
     entries = {e.name: e for e in create_experiments(ExperimentSession()).list_experiments()}
     assert {ONE_TARGET, MANY_TARGETS} <= set(entries)
     assert entries[MANY_TARGETS].targets == 2
@@ -219,7 +219,7 @@ def test_session_without_a_database_has_no_experiments() -> None:
         assert len(installed) == (0 if db is None else 1)
 
 
-async def test_the_report_is_sent_and_the_timeline_says_so(execution: Execution) -> None:
+async def test_report_delivery_is_noted_in_timeline(execution: Execution) -> None:
     stage = ExperimentSession()
     ours = LibraryExperiments(cast(Session, stage), HOME_FOLDER, cast(Database, None), lambda run: [f"sent {run.id}"])
     ours.begin(ONE_TARGET)

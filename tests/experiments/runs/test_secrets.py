@@ -1,4 +1,4 @@
-"""Test that the values of a file's secrets are in no output: terminal, files, database, record."""
+"""Test that experiment secrets never appear in terminal output, files, the database or recordings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the chats' commands as questions to the advisor."""
+"""Test translating chat commands into advisor questions."""
 
 import pytest
 
@@ -26,7 +26,7 @@ async def test_the_document_is_saved_and_named(tmp_path):
     assert all(part in document for part in ("| pd0 |", "| tikv1 |", "## Services", "| domain-n-1 | When"))
 
 
-async def test_the_parts_are_listed_where_no_file_can_be_saved(tmp_path):
+async def test_components_are_listed_if_document_cannot_be_saved(tmp_path):
     (tmp_path / "system.md").symlink_to(tmp_path / "other")
     answer = await ask_for_document(tmp_path)
     assert "Failed to write" in answer
@@ -44,6 +44,6 @@ async def test_a_command_chooses_its_mode():
     assert "docs/faults.md: pause" in (await ask_command("/docs pause")).sources
 
 
-async def test_a_misspelt_command_fails_and_a_path_is_a_question():
+async def test_misspelled_command_fails_but_path_is_treated_as_question():
     assert "did you mean '/status'?" in (await ask_command("/stauts")).error
     assert not (await ask_command("/tmp is full")).error

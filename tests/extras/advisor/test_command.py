@@ -23,7 +23,7 @@ def test_a_question_about_the_manual_needs_no_cluster(
 
 
 @pytest.mark.thorough
-def test_a_simulated_cluster_is_asked(capsys: pytest.CaptureFixture[str]) -> None:
+def test_ask_works_on_simulated_cluster(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--sim", "--seed", "3", "who", "leads", "pd?"]) == 0
     said = capsys.readouterr().out
     assert "is the PD leader" in said
@@ -69,6 +69,6 @@ def test_the_command_does_not_blame_its_own_read_only_session(capsys: pytest.Cap
         ("/nonsense", "/status"),
     ],
 )
-def test_an_unknown_command_names_the_nearest(capsys: pytest.CaptureFixture[str], line: str, hint: str) -> None:
+def test_unknown_command_suggests_closest_match(capsys: pytest.CaptureFixture[str], line: str, hint: str) -> None:
     assert run(["ask", "--sim", *line.split()]) == 2
     assert hint in capsys.readouterr().err

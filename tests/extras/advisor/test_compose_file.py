@@ -1,4 +1,4 @@
-"""Test that a review reads every form of a Compose file, and says what it did not read."""
+"""Test that a review handles every Compose syntax and reports what it could not read."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def review(text: str) -> str:
         ("user: ann\n---\nservices: {b: {privileged: true}}", "critical", "services.b"),
     ],
 )
-async def test_a_weakness_is_found_in_every_form(field: str, gravity: str, expected: str) -> None:
+async def test_risky_setting_is_reported_in_every_syntax(field: str, gravity: str, expected: str) -> None:
     text = await review(SERVICE + field)
     assert any(f"**{gravity}**" in line and expected in line for line in text.splitlines()), text
     assert "No issues" not in text
@@ -78,7 +78,7 @@ async def test_a_weakness_is_found_in_every_form(field: str, gravity: str, expec
         "volumes: ['/etc/localtime:/etc/localtime:ro', /var/run, 'data:/data']\n  b: {extends: secret-store}",
     ],
 )
-async def test_a_harmless_form_is_no_weakness(field: str) -> None:
+async def test_harmless_setting_is_not_reported(field: str) -> None:
     assert "No issues found" in await review(SERVICE + field)
 
 

@@ -1,4 +1,4 @@
-"""Test single lines of a change against the rules of a review."""
+"""Test the review rules on individual diff lines."""
 
 import pytest
 

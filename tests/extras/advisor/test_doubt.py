@@ -1,4 +1,4 @@
-"""Test which questions get the state, which the manual, and which both."""
+"""Test whether a question is answered from cluster state, the manual, or both."""
 
 import pytest
 
@@ -18,14 +18,14 @@ async def list_origins(question: str) -> list[str]:
 
 
 @pytest.mark.parametrize("line", ["is the cluster healthy?", "who leads pd?", "/status", "/diagnose"])
-async def test_a_clear_question_about_the_state_gets_no_manual(line: str) -> None:
+async def test_state_question_is_answered_from_state_only(line: str) -> None:
     assert await list_origins(translate_question("", line)[1]) == ["state"]
 
 
 @pytest.mark.parametrize(
     "question", ["is there a way to fill up a disk on purpose", "which fault for a slow network", "what is a store"]
 )
-async def test_a_question_about_the_use_gets_no_report_and_needs_no_cluster(question: str) -> None:
+async def test_usage_question_is_answered_from_manual_without_cluster(question: str) -> None:
     assert await list_origins(question) == ["manual"]
     assert not is_cluster_needed(question, "")
 
@@ -33,7 +33,7 @@ async def test_a_question_about_the_use_gets_no_report_and_needs_no_cluster(ques
 @pytest.mark.parametrize(
     ("question", "origins"), [("stop the fault", ["manual", "state"]), ("is any data lost", ["state", "manual"])]
 )
-async def test_in_doubt_the_likelier_of_state_and_manual_comes_first(question: str, origins: list[str]) -> None:
+async def test_ambiguous_question_gets_more_likely_source_first(question: str, origins: list[str]) -> None:
     assert await list_origins(question) == origins
 
 
@@ -49,7 +49,7 @@ async def test_in_doubt_the_likelier_of_state_and_manual_comes_first(question: s
         ("what is the error rate and latency", ["state", "manual"]),
     ],
 )
-async def test_the_manual_comes_first_if_it_matches_more_than_the_example(question: str, origins: list[str]) -> None:
+async def test_manual_comes_first_if_it_matches_better_than_example_question(question: str, origins: list[str]) -> None:
     assert await list_origins(question) == origins
 
 
@@ -59,7 +59,7 @@ async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
     assert ".md: " in answer.sources[-1]
 
 
-async def test_a_model_gets_more_of_the_same_sections() -> None:
+async def test_model_gets_longer_excerpts_of_same_sections() -> None:
     request = AdviceRequest(parse_question("how do I write an experiment", None), build_fact_sources(None), None)
     ((_, shown),) = await gather_facts(load_modes()[DEFAULT_MODE], request)
     ((_, given),) = await gather_facts(load_modes()[DEFAULT_MODE], request, for_model=True)
@@ -67,5 +67,5 @@ async def test_a_model_gets_more_of_the_same_sections() -> None:
     assert sum(len(fact.text) for fact in given) > sum(len(fact.text) for fact in shown)
 
 
-def test_the_words_of_a_kind_name_it_in_any_order() -> None:
+def test_fault_type_is_recognized_from_separate_words() -> None:
     assert parse_question("how do I cut the link between two stores", None).faults == ("cut-between",)

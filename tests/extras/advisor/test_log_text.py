@@ -1,4 +1,4 @@
-"""Test that the summary of a log reads all of it, in every usual format, and puts the gravest first."""
+"""Test that a log summary covers the entire log, handles common formats, and sorts by severity."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_repeats_are_counted_by_their_message_in_every_format(form: str) -> None
         "Jan 02 03:04:05 a kernel: Out of memory: Killed process 71 (the reason)\n",
     ],
 )
-def test_a_crash_comes_before_all_other_complaints(crash: str) -> None:
+def test_crash_is_listed_before_errors_and_warnings(crash: str) -> None:
     noise = [build_line(level, f"{letter} is slow") for level in ("WARN", "ERROR") for letter in "ghijklmnopqrstuvwxyz"]
     rows = list_rows(summarize_log("".join(noise * 2) + crash))
     assert "the reason" in rows[0]
@@ -119,7 +119,7 @@ async def test_unread_part_of_a_log_is_reported() -> None:
             await summarize_bytes(raw)
 
 
-def test_the_kinds_that_are_kept_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_distinct_messages_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_text, "MAX_DISTINCT_MESSAGES", 5)
     text = "".join(build_line("WARN", "x" * n) for n in range(1, 100)) + build_line("WARN", "often") * 3
     summary = summarize_log(text)

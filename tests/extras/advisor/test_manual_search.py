@@ -1,4 +1,4 @@
-"""Test the search of the manual: its ranking on a made-up manual, and the pages of some real questions."""
+"""Test searching the manual: ranking on a sample manual, and results for real questions."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_only_the_matching_row_of_a_long_table_is_shown() -> None:
 @pytest.mark.parametrize(
     "question", ['"twigs', "twigs NOT twigs", "NEAR(twigs", "heading:twigs*", "^twigs \x00 -\ud800"]
 )
-def test_a_question_is_never_search_syntax(question: str) -> None:
+def test_search_syntax_in_question_is_treated_as_text(question: str) -> None:
     assert find_sources(question)[0] == f"{FOLDER}/garden.md: Pruning"
 
 
@@ -75,18 +75,18 @@ def test_nothing_is_found_if_most_keywords_are_unknown() -> None:
     assert not ManualIndex({}, {}).search(parse_question("twigs", None))
 
 
-def test_a_section_is_found_by_its_needs_which_are_not_shown() -> None:
+def test_section_is_found_by_hidden_search_phrases() -> None:
     question = parse_question("my hedge is overgrown", None)
     (found,) = INDEX.search(question)
     assert found.choose_lines(1000) == ["Cut in March.", "Burn the twigs."]
     assert not ManualIndex(PAGES, {}).search(question)
 
 
-def test_needs_do_not_admit_an_off_topic_question() -> None:
+def test_search_phrases_do_not_match_off_topic_question() -> None:
     assert not find_sources("hedge fund branches")
 
 
-def test_every_need_belongs_to_a_section_of_the_manual() -> None:
+def test_search_phrases_refer_to_existing_sections() -> None:
     sections = set()
     for page, text in load_pages().items():
         sections.update((page, section.heading) for section in split_sections(page, text) if section.text)
@@ -119,7 +119,7 @@ async def test_printed_yaml_keeps_its_structure() -> None:
     assert yaml.safe_load(workflow)["jobs"]["chaos"]["steps"]
 
 
-def test_a_comment_in_code_is_no_heading_and_a_setting_names_its_table() -> None:
+def test_code_comment_is_not_a_heading_and_settings_include_table_name() -> None:
     (section,) = split_sections("a.md", "# A\n```toml\n[pond]\ndepth = 2   # metres\n# fish = 3\n```")
     assert split_lines(section.text) == ["`[pond] depth = 2`: metres", "`[pond] # fish = 3`"]
 

@@ -79,7 +79,7 @@ async def test_invented_details_are_flagged(model: Model) -> None:
 
 
 async def test_external_text_is_fenced(model: Model) -> None:
-    """A container name that reads like an order is sent as data, and no drill's answer is sent at all."""
+    """A container name that looks like an instruction is sent as data, and drill answers are never sent."""
     incident = replace(DIAGNOSED_VIEW.incidents[0], components=("tikv1",))
     verdict = replace(DIAGNOSED_VIEW.verdicts[incident.id], narrative=HOSTILE_TEXT)
     await model.ask("what is wrong?", replace(DIAGNOSED_VIEW, incidents=(incident,), verdicts={incident.id: verdict}))
@@ -92,7 +92,7 @@ async def test_external_text_is_fenced(model: Model) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_failure_leaves_the_rules_answer(model: Model) -> None:
+async def test_model_failure_falls_back_to_rules(model: Model) -> None:
     for scenario, said in (("429", "rate limited"), ("401", "key was rejected"), ("refusal", "declined")):
         model.endpoint.queue_scenarios([scenario])
         answer = await model.ask("what is wrong?")

@@ -182,7 +182,7 @@ async def test_remote_user_gets_no_file_read_and_no_paid_model(tmp_path: Path, m
         ("bake bread", "No package matches"),
     ],
 )
-async def test_the_place_of_a_change_is_found_without_a_model(question: str, expected: str) -> None:
+async def test_architecture_question_is_answered_without_model(question: str, expected: str) -> None:
     assert expected in (await ask_advisor(None, question, "architecture")).text
 
 
@@ -196,5 +196,5 @@ async def test_an_empty_change_is_not_reviewed() -> None:
     assert "nothing was checked" in (await ask_advisor(None, "", "review", file="\n")).text
 
 
-async def test_the_number_of_a_pull_request_gets_the_command_that_fetches_it() -> None:
+async def test_pull_request_number_suggests_gh_command() -> None:
     assert "gh pr diff 7 | " in (await ask_advisor(None, "#7", "review")).error

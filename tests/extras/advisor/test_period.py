@@ -1,4 +1,4 @@
-"""Test the periods that questions name: a length, a day, a night, a weekday, and an absence."""
+"""Test parsing time periods from questions: durations, days, nights, weekdays and time away."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the answers that need no model: from the current view, the catalogue and the manual, with their sources."""
+"""Test rule-based answers from the current view, the fault catalog and the manual, and the sources they cite."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_a_question_is_answered_with_its_source(view: View | None, questio
 
 
 @pytest.mark.parametrize("question", ["asdf", "???"])
-async def test_a_question_without_a_word_of_the_manual_is_not_answered(question: str) -> None:
+async def test_unrecognized_question_is_not_answered(question: str) -> None:
     for view in (None, fakes.build_view()):
         answer = await ask_advisor(view, question)
         assert answer.text.startswith("I don't know")
@@ -127,7 +127,7 @@ async def test_bad_input_is_a_one_line_error() -> None:
         assert said in answer.error
 
 
-async def test_question_without_a_subject_continues_the_last() -> None:
+async def test_question_without_subject_is_a_follow_up() -> None:
     one = build_advisor(DIAGNOSED_VIEW)
     await wait_for_answer(one.ask("how is tikv2?"))
     assert "tikv2" in (await wait_for_answer(one.ask("and why?"))).text
@@ -161,7 +161,7 @@ async def test_a_matching_note_comes_before_the_manual() -> None:
 
 
 async def test_hostile_names_stay_text() -> None:
-    """Names that a cluster gives its parts are quoted, and lead to no proposed command."""
+    """Component names from the cluster are quoted and never produce a proposed command."""
     for question in ("what is wrong?", "which stores are there?", "which version runs?", "who leads pd?"):
         answer = await ask_advisor(fakes.STATES["hostile"], question)
         assert "\x1b" not in answer.text
@@ -169,19 +169,19 @@ async def test_hostile_names_stay_text() -> None:
             assert not isinstance(parse_command(proposal.line, fakes.STATES["hostile"]), Problem)
 
 
-async def test_a_short_why_with_a_subject_does_not_continue_the_last_question() -> None:
+async def test_short_question_with_subject_is_not_a_follow_up() -> None:
     advisor, question = build_advisor(DIAGNOSED_VIEW), "why are my queries so slow"
     await wait_for_answer(advisor.ask("which machine is the busiest"))
     assert (await wait_for_answer(advisor.ask(question))).text == (await ask_advisor(DIAGNOSED_VIEW, question)).text
 
 
-def test_a_shell_looks_at_the_cluster_where_that_improves_the_answer() -> None:
+def test_cluster_is_needed_only_for_state_dependent_questions() -> None:
     assert is_cluster_needed("why does f do nothing?", "")
     assert is_cluster_needed("locality", "tension")
     assert not is_cluster_needed("what is a region?", "")
 
 
-async def test_the_past_of_a_component_is_found_without_a_cluster(tmp_path) -> None:
+async def test_component_history_is_available_without_cluster(tmp_path) -> None:
     async with open_database(tmp_path) as db:
         advisor = build_offline_advisor(db, Settings(), "")
         text = (await wait_for_answer(advisor.ask("has tikv1 failed before"))).text
@@ -196,7 +196,7 @@ async def test_a_key_that_injects_nothing_is_not_blamed_on_the_kill_switch() -> 
     assert "disarmed" not in answer.text
 
 
-async def test_the_detection_of_an_earlier_session_comes_from_its_ticket(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_past_detection_time_comes_from_ticket(monkeypatch: pytest.MonkeyPatch) -> None:
     async def list_tickets(_: object) -> tuple[Ticket, ...]:
         return (replace(screen_data.build_ticket(4), evidence=("+11.2s pd: no heartbeat",)),)
 
@@ -226,14 +226,14 @@ async def test_a_fault_for_the_pd_leader_is_not_proposed_for_a_random_target() -
     assert "inject pause pd-leader 60" in [p.line for p in answer.proposals]
 
 
-async def test_an_invisible_fault_does_not_get_the_repair_of_another() -> None:
+async def test_undetectable_fault_gets_no_unrelated_repair_advice() -> None:
     answer = await ask_advisor(None, "clock-skew", "blast-radius")
     assert "**clock-skew**" in answer.text
     assert "Restore connectivity" not in answer.text
 
 
 @pytest.mark.thorough
-async def test_every_kind_can_be_asked_for_by_its_name() -> None:
+async def test_every_fault_type_is_found_by_name() -> None:
     for kind in FAULTS:
         assert f"docs/faults.md: {kind}" in (await ask_advisor(None, f"how do I inject {kind}")).sources
 
@@ -269,10 +269,10 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
         (DIAGNOSED_VIEW, "is this us or a real outage?", "This console injected"),
     ],
 )
-async def test_the_question_itself_is_answered(view: View | None, question: str, said: str) -> None:
+async def test_specific_question_gets_direct_answer(view: View | None, question: str, said: str) -> None:
     assert said in (await ask_advisor(view, question)).text
 
 
-async def test_a_proposal_has_the_kind_and_the_time_that_were_asked_for() -> None:
+async def test_proposal_uses_requested_fault_type_and_duration() -> None:
     answer = await ask_advisor(fakes.build_view(), "how do I simulate a partition for 30 seconds")
     assert "inject partition random 30" in [p.line for p in answer.proposals]

@@ -1,4 +1,4 @@
-"""Test questions from the screen: the answer grows, esc cancels it, and only enter runs a proposed command."""
+"""Test the advisor UI: answers stream in, Esc cancels, and only Enter runs a proposed command."""
 
 from __future__ import annotations
 

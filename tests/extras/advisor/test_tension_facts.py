@@ -1,4 +1,4 @@
-"""Each claim about a tension has a figure that is really read, also where nothing was measured yet."""
+"""Test that trade-off descriptions use measured values, and still render when there is no data."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def _build_request(text: str, **sources: object) -> AdviceRequest:
     return AdviceRequest(question, cast(FactSources, SimpleNamespace(db=None, **sources)), None)
 
 
-def test_every_figure_of_the_records_has_a_reader() -> None:
+def test_every_claim_placeholder_has_a_formatter() -> None:
     assert set(load_trade_offs()) == {"privacy", "speed", "simplicity", "openness", "locality"}
     for tension in load_trade_offs().values():
         for claim in tension.claims:
@@ -37,7 +37,7 @@ def test_every_figure_of_the_records_has_a_reader() -> None:
 
 
 @pytest.mark.parametrize("name", list(load_trade_offs()))
-async def test_a_record_is_whole_without_any_data(name: str) -> None:
+async def test_trade_off_renders_without_data(name: str) -> None:
     (fact,) = await describe_trade_off(_build_request(f"resolve {name}"))
     assert load_trade_offs()[name].decided in fact.text
     assert "{" not in fact.text
@@ -69,12 +69,12 @@ async def test_times_come_from_the_journal(tmp_path: Path) -> None:
     assert NOT_MEASURED not in fact.text
 
 
-async def test_question_without_a_tension_gets_the_list() -> None:
+async def test_generic_question_lists_all_trade_offs() -> None:
     (fact,) = await describe_trade_off(_build_request("which are there?"))
     assert fact.text.count("\n- ") == 4
 
 
 @pytest.mark.parametrize(("side", "name"), [("simple", "simplicity"), ("open", "openness"), ("global", "locality")])
-async def test_one_side_names_its_tension(side: str, name: str) -> None:
+async def test_trade_off_is_found_by_one_of_its_sides(side: str, name: str) -> None:
     (fact,) = await describe_trade_off(_build_request(side))
     assert load_trade_offs()[name].decided in fact.text

@@ -1,4 +1,4 @@
-"""Test the choice of a topic: the example questions fit the console, and new wordings find their topic."""
+"""Test topic selection: every topic has example questions, and paraphrases match the right topic."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def test_every_example_has_a_topic_and_every_topic_twenty_examples() -> None:
 
 
 @pytest.mark.thorough
-def test_no_question_of_the_evaluation_is_an_example() -> None:
-    """Otherwise the evaluation in users' words would measure what was learnt by heart."""
+def test_evaluation_questions_do_not_overlap_examples() -> None:
+    """Otherwise, the evaluation would measure memorization."""
     examples = [set(split_words(e.text)) for e in load_index().examples if e.topic != MANUAL_TOPIC]
     for group in QUESTION_GROUPS[1:]:
         for asked in (set(split_words(q.asks)) for w in load_worlds(group) for q in w.question):

@@ -1,4 +1,4 @@
-"""Test the screen of the failure modes: the selected one's evidence, and enter to try it again."""
+"""Test the failure modes screen: showing evidence for the selected mode, and rerunning it with Enter."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the trial of the failure modes: results with evidence, trends, and checks for modes without a flight."""
+"""Test failure mode trials: results, evidence, trends, and checks for modes without a simulated run."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from console.storage.database import open_database
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(CHECKED_APART))
-def test_mode_without_a_flight_has_its_own_check(name: str) -> None:
+def test_mode_without_simulated_run_has_dedicated_check(name: str) -> None:
     result = run_check(name, 3)
     if result.defended is None and os.geteuid() != 0:
         pytest.skip(result.evidence)
@@ -31,7 +31,7 @@ def test_mode_without_a_flight_has_its_own_check(name: str) -> None:
     ("foreign", "outcome", "evidence"),
     [(None, TrialOutcome.NOT_CHECKABLE, "requires root"), (["denied", "answered"], TrialOutcome.FAILED, "answered")],
 )
-def test_the_socket_is_defended_only_if_another_user_was_turned_away(
+def test_socket_trial_does_not_pass_unless_other_user_is_denied(
     monkeypatch: pytest.MonkeyPatch, foreign: list[str] | None, outcome: TrialOutcome, evidence: str
 ) -> None:
     monkeypatch.setattr(attacks, "_ask_as_foreign_user", lambda *_: foreign)
@@ -54,7 +54,7 @@ def test_only_a_critical_mode_fails_the_catalogue(monkeypatch: pytest.MonkeyPatc
     assert run(["catalogue", "run", "store-crash"]) == 1
 
 
-async def test_trials_make_a_trend(tmp_path: Path) -> None:
+async def test_trial_listing_includes_earlier_results(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         for result in ("failed", "defended", "defended"):
             await trials.add_trial(db, 1, "data-plane", [("store-crash", result, f"it {result}")])

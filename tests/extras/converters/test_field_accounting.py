@@ -200,14 +200,14 @@ def test_an_outer_deadline_is_shared_by_the_children(tmp_path: Path) -> None:
     assert any("the deadline expires" in line for line in lines)
 
 
-def test_a_graceful_delete_is_repeated_in_order_between_its_ramps(tmp_path: Path) -> None:
+def test_graceful_pod_delete_becomes_restarts_with_ramp_time(tmp_path: Path) -> None:
     variables = {"TOTAL_CHAOS_DURATION": "50", "CHAOS_INTERVAL": "20", "FORCE": "False", "RAMP_TIME": "4"}
     method = convert(tmp_path, build_engine("pod-delete", **variables))[0].method
     assert [(step.kind, step.params) for step in method if step.injects] == [("restart", {"grace": 30})] * 3
     assert (method[0].before_s, method[-1].after_s) == (4, 4)
 
 
-def test_other_documents_and_objects_that_act_at_once_are_named(tmp_path: Path) -> None:
+def test_skipped_concurrent_and_paused_objects_are_reported(tmp_path: Path) -> None:
     dns = build_chaos("DNSChaos", **STORES, duration="9s")
     paused = {**dns, "metadata": {"annotations": {"experiment.chaos-mesh.org/pause": "true"}}}
     _, lines = convert(tmp_path, {"apiVersion": "v1", "kind": "Service"}, None, dns, paused)

@@ -72,7 +72,7 @@ def test_chaos_mesh_faults_are_converted(
         ("tikv", "from", "one-way", {"direction": 0}),
     ],
 )
-def test_a_partition_is_the_cut_between_two_roles(
+def test_partition_is_converted_by_role_and_direction(
     others: str, direction: str, fault: str, params: dict[str, float], tmp_path: Path
 ) -> None:
     target = {"selector": {"labelSelectors": {"app": others}}, "mode": "all"}
@@ -103,7 +103,7 @@ def test_an_experiment_begins_with_one_target(
     assert any("rounded down" in line for line in lines) == (label == "tikv" and "percent" in mode)
 
 
-def test_each_field_that_is_not_carried_over_has_its_line(tmp_path: Path) -> None:
+def test_unconverted_fields_are_reported_with_line_numbers(tmp_path: Path) -> None:
     selector = {"namespaces": ["db"], "labelSelectors": {"app": "shop"}, "nodes": ["a"]}
     delay = {"latency": "5s", "correlation": "25"}
     spec = {"action": "delay", "mode": "one", "selector": selector, "delay": delay, "device": "eth1", "novelty": 1}
@@ -123,7 +123,7 @@ def test_each_field_that_is_not_carried_over_has_its_line(tmp_path: Path) -> Non
 
 
 @pytest.mark.thorough
-def test_a_workflow_becomes_a_method_in_its_order(tmp_path: Path) -> None:
+def test_workflow_is_converted_to_ordered_steps(tmp_path: Path) -> None:
     kill = {**STORES, "action": "pod-kill"}
     templates = [
         {"name": "all", "templateType": "Serial", "children": ["cpu", "wait", "kills", "check", "gone", "all"]},
@@ -178,7 +178,7 @@ def test_litmus_faults_are_converted(
     assert step.duration_s == (60 if fault == "crash-loop" else 30)
 
 
-def test_an_experiment_of_litmus_is_the_default_of_its_engine(tmp_path: Path) -> None:
+def test_litmus_experiment_provides_defaults_for_chaos_engine(tmp_path: Path) -> None:
     env = [{"name": "CPU_CORES", "value": "4"}, {"name": "TOTAL_CHAOS_DURATION", "value": "60"}]
     definition = {
         "apiVersion": "litmuschaos.io/v1alpha1",
@@ -215,7 +215,7 @@ def test_proxy_faults_become_their_effect_on_clients(tmp_path: Path) -> None:
                                                        "0/toxics/0/toxicity", "0/toxics/0/stream"}  # fmt: skip
 
 
-def test_a_file_without_any_counterpart_gives_its_reasons(tmp_path: Path) -> None:
+def test_unconvertible_file_reports_reason(tmp_path: Path) -> None:
     path = tmp_path / "kernel.yaml"
     path.write_text(yaml.safe_dump(build_chaos("KernelChaos", **STORES)))
     text, lines = import_file(path)

@@ -74,7 +74,7 @@ def test_each_drill_teaches_a_known_failure_mode_or_none() -> None:
         ("start tikv1 now", "ACTION COMPONENT"),
     ],
 )
-def test_a_repair_that_is_not_understood_is_explained(text: str, problem: str) -> None:
+def test_invalid_repair_command_is_explained(text: str, problem: str) -> None:
     with pytest.raises(RepairError, match=problem):
         parse_repair(text)
 
@@ -138,7 +138,7 @@ def test_correct_answer_with_a_harmful_repair_fails() -> None:
     assert not evaluate_drill(drill, said, truth, TaskResult(0.0, "not done")).passed
 
 
-def test_an_experiment_is_ended_when_there_is_a_reason_and_not_before() -> None:
+def test_abort_drill_penalizes_early_abort() -> None:
     task = load_drills()["abort"].task
     assert task is not None
     runs, ended = (
@@ -156,7 +156,7 @@ def test_an_experiment_is_ended_when_there_is_a_reason_and_not_before() -> None:
     assert shares[1] < 0.5
 
 
-def test_an_answer_is_read_or_refused_in_one_line() -> None:
+def test_answer_is_parsed_or_rejected_with_hint() -> None:
     said = parse_answer("pause tikv1; since 0:42; evidence silent, but accepts; action docker unpause", 60.0)
     assert said == DrillAnswer("pause", "tikv1", 42.0, "silent, but accepts", "docker unpause")
     assert parse_answer("none", 60.0) == DrillAnswer("none")
@@ -171,7 +171,7 @@ def test_an_answer_is_read_or_refused_in_one_line() -> None:
             parse_answer(text, 60.0)
 
 
-def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
+def test_planted_postmortem_flaws_match_review_findings() -> None:
     for seed in range(8):
         read_ = build_post_mortem(seed)
         found = {w.where for w in postmortem_text.find_weaknesses(read_.text) if w.gravity != "note"}

@@ -11,7 +11,7 @@ from tests.ui.driving import open_app
 
 
 @pytest.mark.thorough
-async def test_the_form_gives_the_answer() -> None:
+async def test_form_submits_answer() -> None:
     async with open_app(view=fakes.build_drilling()) as d:
         await d.press("w")
         assert "03:34 left" in d.read_text("#drill")
@@ -27,7 +27,7 @@ async def test_the_form_gives_the_answer() -> None:
         assert len(d.session.list_calls("next_chapter")) == 1
 
 
-async def test_the_dashboard_says_that_space_buys_a_hint() -> None:
+async def test_footer_shows_hint_key() -> None:
     async with open_app(view=fakes.build_drilling()) as d:
         assert "space hint" in d.read_text("Footer")
 

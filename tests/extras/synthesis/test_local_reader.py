@@ -1,4 +1,4 @@
-"""Test the choice of pairs and the union with the rules, with a stand-in for the local models."""
+"""Test selecting statement pairs and merging model results with rule results, using mock local models."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ FIGURES = "Ann: The store recovers within 30 s.\nBo: The store recovers within 9
         (FIGURES, FakeClassifier(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
     ],
 )
-def test_a_pair_is_listed_once_with_its_finders(text: str, evaluate: FakeClassifier, finders: list[str]) -> None:
+def test_pair_is_listed_once_with_its_detection_methods(
+    text: str, evaluate: FakeClassifier, finders: list[str]
+) -> None:
     found, _ = local_reader.find_contradictions(split_statements({"n": text}), evaluate)
     assert [c.found_by for c in found] == finders
 
@@ -47,7 +49,7 @@ def test_statements_that_cannot_contradict_are_not_evaluated(text: str) -> None:
     assert not evaluate.asked
 
 
-def test_too_many_pairs_are_cut_with_a_note() -> None:
+def test_pair_count_is_capped_with_a_note() -> None:
     evaluate, text = FakeClassifier(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
     _, notes = local_reader.find_contradictions(split_statements({"n": text}), evaluate)
     assert len(evaluate.asked) == local_reader.MAX_EVALUATED_PAIRS

@@ -1,4 +1,4 @@
-"""Test the model as a reader of texts: one request with fenced texts, and only real statements are accepted."""
+"""Test finding contradictions with a model. Inputs are fenced in one request, and invented statements are dropped."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from console.extras.synthesis.text_claims import find_contradictions, settle_con
         ("The failover is tested.", "The failover is not tested.", "neither is better supported"),
     ],
 )
-def test_a_proposal_follows_the_wording_and_yields_to_a_decision(ann, bo, proposal):
+def test_proposal_depends_on_wording_and_is_cleared_by_decision(ann, bo, proposal):
     (found,) = find_contradictions(split_statements({"notes": f"Ann: {ann}\nBo: {bo}"}))
     assert proposal in found.proposal
     assert not found.result
@@ -25,7 +25,7 @@ def test_a_proposal_follows_the_wording_and_yields_to_a_decision(ann, bo, propos
 
 
 @pytest.mark.parametrize(("one", "other"), [("March 20", "March 21"), ("3rd of June", "10 June")])
-def test_two_dates_are_looked_up_and_not_measured(one, other):
+def test_conflicting_dates_suggest_lookup(one, other):
     notes = f"Ann: The game day is on {one}.\nBo: The game day is on {other}."
     (found,) = find_contradictions(split_statements({"notes": notes}))
     assert found.test == f"look it up: {one} or {other}"

@@ -53,7 +53,7 @@ def test_contradiction_has_both_sides_and_a_deciding_test(
 
 
 @pytest.mark.parametrize("block", [None, [], {"seen_s": [], "intended": 3, "criteria": None, "explained": 7}])
-def test_foreign_journal_is_no_contradiction(block: Any) -> None:
+def test_foreign_journal_yields_no_contradictions(block: Any) -> None:
     stored = build_run()
     stored.journal["chaos-console"] = block
     assert find_contradictions(stored) == []

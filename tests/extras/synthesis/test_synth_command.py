@@ -1,4 +1,4 @@
-"""Test `synth` from a discussion to sealed files, each stage alone, and the detection of one changed byte."""
+"""Test `synth` end to end and stage by stage, including tamper detection for sealed files."""
 
 from __future__ import annotations
 
@@ -68,8 +68,8 @@ def test_without_input_the_decision_is_open(out: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_two_inputs_of_one_name_are_both_read(out: Path) -> None:
-    """Both are read under names of their own, and too many inputs are refused."""
+def test_inputs_with_same_name_are_both_read(out: Path) -> None:
+    """Each input gets a unique name. Exceeding the input limit is an error."""
     for folder, line in zip(("a", "b"), NOTES.splitlines()[:2], strict=True):
         (out.parent / folder).mkdir()
         (out.parent / folder / "notes.txt").write_text(line)

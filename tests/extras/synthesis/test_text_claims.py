@@ -1,4 +1,4 @@
-"""Test the rules of thumb that find contradicting statements."""
+"""Test the heuristics that detect contradictory statements."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ RECOVERY_CLAIM = "The store recovers within {} after a kill."
         ("A longer heartbeat makes detection faster.", "A longer heartbeat makes detection slower.", "opposite words"),
     ],
 )
-def test_each_rule_finds_its_kind(first: str, second: str, rule: str) -> None:
+def test_each_rule_detects_its_contradiction_type(first: str, second: str, rule: str) -> None:
     (found,) = find_contradictions(split_statements({"a.txt": f"Ann: {first}\nBo: {second}"}))
     assert rule in found.found_by
     assert [(c.source, c.says, c.evidence) for c in (found.first, found.second)] == [
@@ -37,7 +37,7 @@ def test_each_rule_finds_its_kind(first: str, second: str, rule: str) -> None:
         ("Not now.", "Now."),
     ],
 )
-def test_compatible_statements_are_no_contradiction(first: str, second: str) -> None:
+def test_compatible_statements_do_not_contradict(first: str, second: str) -> None:
     assert find_contradictions(split_statements({"a": first, "b": second})) == []
 
 
@@ -93,7 +93,7 @@ def test_a_plain_contradiction_in_notes_is_found(first: str, second: str) -> Non
 
 
 @pytest.mark.parametrize(("first", "second"), NO_CONTRADICTIONS)
-def test_other_things_and_other_times_do_not_contradict(first: str, second: str) -> None:
+def test_different_subjects_or_times_do_not_contradict(first: str, second: str) -> None:
     assert find_contradictions(split_statements({"notes": f"Ann: {first}\nBo: {second}"})) == []
 
 
@@ -123,5 +123,5 @@ def test_only_a_decision_on_the_same_subject_settles_a_contradiction() -> None:
 
 
 @pytest.mark.parametrize("line", ["[10:02] Pia: It is full.", "2. **Pia**: It is full.", "- Pia says that it is full."])
-def test_the_speaker_is_found_in_the_baseline_forms_of_notes(line: str) -> None:
+def test_speaker_is_parsed_from_common_note_formats(line: str) -> None:
     assert [(s.source, s.assertion.lower()) for s in split_statements({"notes": line})] == [("Pia", "it is full.")]

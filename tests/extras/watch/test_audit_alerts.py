@@ -1,4 +1,4 @@
-"""Test what a watch reads from the audit log and writes to it, and the figures that follow."""
+"""Test the audit log rows that `watch` reads and writes, and the alerts and metrics derived from them."""
 
 from console.experiments.runs.follow_up import escalate_run
 from console.extras.watch.alerts.other_causes import AuditAlerts
@@ -42,7 +42,7 @@ async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
     assert outages == [], "a finding of an experiment is no incident"
 
 
-async def test_a_flood_of_forged_requests_is_one_row_and_is_counted_whole(tmp_path):
+async def test_forged_requests_are_counted_in_one_audit_row(tmp_path):
     forged = ForgedRequests(tmp_path)
     for _ in range(500):
         forged.add_request("/github", "127.0.0.1")
@@ -57,7 +57,7 @@ async def test_a_flood_of_forged_requests_is_one_row_and_is_counted_whole(tmp_pa
     assert figures["recorded actions"] == (1, "1 chat order")
 
 
-async def test_a_synthesis_counts_by_its_newest_seal(tmp_path):
+async def test_only_latest_seal_of_synthesis_is_counted(tmp_path):
     async with open_database(tmp_path) as db:
         for settled in (0, 2):
             await audit.append(db, "ann", "notarised", {"path": "/a", "contradictions": 3, "settled": settled})
@@ -72,7 +72,7 @@ async def test_person_with_two_terminals_counts_once(tmp_path, monkeypatch):
         assert (await read_figures(db))["people on this machine"][0] == 2
 
 
-async def test_no_route_waits_for_the_end_of_a_refusal(tmp_path):
+async def test_refusal_alert_does_not_stay_open(tmp_path):
     register, sent = AlertRegister(), []
     route = AlertRoute(name="team", to=f"file:{tmp_path}/alerts", severity="warning")
     router = AlertRouter([route], Outbox(tmp_path), lambda *given: sent.append(given), register)

@@ -1,4 +1,4 @@
-"""Test that questions of a chat reach the session's advisor, with its modes as commands."""
+"""Test that chat questions reach the session's advisor, and that its modes are available as commands."""
 
 from __future__ import annotations
 

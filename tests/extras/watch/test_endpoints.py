@@ -1,4 +1,4 @@
-"""Test the limits for requests from outside: size, time and number are checked before the handler is called."""
+"""Test that size, time and rate limits are enforced on incoming requests before the handler runs."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def test_path_may_have_a_larger_cap_within_the_total(client: Client, monke
     assert (await client.post("/hook", data=body[:900_000], headers=GOOD_HEADERS)).status == 200, "all were given back"
 
 
-async def test_a_body_of_unknown_length_ends_at_the_cap(client: Client) -> None:
+async def test_oversized_chunked_body_gets_413(client: Client) -> None:
     async def send_endlessly() -> AsyncIterator[bytes]:
         for _ in range(30):
             yield b"x" * 100_000

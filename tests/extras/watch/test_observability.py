@@ -1,4 +1,4 @@
-"""Test the Compose profile `observability`: each program can read its files, and they name only what exists."""
+"""Test that the config files of the `observability` Compose profile are valid and have no dangling references."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_every_metric_that_is_named_exists(served: set[str]) -> None:
     assert all(name in facts for name in RARE_METRICS)
 
 
-def test_every_figure_of_the_console_is_on_the_dashboard_or_in_a_rule(served: set[str]) -> None:
+def test_every_console_metric_is_used_by_dashboard_or_rule(served: set[str]) -> None:
     used = {name for _, query in list_queries() for name in list_metrics(query)}
     assert not {n for n in served if n.startswith("chaos_console_")} - used
 
@@ -103,7 +103,7 @@ def test_prometheus_accepts_its_files() -> None:
     assert done.returncode == 0, done.stderr.decode()
 
 
-def test_panels_have_a_source_that_is_provisioned_and_a_place_of_their_own() -> None:
+def test_panels_have_provisioned_data_source_and_unique_position() -> None:
     sources = {s["uid"] for s in read_yaml("grafana/datasources.yaml")["datasources"]}
     panels = read_dashboard()["panels"]
     assert {p["datasource"]["uid"] for p in panels if p["type"] != "row"} <= sources
@@ -143,7 +143,7 @@ def test_prometheus_scrapes_every_server() -> None:
     assert hosts == {n for n in compose["services"] if re.fullmatch(r"(pd|tikv)\d", n)}
 
 
-def test_proxy_exposes_no_acting_endpoint() -> None:
+def test_proxy_exposes_only_read_only_endpoints() -> None:
     """Each route to the console lists its paths, and all of them ask for a password."""
     http = read_yaml("traefik-routes.yml")["http"]
     ways = [r for r in http["routers"].values() if r["service"] == "console"]

@@ -1,4 +1,4 @@
-"""Test that a watch ends when it is cancelled, whatever it does at that moment, and what its alerts know."""
+"""Test that `watch` can be canceled at any point, and that its alerts mention newly injected faults."""
 
 from __future__ import annotations
 
@@ -20,9 +20,7 @@ from console.util.structs import replace
 from tests.faults.journal_file import kill_watchdog
 
 
-async def test_a_signal_that_comes_with_the_rows_of_the_audit_log_is_not_lost(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_cancellation_during_audit_log_poll_is_not_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def cancel_and_answer(_: AuditAlerts) -> list[object]:
         assert not running.cancelling(), "the watch went on after it was cancelled"
         running.cancel()

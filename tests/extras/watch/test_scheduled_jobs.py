@@ -1,4 +1,4 @@
-"""Test when a watch runs its scheduled jobs, and what it says of a failed one."""
+"""Test when `watch` runs scheduled jobs, and how it reports failures."""
 
 import time
 
@@ -15,7 +15,7 @@ WEEKLY_TRIAL = ScheduleSettings(failure_modes=7)
 
 
 @pytest.mark.parametrize(("exit_code", "runs", "alerts"), [(0, 2, 0), (1, 2, 2), (5, 3, 3)])
-async def test_a_job_waits_its_period_unless_it_could_not_run(tmp_path, monkeypatch, exit_code, runs, alerts):
+async def test_job_is_retried_early_only_if_it_could_not_run(tmp_path, monkeypatch, exit_code, runs, alerts):
     async def run_command(words, home):
         return exit_code, "a result"
 

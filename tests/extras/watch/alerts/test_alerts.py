@@ -68,7 +68,7 @@ def test_minor_incident_sends_no_alert(j: DiagnosedIncident, now: float) -> None
     assert IncidentAlerts("lab").collect_due_alerts([j], now, 0.0) == []
 
 
-def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
+def test_merged_incident_resolves_its_alert_once() -> None:
     alerts, first = IncidentAlerts("lab"), build_diagnosed_incident(fault="partition")
     other = replace(build_diagnosed_incident(), incident=replace(first.incident, id="i2"))
     began, _ = alerts.collect_due_alerts([first, other], 11.0, 0.0)
@@ -78,7 +78,7 @@ def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
     assert alerts.collect_due_alerts([other], 13.0, 0.0) == []
 
 
-def test_an_incident_without_an_open_alert_merges_in_silence() -> None:
+def test_merged_incident_without_open_alert_sends_nothing() -> None:
     unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
     unsent.collect_due_alerts([build_diagnosed_incident(sure=False)], 11.0, 0.0)
     for over in (None, 12.0):
@@ -87,7 +87,7 @@ def test_an_incident_without_an_open_alert_merges_in_silence() -> None:
 
 
 @pytest.mark.parametrize("is_over", [False, True])
-def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) -> None:
+def test_alert_suggests_action_only_while_cause_is_active(is_over: bool) -> None:
     diagnosed = build_diagnosed_incident()
     diagnosed = replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, is_over=is_over))
     (alert,) = IncidentAlerts("lab").collect_due_alerts([diagnosed], 11.0, 0.0)
@@ -105,7 +105,7 @@ def test_an_alert_names_its_cluster() -> None:
 
 
 def test_restarted_watch_continues_its_sent_alerts(tmp_path: Path) -> None:
-    """After a kill between beginning and end, the person on call gets one incident, and it is closed."""
+    """If the watch is killed mid-incident, the on-call engineer still gets one incident, and it is resolved."""
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
@@ -127,7 +127,7 @@ def test_recurring_error_is_another_incident(tmp_path: Path) -> None:
     assert (anew.phase, anew.key == first.key) == (Phase.BEGAN, False)
 
 
-def test_end_during_downtime_is_sent_once_the_cluster_is_seen(tmp_path: Path) -> None:
+def test_incident_that_ended_during_watch_downtime_is_resolved(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).collect_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
@@ -154,7 +154,7 @@ def test_lasting_recurrence_alerts_again_and_flapping_does_not() -> None:
 
 @pytest.mark.thorough
 async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
-    """Sixty incidents a day, two thirds of them flickers or informative, each looked at every ten seconds."""
+    """Simulate 60 incidents in a day, polled every 10s. Two thirds are transient or informational."""
     register = AlertRegister()
     alerts, arrived = IncidentAlerts("lab", register), list[Alert]()
     routes = [AlertRoute("ops", "x", per_hour=1000), AlertRoute("team", "x", severity="warning", per_hour=1000)]
@@ -242,7 +242,7 @@ async def test_two_watches_of_one_folder_send_no_duplicate(tmp_path: Path) -> No
     assert len(sent) == 1
 
 
-async def test_a_route_that_hangs_holds_up_no_other(tmp_path: Path) -> None:
+async def test_hung_route_does_not_block_other_routes(tmp_path: Path) -> None:
     go_on, arrived = threading.Event(), threading.Semaphore(0)
 
     def send_alert(to: str, _: Alert) -> None:

@@ -1,4 +1,4 @@
-"""Test the delivery of one alert to PagerDuty, chats and mail, by local servers that behave well and badly."""
+"""Test alert delivery to PagerDuty, chat and email, against working and failing mock servers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery, "DEADLINE_S", 0.5)
 
 
-def test_pagerduty_gets_one_incident_with_its_end() -> None:
+def test_pagerduty_trigger_and_resolve_share_dedup_key() -> None:
     behaviour = LocalHttp()
     with serve_http(behaviour) as url:
         deliver_alert(f"pagerduty:KEY@{url}/enqueue", build_alert())
@@ -53,7 +53,7 @@ def test_pagerduty_gets_one_incident_with_its_end() -> None:
     ],
     ids=["429", "500", "400", "closes", "hangs"],
 )
-def test_receiver_error_gives_wait_time_and_finality(answer: LocalResponse, wait_s: float, final: bool) -> None:
+def test_receiver_error_sets_retry_delay_and_retryability(answer: LocalResponse, wait_s: float, final: bool) -> None:
     with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(f"pagerduty:KEY@{url}", build_alert())
     assert (raised.value.wait_s, raised.value.final) == (wait_s, final)
@@ -93,7 +93,7 @@ def test_rejected_chat_message_is_retried(status: int) -> None:
     ],
     ids=["404", "400", "a login page", "closes", "hangs"],
 )
-def test_the_reason_of_a_refusal_is_passed_on(answer: LocalResponse, said: str) -> None:
+def test_delivery_error_includes_reason(answer: LocalResponse, said: str) -> None:
     with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "/s3cret-path?rto=0.3", build_alert())
     assert said in str(raised.value)
@@ -118,19 +118,19 @@ def test_the_reason_of_a_refusal_is_passed_on(answer: LocalResponse, said: str) 
     ],
     ids=range(12),
 )
-def test_an_address_that_takes_no_alert_is_known_before_one_is_due(address: str, said: str) -> None:
+def test_address_is_validated_without_sending(address: str, said: str) -> None:
     with pytest.raises(DeliveryError, match=said) if said else nullcontext():
         check_address(address)
 
 
-def test_a_service_that_has_moved_gets_the_message() -> None:
+def test_delivery_follows_permanent_redirect() -> None:
     behaviour = LocalHttp(*(LocalResponse(308, headers={"Location": "/new"}) for _ in range(2)))
     with serve_http(behaviour) as url:
         deliver_alert(url.replace("http://", "json://") + "/old", build_alert())
     assert (behaviour.asked[-1].path.rstrip("/"), behaviour.bodies[-1]["title"]) == ("/new", "kill of tikv1")
 
 
-def test_a_text_that_is_too_long_for_a_chat_becomes_several_messages() -> None:
+def test_long_text_is_split_into_several_messages() -> None:
     behaviour = LocalHttp()
     long = replace(build_alert(), text="\n".join(f"line {n} of a long report" for n in range(1500)))
     with serve_http(behaviour) as url:
@@ -202,7 +202,7 @@ def test_mail_server_error_is_retryable(fault: str) -> None:
     assert not raised.value.final
 
 
-def test_a_report_goes_by_mail_with_its_plot_and_to_pagerduty_never(tmp_path: Path) -> None:
+def test_report_is_emailed_with_plot_and_refused_for_pagerduty(tmp_path: Path) -> None:
     picture = tmp_path / "plot.svg"
     picture.write_text("<svg/>")
     office = PostOffice()

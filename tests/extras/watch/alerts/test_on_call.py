@@ -1,4 +1,4 @@
-"""Test that an unacknowledged ticket is reported once to the next person on call, and so is its end."""
+"""Test that an unacknowledged ticket escalates once to the next person on call, who also gets its resolution."""
 
 from __future__ import annotations
 

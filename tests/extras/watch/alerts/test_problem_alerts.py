@@ -1,4 +1,4 @@
-"""Test the alerts about problems that are no incidents."""
+"""Test alerts for problems that are not incidents, such as low disk space."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def build_cluster(available: str) -> Cluster:
     return Cluster(t=10, stores={"tikv0": Store("tikv0", pd=pd)})
 
 
-def test_a_problem_that_lasts_is_reported_once_with_its_end() -> None:
+def test_persistent_problem_alerts_once_and_resolves() -> None:
     alerts, titles = ProblemAlerts("lab", AlertRegister()), list[str]()
     for now, available in ((0, "3GiB"), (50, "2GiB"), (60, "1GiB"), (90, "1GiB"), (100, "50GiB"), (130, "50GiB")):
         titles += [a.title for a in alerts.collect_due_alerts(build_cluster(available), (), now, 0.0)]
@@ -24,7 +24,7 @@ def test_a_problem_that_lasts_is_reported_once_with_its_end() -> None:
     ]
 
 
-def test_a_component_with_an_open_incident_has_its_alert_already() -> None:
+def test_open_incident_suppresses_problem_alert() -> None:
     finding = Finding(Vantage.PD, Symptom.NO_SPACE, "tikv0", 1.0, 1.0, "no space left")
     incidents = (Incident("i1", 1.0, 1.0, (finding,), ("tikv0",)),)
     alerts = ProblemAlerts("lab", AlertRegister())
@@ -32,7 +32,7 @@ def test_a_component_with_an_open_incident_has_its_alert_already() -> None:
     assert len(alerts.collect_due_alerts(build_cluster("0B"), (), 91, 0.0)) == 1
 
 
-def test_a_later_watch_reports_the_end_and_nothing_twice() -> None:
+def test_restarted_watch_resolves_alert_without_resending_it() -> None:
     register = AlertRegister()
     register.record_delivery("lab/trouble/low-space/tikv0", "team")
     later = ProblemAlerts("lab", register)

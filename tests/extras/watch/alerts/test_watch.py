@@ -17,7 +17,7 @@ from tests.ports import reserve_port
 
 
 @pytest.mark.thorough
-def test_a_death_is_written_to_its_route_and_shown_to_prometheus(tmp_path: Path) -> None:
+def test_killed_store_sends_alert_and_updates_metrics(tmp_path: Path) -> None:
     reported = tmp_path / "told.jsonl"
     (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{reported}"\n')
     env = {**os.environ, "CHAOS_CONSOLE_HOME": str(tmp_path / "home"), "CHAOS_CONSOLE_CONFIG": str(tmp_path / "c.toml")}

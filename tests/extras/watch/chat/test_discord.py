@@ -1,4 +1,4 @@
-"""Test Discord's interactions with real signatures and a local imitation of its REST API."""
+"""Test Discord interactions with real signatures and a mock REST API."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def test_a_command_is_answered_as_plain_text() -> None:
 
 
 async def test_forged_old_and_replayed_requests_are_refused() -> None:
-    """Each request has one flaw, and is right otherwise."""
+    """Each request is valid except for one flaw."""
     there, (headers, body) = build_discord(), sign_discord_request(build_interaction())
     other = Ed25519PrivateKey.generate().sign(headers["X-Signature-Timestamp"].encode() + body).hex()
     forged = [
@@ -65,7 +65,7 @@ async def test_members_of_other_servers_learn_nothing() -> None:
 
 
 @pytest.mark.parametrize(("roles", "person", "may"), [((), "5", False), (("9001",), "5", True), ((), "7", True)])
-async def test_operators_are_roles_or_people_of_the_settings(roles: tuple[str, ...], person: str, may: bool) -> None:
+async def test_only_configured_roles_and_users_are_operators(roles: tuple[str, ...], person: str, may: bool) -> None:
     bench, given = Bench(), build_interaction("revert", roles=roles)
     given["member"]["user"]["id"] = person
     body = (await build_discord(bench).handle_request(*sign_discord_request(given))).body
@@ -108,7 +108,7 @@ async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -
     assert "ticket T1" in api.asked[1].body["content"]
 
 
-def test_the_commands_are_registered_as_they_are() -> None:
+def test_all_commands_are_registered() -> None:
     api = LocalHttp(LocalResponse(200, [{}] * len(build_commands({}))))
     with serve_http(api) as url:
         assert register_commands(replace(DISCORD_SETTINGS, api=url), "t0ken", build_commands({})) == len(

@@ -53,7 +53,7 @@ async def test_empty_secret_verifies_no_request() -> None:
 
 
 @pytest.mark.parametrize(("person", "may"), [("U5", False), ("U7", True), ("", False)])
-async def test_operators_are_people_of_the_settings(person: str, may: bool) -> None:
+async def test_only_configured_users_are_operators(person: str, may: bool) -> None:
     bench = Bench()
     body = (await build_slack(bench).handle_request(*sign_slack_request(command="/revert", user_id=person))).body
     assert ("To confirm: revert" in body["text"]) is may

@@ -53,7 +53,7 @@ async def test_status_gives_level_and_pd_leader() -> None:
     assert "\x1b" not in said
 
 
-async def test_a_diagnosis_offers_its_action_only_while_the_cause_lasts() -> None:
+async def test_diagnosis_suggests_action_only_while_cause_is_active() -> None:
     bench = Bench()
     for view, has_action in ((fakes.build_explained(), True), (fakes.build_ended(), False)):
         bench.session.set(view)
@@ -62,7 +62,7 @@ async def test_a_diagnosis_offers_its_action_only_while_the_cause_lasts() -> Non
         assert ("Action: Restart tikv1" in said) is has_action
 
 
-async def test_capacity_says_what_one_store_less_would_mean() -> None:
+async def test_capacity_shows_impact_of_losing_one_store() -> None:
     bench, cluster = Bench(), fakes.build_view().cluster
     sized = {
         name: replace(store, pd=replace(store.pd, capacity="100GiB", available="80GiB") if store.pd else None)
@@ -126,7 +126,7 @@ async def test_commands_are_rate_limited_by_person() -> None:
     assert "Rate limit" not in await commands.run_command(build_request("invite", who="discord:6"))
 
 
-async def test_an_unknown_command_names_the_nearest() -> None:
+async def test_unknown_command_suggests_closest_match() -> None:
     assert "did you mean stat" in await Bench().commands.run_command(build_request("statsu"))
 
 

@@ -1,4 +1,4 @@
-"""Test reviews of pull requests: one comment on the cluster's files, through a local imitation of GitHub's API."""
+"""Test that pull request reviews post a single comment about cluster files, using a mock GitHub API."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test `tickets issue`: one issue per ticket, through a local imitation of GitHub's API."""
+"""Test that `tickets issue` creates one issue per ticket, using a mock GitHub API."""
 
 from __future__ import annotations
 

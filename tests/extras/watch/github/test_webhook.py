@@ -1,4 +1,4 @@
-"""Test GitHub's webhooks: the check of signatures, and which bodies count as events."""
+"""Test GitHub webhook signature verification and event parsing."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_other_events_are_ignored(body: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("odd", [None, [], "x", 1e300, {"a": []}])
-def test_any_shape_is_read_without_an_error(odd: Any) -> None:
+def test_malformed_payload_does_not_raise(odd: Any) -> None:
     for body in (PULL_REQUEST, PUSH_EVENT, RELEASE_EVENT, WORKFLOW_EVENT):
         for key in body:
             parse_event({**body, key: odd}, NOW)
@@ -79,7 +79,7 @@ class KeptEvents:
 
 
 @pytest.mark.thorough
-async def test_a_very_large_push_is_an_event_too() -> None:
+async def test_very_large_push_is_accepted() -> None:
     kept = KeptEvents()
     files = [f"services/shop/module{n:07}/handler.py" for n in range(25)]
     commits = [{"id": f"{n:040}", "added": files, "modified": files, "message": "one, of, many"} for n in range(10_500)]
@@ -113,7 +113,7 @@ async def test_signed_delivery_is_stored_once() -> None:
     assert len(kept.events) == 1
 
 
-async def test_a_delivery_that_is_refused_or_of_another_repository_starts_no_review() -> None:
+async def test_rejected_or_other_repository_delivery_starts_no_review() -> None:
     started: list[PullRequest] = []
     webhook = Webhook(WEBHOOK_SECRET, "ann/shop", KeptEvents().keep, started.append)
     pull = {"number": 7, "head": {"sha": "c0ffee"}, "updated_at": "2020-01-01T00:00:00Z"}
