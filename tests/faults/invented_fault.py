@@ -10,7 +10,7 @@ from .bed import DEADLINE_S, Bed
 from .fixtures import Sessions
 
 
-async def test_hangup_ends_a_store_in_order_and_is_diagnosed_as_stop(bed: Bed, sessions: Sessions) -> None:
+async def test_hangup_stops_store_gracefully_and_is_diagnosed_as_stop(bed: Bed, sessions: Sessions) -> None:
     session = await sessions(record=False)
 
     def list_diagnosed() -> list[str]:

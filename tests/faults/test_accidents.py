@@ -1,4 +1,4 @@
-"""Test accidents of the machine: no room for the journal, a changed clock, a damaged database."""
+"""Test host failures: a full journal disk, a clock change, a corrupt database and a reboot."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def fill_disk(hand: Hand) -> None:
 
 @pytest.mark.thorough
 async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, hands: Hands) -> None:
-    """A fault that cannot be journalled is not injected; a present one is reverted, with a note about that."""
+    """A fault that cannot be journaled is refused. An active fault is still reverted, with a note."""
     hand = await hands(limit=2)
     picture = await bed.snapshot_service("tikv1")
     injection = await hand.inject_or_fail("pause", "tikv1")
@@ -46,10 +46,10 @@ async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, hands: H
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("step", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
-async def test_a_stepped_clock_moves_no_expiry(
+async def test_wall_clock_change_does_not_affect_expiry(
     bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch, step: float
 ) -> None:
-    """Expiry uses the clock since boot, which nobody can set: a changed time neither ends nor prolongs a fault."""
+    """Expiry uses the boot clock, so setting the wall clock neither ends nor extends a fault."""
     real = time.time
     short = await hand.inject_or_fail("pause", "tikv1", 2)
     monkeypatch.setattr(time, "time", lambda: real() + step)
@@ -78,7 +78,7 @@ async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Se
 
 @pytest.mark.thorough
 async def test_reboot_makes_all_injections_due(bed: Bed, hands: Hands) -> None:
-    """After a restart of the machine no process owns the earlier injections: all of them are due."""
+    """After a reboot, no process owns the earlier injections."""
     one = await hands()
     injection = await one.inject_or_fail("pause", "tikv1", 300)
     db = await Database.open(one.database)

@@ -1,4 +1,4 @@
-"""Test the client's throughput between two summaries of its log."""
+"""Test the client throughput calculated between two log summaries."""
 
 from console.faults.load_generator import Summary, calculate_baseline_rate, calculate_rate
 
@@ -11,7 +11,7 @@ def test_rate_covers_the_requested_period() -> None:
     assert calculate_rate(summaries, 40) is None, "one summary says nothing yet"
 
 
-def test_a_client_that_is_stuck_or_catching_up_should_return_to_its_average() -> None:
+def test_baseline_of_stuck_or_catching_up_client_is_its_average() -> None:
     rates = [calculate_baseline_rate([Summary(99.0, 10_000 - now), Summary(100.0, 10_000)]) for now in (0, 70, 300)]
     assert rates == [100, 70, 100]
     assert calculate_baseline_rate([]) == 0

@@ -1,4 +1,4 @@
-"""Test the fault engine from a script: exit codes, JSON, and the watchdog that reverts a fault after its time."""
+"""Test the fault commands as a script uses them: exit codes, JSON output and watchdog reverts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .shell import Shell
 
 @pytest.mark.thorough
 async def test_watchdog_reverts_the_fault_of_an_inject_command(bed: Bed, shell: Shell) -> None:
-    """`inject` ends at once; later the watchdog reverts the fault without any console."""
+    """`inject` exits immediately. The watchdog reverts the fault later, with no console running."""
     picture = await bed.snapshot_service("tikv1")
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "20", "--json")
     assert done.code == 0, done.err
@@ -46,7 +46,7 @@ async def test_watchdog_reverts_the_fault_of_an_inject_command(bed: Bed, shell: 
 
 
 @pytest.mark.thorough
-async def test_a_fault_that_ends_with_its_call_promises_no_revert(shell: Shell) -> None:
+async def test_one_shot_fault_does_not_announce_auto_revert(shell: Shell) -> None:
     done = await shell.run("inject", "restart", "tikv1", *shell.cluster_options)
     assert done.code == 0, done.err
     assert "restart on tikv1, done: " in done.out
@@ -54,7 +54,7 @@ async def test_a_fault_that_ends_with_its_call_promises_no_revert(shell: Shell) 
 
 
 @pytest.mark.thorough
-async def test_a_watch_beside_an_open_console_reverts_its_fault_and_leaves_no_record(
+async def test_watch_with_open_console_reverts_and_writes_no_recording(
     bed: Bed, shell: Shell, sessions: Sessions
 ) -> None:
     record = Path((await sessions()).view().record_path)
@@ -87,8 +87,7 @@ async def test_interrupted_watch_reports_its_revert(bed: Bed, shell: Shell) -> N
 
 
 @pytest.mark.thorough
-async def test_dry_run_and_refusal_revert_no_foreign_fault(bed: Bed, shell: Shell) -> None:
-    """A dry run changes nothing, and a refused command leaves the other's fault in place."""
+async def test_dry_run_and_refusal_keep_existing_fault(bed: Bed, shell: Shell) -> None:
     theirs = await shell.run("inject", "pause", "tikv0", *shell.cluster_options, "--duration", "300", "--json")
     assert theirs.code == 0, theirs.err
     for code, words in (
@@ -131,7 +130,6 @@ async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Sh
 
 @pytest.mark.thorough
 async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: Shell) -> None:
-    """`faults` and `status` describe a healthy cluster."""
     faults = await shell.run("faults", *shell.cluster_options, "--json")
     assert faults.code == 0, faults.err
     assert {f["kind"] for f in faults.data} == {
@@ -150,8 +148,8 @@ async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: She
 
 
 @pytest.mark.thorough
-async def test_usage_refusal_and_absence_have_their_exit_codes(bed: Bed, shell: Shell) -> None:
-    """One clear line and the right code: 2 for a usage error, 3 for a refusal, 5 for a missing engine or project."""
+async def test_exit_codes_for_bad_usage_refusal_and_missing_cluster(bed: Bed, shell: Shell) -> None:
+    """The exit code is 2 for a usage error, 3 for a refusal, and 5 for a missing engine or project."""
     asked = [
         (2, "UNKNOWN_KIND", ["inject", "meltdown", "tikv1", *shell.cluster_options]),
         (2, "BAD_PARAMETER", ["inject", "stop", "tikv1", *shell.cluster_options, "--param", "grace=99"]),

@@ -1,4 +1,4 @@
-"""Test faults of several targets: in turn, a whole majority, or chosen by the game master."""
+"""Test composite faults: rolling restart, quorum loss and game master."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .journal_file import map_states
 
 @pytest.mark.thorough
 async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, hands: Hands) -> None:
-    """All stores have new start times, in order, and never was more than one of them down."""
+    """The stores restart in order, and at most one is down at a time."""
     hand = await hands()
     services = ("tikv0", "tikv1", "tikv2")
     before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in services}
@@ -40,7 +40,7 @@ async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, hands: Hands)
 async def test_rolling_restart_stops_while_the_clients_stall(
     bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The clients do nothing after the first restart: no other store is touched, and the result says so."""
+    """If clients stall after the first restart, the remaining stores are skipped and the result reports it."""
 
     timeout_s = 30.0 if bed.kind == "real" else 5.0  # the store itself has to recover within it
 
@@ -92,7 +92,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
 
 @pytest.mark.thorough
 async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, hands: Hands) -> None:
-    """A majority must be asked for, allowed and within the limit; all of it is reverted."""
+    """Quorum loss must be requested, allowed and within the blast radius. All targets are reverted."""
     narrow, wide = await hands(), await hands(limit=2)
 
     async def ask(hand: object, target: str, allow: bool) -> object:
@@ -119,7 +119,7 @@ async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, hands: Ha
 
 @pytest.mark.thorough
 async def test_game_master_hides_the_fault_until_its_revert(bed: Bed, sessions: Sessions) -> None:
-    """No view, event or answer names the fault while it is active; the revert reveals it."""
+    """No view, event or response reveals the fault until it is reverted."""
     session = await sessions(seed=7)
     assert await session.wait_until(
         lambda: bool(session.view().cluster.instances and session.view().cluster.leader), 20

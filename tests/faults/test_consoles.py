@@ -1,4 +1,4 @@
-"""Test sessions as consoles: expiry, one console per lab, reverts at the end, and the kill switch for all of them."""
+"""Test the console lifecycle: fault expiry, the lab lease, revert on exit and the shared kill switch."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Ses
 
 @pytest.mark.thorough
 async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, shell: Shell) -> None:
-    """One line names the process that has the lab, its owner, and what to do."""
+    """The message gives the process that holds the lease, its owner and the next step."""
     await sessions(record=False)
     refused = await shell.run("experiment", "rehearse", "tier-client", *shell.cluster_options)
     assert (refused.code, refused.out) == (3, "")
@@ -146,7 +146,7 @@ async def test_closing_the_session_reverts_its_faults(bed: Bed, sessions: Sessio
 @pytest.mark.thorough
 @pytest.mark.parametrize("seconds", [0.1, 0.25, 0.4, 0.7])
 async def test_immediate_close_leaves_no_helper(bed: Bed, sessions: Sessions, seconds: float) -> None:
-    """The session is closed while its helper containers still test the engine's abilities: they are removed."""
+    """Closing the session during preflight checks removes their helper containers."""
     session = await sessions(record=False)
     await asyncio.sleep(seconds)
     await session.close("a mistake")
@@ -155,7 +155,7 @@ async def test_immediate_close_leaves_no_helper(bed: Bed, sessions: Sessions, se
 
 @pytest.mark.thorough
 async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions: Sessions) -> None:
-    """Pressing it and arming again both show on the other console."""
+    """Disarming and rearming are both visible in the other console."""
     first, second = await sessions(), await sessions(record=False)
     await asyncio.gather(wait_until_observed(first), wait_until_observed(second))
     await inject_or_fail(first, "pause", "tikv0")
@@ -177,8 +177,8 @@ async def _is_same(one: bool, other: bool) -> bool:
 
 
 @pytest.mark.thorough
-async def test_a_console_that_missed_its_renewals_still_owns_its_new_fault(sessions: Sessions) -> None:
-    """On a starved machine the watchdog took such a fault for that of a dead console, while it was being applied."""
+async def test_injection_renews_expired_console_lease(sessions: Sessions) -> None:
+    """On an overloaded host the lease can expire, and the watchdog would treat the new fault as orphaned."""
     session = await sessions()
     await wait_until_observed(session)
     actor = session.resources.actor

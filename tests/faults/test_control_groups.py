@@ -1,4 +1,4 @@
-"""Test that faults of control groups find the group of their target on each kind of engine, or are refused."""
+"""Test that cgroup faults find the target's cgroup on each engine type, or are refused."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def pretend(hand: Hand, monkeypatch: pytest.MonkeyPatch, info: dict[str, Any], p
     ],
     ids=["version 1", "version 2", "systemd", "a slice", "systemd with version 1"],
 )
-async def test_the_group_of_the_target_is_found(
+async def test_target_cgroup_is_found(
     info: dict[str, str], parent: str, members: str | None, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pretend(hand, monkeypatch, info, parent)
@@ -55,7 +55,7 @@ async def test_the_group_of_the_target_is_found(
     ("info", "reason"),
     [({**SYSTEMD, "SecurityOptions": ["name=rootless"]}, "rootless"), ({"CgroupDriver": "none"}, "managed by none")],
 )
-async def test_an_engine_without_groups_for_a_helper_is_named(
+async def test_fault_is_unavailable_without_cgroup_access(
     kind: str, info: dict[str, Any], reason: str, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pretend(hand, monkeypatch, info)

@@ -1,4 +1,4 @@
-"""Test that one correlation id marks all that follows from an intent, in the audit log and the log."""
+"""Test that one correlation ID links a request's entries in the audit log and the console log."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Test consoles that are killed at any step of an injection: no fault is left, and the cluster is as it was.
+"""Test that the cluster is restored when the console is killed at any injection step.
 
-A seed in every test's name chooses the steps and kinds; CHAOS_SEED repeats it, and CHAOS_CRASH=all runs all of them.
+The seed in each test ID selects the steps and fault types. Set CHAOS_SEED to repeat a run, or CHAOS_CRASH=all to run
+every combination.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`stop` with a shortened down time, and the experiment of the library that shows PD's repair by it."""
+"""Test `stop` with a reduced store down time, and the replica repair experiment that uses it."""
 
 from __future__ import annotations
 
@@ -53,9 +53,7 @@ def test_unsupported_down_time_is_refused_before_any_change(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "params"), [("stop", {"down_time": 40}), ("long-absence", {})])
-def test_a_tikv_that_would_rewrite_its_file_is_refused(
-    monkeypatch: pytest.MonkeyPatch, kind: str, params: dict
-) -> None:
+def test_tikv_older_than_7_4_is_refused(monkeypatch: pytest.MonkeyPatch, kind: str, params: dict) -> None:
     monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.1.6")
 
     async def play() -> None:
@@ -70,7 +68,7 @@ def test_a_tikv_that_would_rewrite_its_file_is_refused(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "params"), [("stop", {"down_time": 60}), ("long-absence", {}), ("eviction", {})])
-def test_a_revert_changes_nothing_in_another_cluster(kind: str, params: dict) -> None:
+def test_revert_does_not_modify_replaced_cluster(kind: str, params: dict) -> None:
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
             lab = get_world_lab(session)
@@ -87,7 +85,7 @@ def test_a_revert_changes_nothing_in_another_cluster(kind: str, params: dict) ->
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("is_target_gone", [False, True])
-def test_the_former_values_return(monkeypatch: pytest.MonkeyPatch, is_target_gone: bool) -> None:
+def test_revert_restores_previous_settings(monkeypatch: pytest.MonkeyPatch, is_target_gone: bool) -> None:
     async def lose_target(*_: Any) -> None:
         raise TargetGoneError("it was removed")
 
@@ -109,7 +107,7 @@ def test_the_former_values_return(monkeypatch: pytest.MonkeyPatch, is_target_gon
 
 
 @pytest.mark.thorough
-def test_the_experiment_shows_the_repair(tmp_path: Path) -> None:
+def test_replica_repair_experiment_is_confirmed(tmp_path: Path) -> None:
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(stores=4, regions=8)) as session:
             assert session.resources.actor is not None

@@ -1,4 +1,4 @@
-"""Test that a fault which something else has ended is cleared up and shown as ended, and no other one."""
+"""Test that faults ended externally are detected, cleaned up and reported."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ from .fixtures import Hand, Hands
         ("disk-slow", "restart", "tikv1 was restarted"),
     ],
 )
-async def test_a_command_from_outside_ends_a_fault(bed: Bed, hand: Hand, kind: str, command: str, why: str) -> None:
+async def test_external_docker_command_ends_fault_early(
+    bed: Bed, hand: Hand, kind: str, command: str, why: str
+) -> None:
     injection = await hand.inject_or_fail(kind, "tikv1")
     assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
     await bed.run_docker(command, bed.name("tikv1"))
@@ -38,14 +40,14 @@ async def test_a_command_from_outside_ends_a_fault(bed: Bed, hand: Hand, kind: s
 
 
 @pytest.mark.thorough
-async def test_a_limit_outlasts_a_restart(bed: Bed, hand: Hand) -> None:
+async def test_restart_does_not_end_cpu_limit(bed: Bed, hand: Hand) -> None:
     injection = await hand.inject_or_fail("cpu", "tikv1")
     await bed.run_docker("restart", bed.name("tikv1"))
     assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
 
 
 @pytest.mark.thorough
-async def test_the_watchdog_ends_a_detached_fault_that_was_undone(hands: Hands) -> None:
+async def test_watchdog_closes_externally_reverted_fault(hands: Hands) -> None:
     actor = (hand := await hands(owner=DETACHED_OWNER)).actor
     injection = await hand.inject_or_fail("eviction", "tikv1")
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")

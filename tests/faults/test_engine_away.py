@@ -1,4 +1,4 @@
-"""Test that faults are reverted after all if the engine goes away while they are active, and returns later."""
+"""Test that active faults are reverted after an engine outage."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, behind: A
 
 
 @pytest.mark.thorough
-async def test_the_watchdog_does_not_give_up(bed: Bed, behind: ActorBehindRelay) -> None:
+async def test_watchdog_retries_until_engine_returns(bed: Bed, behind: ActorBehindRelay) -> None:
     """Without a console and an engine, the watchdog waits until the engine returns."""
     was = await bed.snapshot_service("tikv1")
     injection = await behind.hand.inject_or_fail("pause", "tikv1")
@@ -93,7 +93,7 @@ async def test_injection_is_refused_without_an_engine(bed: Bed, behind: ActorBeh
 
 @pytest.mark.thorough
 async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
-    """The screen says that the engine is away, and recovers with it."""
+    """The view reports the outage, and recovers when the engine does."""
     door = Doorway(bed.docker_host, tmp_path)
     await door.open()
     session = await sessions(address=door.url, record=False)

@@ -1,4 +1,4 @@
-"""Test every kind of fault on every kind of target: its effect, its revert, and each step in the journal."""
+"""Test the effect, revert and journal states of every fault type on every target role."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
 
 @parametrize_first_quick(("kind", "target"), CASES)
 async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: str, target: str) -> None:
-    """Docker, HTTP requests and iptables-save show the effect; after the revert all is as it was."""
+    """Docker, HTTP requests and iptables-save confirm both the effect and the restored state."""
     target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else target
     able = await hand.actor.check_availability(kind, hand.actor.lab.hosts[-1:])  # the targets run on the last host
     assert able.ok == (kind not in bed.cannot), (able, bed.cannot.get(kind))
@@ -65,13 +65,13 @@ async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: st
 
 
 def test_every_kind_has_an_effect_check() -> None:
-    """Every kind has a check of its effect from outside."""
+    """Every fault type has an effect check that is independent of the console."""
     assert set(EFFECT_CHECKS) == set(KINDS)
 
 
 @pytest.mark.thorough
 async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, hand: Hand) -> None:
-    """A target that ignores SIGTERM is killed after the grace period, and is started again all the same."""
+    """A target that ignores SIGTERM is killed after the grace period, and is still restarted."""
     await bed.make_stubborn("tikv2")
     picture = await bed.snapshot_service("tikv2")
     injection = await hand.inject_or_fail("stop", "tikv2", grace=1)
@@ -83,7 +83,7 @@ async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, hand: Hand) ->
 
 @pytest.mark.thorough
 async def test_role_selects_its_container_at_injection(bed: Bed, hand: Hand) -> None:
-    """A role selects one container at the injection; who has the role later does not matter."""
+    """A role is resolved once, at injection. Later role changes do not affect the target."""
     injection = await hand.inject_or_fail("pause", "random")
     (target,) = injection.targets
     raw = await bed.inspect(target.service)

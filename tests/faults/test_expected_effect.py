@@ -1,4 +1,4 @@
-"""Test that a preview says when a fault will not be felt, and that the value which it offers would be."""
+"""Test that a preview warns when a fault will have no effect, and suggests an effective value."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def list_defaults(kind: str) -> dict[str, float]:
         ("disk-full", "this fills 1% of the 99 GiB free on tikv1"),
     ],
 )
-def test_a_default_without_an_effect_comes_with_a_value_that_has_one(kind: str, said: str) -> None:
+def test_ineffective_default_suggests_effective_value(kind: str, said: str) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), IDLE)
     assert effect.text.startswith(said)
     assert not effect.is_felt

@@ -1,4 +1,4 @@
-"""Test that a preview promises no signs that cannot come."""
+"""Test that a preview predicts only symptoms that can occur."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .fixtures import KINDS
 
 
 @pytest.mark.parametrize(("sent", "sees_it"), [(90_000.0, False), (200_000.0, True), (None, True)])
-def test_a_cap_above_the_present_traffic_shows_nothing(sent: float | None, sees_it: bool) -> None:
+def test_cap_above_current_traffic_predicts_no_symptoms(sent: float | None, sees_it: bool) -> None:
     container = Instance("lab-tikv1-1", "tikv1", Role.STORE, stats=InstanceStats(1.0, tx_rate=sent))
     kind = KINDS["bandwidth"]
     signs = kind.predict_signs(Cluster(instances={"tikv1": container}), ["tikv1"], {"rate": 1000.0})

@@ -1,4 +1,4 @@
-"""Test the addresses that a scratch lab in Docker advertises, also on engines that cannot fix them."""
+"""Test the addresses that a Docker scratch lab advertises, with and without static IP support."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
         ({"refusal": "static ip is not supported"}, "tikv0"),
     ],
 )
-async def test_each_generation_advertises_fixed_addresses_or_else_names(quirks: dict[str, Any], host: str) -> None:
+async def test_lab_advertises_fixed_addresses_or_falls_back_to_names(quirks: dict[str, Any], host: str) -> None:
     engine = StubEngine(**quirks)
     servers = await build_lab(engine, MAX_STORES)
     assert list_advertised_addresses(servers[3].command) == (f"{host}:20160", f"{host}:20180")
@@ -118,17 +118,17 @@ async def test_lab_on_a_network_of_an_earlier_version_keeps_its_names() -> None:
     assert list_advertised_addresses((await build_lab(engine))[0].command) == ("pd0:2379",)
 
 
-async def test_another_failure_is_not_answered_with_names() -> None:
+async def test_unrelated_error_does_not_fall_back_to_names() -> None:
     with pytest.raises(EngineError, match="already in use"):
         await build_lab(StubEngine(refusal="listen tcp4 127.0.0.1:21000: bind: address already in use"))
 
 
-async def test_cut_includes_the_fixed_address_of_a_stopped_peer() -> None:
+async def test_partition_includes_fixed_address_of_stopped_peer() -> None:
     *members, store = await build_lab(StubEngine())
     assert shaping.list_addresses(store, members, SPEC) == ["172.18.0.2", "172.18.0.3", "172.18.0.4"]
 
 
-async def test_blind_detection_knows_a_store_by_its_advertised_address_alone() -> None:
+async def test_blind_detection_resolves_store_by_advertised_address() -> None:
     detection = Detection(blind=True)
     rows = [build_row(server) for server in await build_lab(StubEngine())]
     detection.feed(Observation(0, PLATFORM, "containers", rows))
@@ -137,7 +137,7 @@ async def test_blind_detection_knows_a_store_by_its_advertised_address_alone() -
 
 
 @pytest.mark.parametrize(("has_ranges", "host"), [(True, "172.18.0.7"), (False, "tikv1")])
-async def test_added_store_gets_a_host_that_no_server_or_store_has(has_ranges: bool, host: str) -> None:
+async def test_added_store_gets_unused_host(has_ranges: bool, host: str) -> None:
     engine = StubEngine(has_ranges=has_ranges)
     servers = await build_lab(engine)
     queries = SimpleNamespace(list_stores=AsyncMock(return_value=[{"addr": "172.18.0.6:20160"}]))

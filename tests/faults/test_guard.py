@@ -1,4 +1,4 @@
-"""Test the guard: its order is fixed, doubt refuses, and no sequence of requests exceeds a limit."""
+"""Test the safety guard: rule order, failing closed, blast radius and quorum."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def change_container(s: GuardInput, service: str, **more: object) -> GuardInput:
     return replace(s, instances=boxes, targets=tuple(b for b in boxes if b.service in wanted))
 
 
-def test_a_good_request_passes() -> None:
+def test_valid_request_is_allowed() -> None:
     assert find_refusal(build_situation()) is None
     assert find_refusal(build_situation("kill", ("pd0",))) is None
     assert find_refusal(build_situation("client-paused", ("ycsb",))) is None
@@ -82,8 +82,8 @@ REFUSED_SITUATIONS = {
 }
 
 
-def test_a_fault_of_a_shared_network_would_hit_others() -> None:
-    """On the host's own network an operator who works over SSH would lose the connection too."""
+def test_network_fault_on_shared_namespace_is_refused() -> None:
+    """With host networking, the fault would also drop the operator's SSH connection."""
     for kind in ("flapping", "partition", "latency"):
         hosts = find_refusal(change_container(build_situation(kind), "tikv1", network_mode="host"))
         assert hosts is not None
@@ -96,8 +96,8 @@ def test_a_fault_of_a_shared_network_would_hit_others() -> None:
     assert find_refusal(change_container(build_situation("kill"), "tikv1", network_mode="host")) is None
 
 
-def test_a_leftover_is_no_lost_store() -> None:
-    """A store that PD never knew has no vote, and its loss takes no replica."""
+def test_leftover_container_does_not_count_against_quorum() -> None:
+    """A store that never registered with PD holds no replicas."""
     old = build_container("tikv9", running=False, state="exited")
     base = build_situation()
     known = {
@@ -109,7 +109,7 @@ def test_a_leftover_is_no_lost_store() -> None:
 
 
 @pytest.mark.parametrize("wanted", REFUSAL_CODES)
-def test_every_rule_refuses_by_its_code_and_in_one_sentence(wanted: str) -> None:
+def test_every_refusal_has_code_and_one_line_reason(wanted: str) -> None:
     refusal = find_refusal(REFUSED_SITUATIONS[wanted])
     assert refusal is not None
     assert refusal.code == wanted
@@ -163,19 +163,19 @@ def test_monitoring_that_went_quiet_is_stale() -> None:
         {"stores": {"tikv0": Store("tikv0", pd=PdStore(1, "tikv0:1", "Disconnected", None, None, None, None))}},
     ],
 )
-def test_unhealthy_store_counts_against_the_majority_whatever_the_cause(unwell: dict[str, object]) -> None:
+def test_unhealthy_store_counts_against_quorum(unwell: dict[str, object]) -> None:
     base = build_situation()
     cluster = replace(base.cluster, **unwell)
     assert find_refusal_code(replace(base, cluster=cluster)) == "QUORUM"
 
 
-def test_pd_members_others_cannot_ping_count_against_the_majority() -> None:
+def test_unreachable_pd_member_counts_against_quorum() -> None:
     base = build_situation("kill", ("pd0",))
     members = {"pd1": Member("pd1", health={"pd2": False}), "pd2": Member("pd2")}
     assert find_refusal_code(replace(base, cluster=replace(base.cluster, members=members))) == "QUORUM"
 
 
-def test_a_majority_may_be_taken_only_when_it_is_asked_for_and_the_limit_allows_it() -> None:
+def test_allowed_quorum_loss_still_obeys_blast_radius() -> None:
     two = build_situation("kill", ("tikv0", "tikv1"))
     assert find_refusal_code(replace(two, allow_quorum_loss=True)) == "BLAST_RADIUS"
     assert find_refusal(replace(two, allow_quorum_loss=True, limit=2)) is None
@@ -210,7 +210,7 @@ def test_preview_warns_of_an_allowed_quorum_loss() -> None:
     st.integers(1, 7),
 )
 def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set[str]]], limit: int) -> None:
-    """Whatever the requests and their order, targets never exceed the limit, and no majority is lost."""
+    """No request sequence exceeds the blast radius or causes quorum loss."""
     injected: list[Injection] = []
     down: set[str] = set()
     for kind, targets in requests:
@@ -230,7 +230,7 @@ def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set
 
 
 def test_region_majority_counts_its_own_replicas() -> None:
-    """Every store is Up, but the two replicas that region 7 still has are on two of them."""
+    """Every store is Up, but region 7 has only two replicas left."""
     thin = RegionPeers((RegionVoters(7, frozenset(("tikv1", "tikv2"))),))
     refused = find_refusal(build_situation("kill", ("tikv1",), peers=thin))
     assert refused is not None
@@ -241,7 +241,7 @@ def test_region_majority_counts_its_own_replicas() -> None:
     assert find_refusal(build_situation("cpu", ("tikv1",), peers=thin)) is None, "it takes nobody away"
 
 
-def test_unread_regions_count_as_short_of_a_replica() -> None:
+def test_unread_regions_count_as_under_replicated() -> None:
     peers = RegionPeers(unread="1,000,000 regions lack a replica")
     refused = find_refusal(build_situation("kill", ("tikv1",), peers=peers))
     assert refused is not None
@@ -295,7 +295,7 @@ def test_majority_follows_the_voters_of_the_placement_rules(
     assert refused is None if reason is None else (refused.code, reason in refused.reason) == ("QUORUM", True)
 
 
-def test_shuffling_and_merging_run_together_and_beneath_one_other_fault() -> None:
+def test_background_faults_can_overlap_one_other_fault() -> None:
     shuffling = replace(build_live_injection("pd0"), kind="shuffle-leader")
     pause = build_live_injection("tikv1")
     assert find_refusal_code(build_situation("random-merge", ("pd0",), live=(shuffling, pause))) is None
@@ -305,7 +305,7 @@ def test_shuffling_and_merging_run_together_and_beneath_one_other_fault() -> Non
     assert find_refusal_code(build_situation("kill", ("pd1",), live=(shuffling, pause))) == "BLAST_RADIUS"
 
 
-def test_the_majority_holds_above_a_background_fault_too() -> None:
+def test_quorum_guard_applies_during_background_fault() -> None:
     shuffling = replace(build_live_injection("pd0"), kind="shuffle-region")
     situation = build_situation("kill", ("tikv1", "tikv2"), live=(shuffling,), limit=2)
     assert find_refusal_code(situation) == "QUORUM"

@@ -1,4 +1,4 @@
-"""Test that what ends a fault is there before the fault begins: the revert needs no new container."""
+"""Test faults held by a helper container, which can revert them without a new container."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def test_the_revert_needs_no_new_container(
 async def test_revert_trusts_the_log_of_an_expired_helper(
     bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its time was up while no console ran: the revert believes its log."""
+    """The helper expired while no console was running."""
     was = await bed.snapshot_service("tikv1")
     injection = await inject_if_possible(bed, hand, kind, 1)
 
@@ -67,7 +67,7 @@ async def test_revert_trusts_the_log_of_an_expired_helper(
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
 async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, hand: Hand, kind: str) -> None:
-    """Its fault stays in force, and a new helper reverts it."""
+    """The fault stays active after its helper is killed."""
     was = await bed.snapshot_service("tikv1")
     injection = await inject_if_possible(bed, hand, kind)
     await bed.run_docker("kill", *await bed.list_helpers(injection))

@@ -1,4 +1,4 @@
-"""Test that the hottest store is the one with the most requests by PD's own count."""
+"""Test that the hottest store is selected by PD's request counts."""
 
 from __future__ import annotations
 

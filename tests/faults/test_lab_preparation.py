@@ -1,4 +1,4 @@
-"""Test what precedes and follows the start of a lab: preflight checks, downloads, settings and region layout."""
+"""Test lab preparation: preflight checks, downloads, settings and region layout."""
 
 import asyncio
 import bisect

@@ -1,4 +1,4 @@
-"""Test calls that reach the engine after the console gave them up or died: their effect is found and reverted."""
+"""Test that engine calls that take effect after a timeout or console crash are still reverted."""
 
 from __future__ import annotations
 
@@ -55,8 +55,7 @@ async def kill_during_call(shell: Shell, door: Doorway) -> None:
 async def test_call_that_lands_after_verification_is_reverted(
     bed: Bed, shell: Shell, door: Doorway, sessions: Sessions, by: str
 ) -> None:
-    """Without console and watchdog, neither `revert` nor the next console says that no fault is active, and each leaves
-    a watchdog behind when it ends."""
+    """While a call is pending, `revert` and the next console give no all-clear, and each leaves a watchdog running."""
     was = await bed.snapshot_service("tikv1")
     await kill_during_call(shell, door)
     if by == "revert":
@@ -141,7 +140,7 @@ async def test_injection_closes_when_no_call_can_land(bed: Bed, hand: Hand, monk
 
 
 @pytest.mark.thorough
-async def test_the_end_is_reported_although_another_process_was_faster(hand: Hand) -> None:
+async def test_revert_by_another_process_is_still_reported(hand: Hand) -> None:
     stale = await hand.inject_or_fail("pause", "tikv1")
     await hand.actor.revert_injections([stale.id])
     ended: list[str] = []

@@ -1,4 +1,4 @@
-"""Test faults that are lost from the journal: marked ones are removed, the others are reported until somebody looks."""
+"""Test faults missing from the journal: marked ones are removed, and others are reported until acknowledged."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ UNMARKED_KINDS = [
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target", "reported"), UNMARKED_KINDS)
-async def test_drift_without_a_mark_is_found(
+async def test_unmarked_drift_is_detected(
     bed: Bed, lab: DockerLab, hand: Hand, kind: str, target: str, reported: str
 ) -> None:
     assert await find_drift(lab) == []
@@ -52,7 +52,7 @@ async def test_drift_without_a_mark_is_found(
 
 @pytest.mark.thorough
 async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: Shell) -> None:
-    """Every command that reads the journal reports the damage and what is unusual; `arm` acknowledges it."""
+    """Every command that reads the journal reports the corruption and any drift, until `arm` acknowledges it."""
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--json")
     assert done.code == 0, done.err
     kill_watchdog(shell.database)  # while the watchdog has the file open, the console does not replace it
@@ -79,8 +79,8 @@ async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: S
 
 
 @pytest.mark.thorough
-async def test_a_revert_sweeps_too(bed: Bed, lab: DockerLab, shell: Shell) -> None:
-    """Console and watchdog are dead and the journal lists no fault: the next `revert` removes their helper."""
+async def test_revert_removes_orphaned_helper(bed: Bed, lab: DockerLab, shell: Shell) -> None:
+    """The console and watchdog are dead, and the journal has no entry for the helper."""
     db = await Database.open_in(shell.home)
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
     await db.close()
@@ -110,7 +110,7 @@ async def test_removed_container_does_not_block_injections(bed: Bed, hand: Hand,
 
 
 @pytest.mark.thorough
-async def test_down_leaves_nothing_partial(
+async def test_down_closes_unreverted_injections(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Faults that could not be reverted end with the lab."""
@@ -152,7 +152,7 @@ async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, hand
 async def test_injection_is_not_reverted_while_a_call_may_land(
     hand: Hand, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The injection does not count as reverted and watched, but is tried again."""
+    """The injection stays open and the revert is retried."""
     done = await hand.inject_or_fail("pause", "tikv1")
     late = replace(done, state=InjectionState.APPLYING, lands_boot=read_boot_clock() + 60)
 

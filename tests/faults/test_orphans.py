@@ -1,4 +1,4 @@
-"""Test that marked leftovers without a journal entry are found and removed, and nothing else is."""
+"""Test that the orphan sweep removes only marked resources that have no journal entry."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def list_marks(bed: Bed, lab: DockerLab) -> list[str]:
 async def test_orphans_are_found_without_a_journal(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch, kind: str, target: str
 ) -> None:
-    """The helper was killed before it could clean up, and the database is lost: its traces are found by their mark."""
+    """The helper was killed before cleanup and the database is lost, so only the markers identify its leftovers."""
     await skip_if_unavailable(hand, kind)
     params = {"megabytes": 3.0} if kind == "disk-full" else {}
     picture = await bed.snapshot_service(target)
@@ -103,7 +103,7 @@ async def is_restored(bed: Bed, was: object) -> bool:
 async def test_sweep_leaves_faults_of_another_data_folder_alone(
     bed: Bed, lab: DockerLab, hand: Hand, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    """Two people with two data folders share an engine: neither ends the other's fault before its time is over."""
+    """Two users with separate data directories share an engine. Neither removes the other's unexpired fault."""
     await skip_if_unavailable(hand, kind)
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
     injection = await hand.inject_or_fail(kind, "tikv1", 60)
@@ -119,7 +119,7 @@ async def test_sweep_leaves_faults_of_another_data_folder_alone(
 
 
 async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The owner is known by the lock of its folder, which ends with the last process that has its database open."""
+    """The data directory lock is held until the last process closes the database."""
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     db = await Database.open(theirs / "console.db")
     marks = helper_owner.build_owner_labels(theirs, 60)

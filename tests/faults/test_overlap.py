@@ -1,4 +1,4 @@
-"""Test faults that run beneath others, through a whole session in virtual time."""
+"""Test background faults that overlap other faults, using a full session in virtual time."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
 
 
 @pytest.mark.thorough
-def test_a_scheduler_that_a_new_leader_has_not_started_yet_is_removed_all_the_same() -> None:
+def test_revert_removes_scheduler_that_starts_late() -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:
             pd = get_world_lab(session).world.pd

@@ -1,4 +1,4 @@
-"""Test that a platform is one file: `paper_platform.py` is put among the platforms, and nothing else is edited."""
+"""Test that adding one file, `paper_platform.py`, is enough to add a platform."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_doctor_checks_the_platform(installed: None) -> None:
 
 
 @pytest.mark.parametrize("address", ["", "unix:///run/docker.sock", "ssh://root@a", "a=ssh://root@a b=tcp://b:2376"])
-def test_docker_keeps_its_addresses(installed: None, address: str) -> None:
+def test_docker_addresses_resolve_to_docker_platform(installed: None, address: str) -> None:
     assert find_platform(address) is load_platform("docker")
 
 

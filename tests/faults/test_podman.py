@@ -1,4 +1,4 @@
-"""Test that Podman's Docker-compatible service is taken for what it is: without an identity, and without updates."""
+"""Test Podman's Docker-compatible API, which lacks a stable engine ID and safe container updates."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ async def test_the_next_session_finds_the_same_lab(labs: tuple[DockerLab, Docker
 
 
 @pytest.mark.parametrize("kind", ["cpu", "memory"])
-async def test_limits_are_left_alone(labs: tuple[DockerLab, DockerLab], kind: str) -> None:
-    """An update would drop the container's restart policy where Podman knows it at all."""
+async def test_resource_limit_faults_are_unavailable(labs: tuple[DockerLab, DockerLab], kind: str) -> None:
+    """On Podman versions that support updates, an update drops the container's restart policy."""
     availability = await KINDS[kind].check_availability(labs[0])
     assert not availability.ok
     assert "Podman" in availability.reason
@@ -52,7 +52,7 @@ async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLa
     assert f"--ip {endpoint['ipv4']} {network}" in KINDS["partition"].describe_revert(undo)
 
 
-async def test_busy_loops_join_the_control_group_that_podman_made(labs: tuple[DockerLab, DockerLab]) -> None:
+async def test_cpu_stress_uses_podman_cgroup(labs: tuple[DockerLab, DockerLab]) -> None:
     target = next(c for c in await labs[0].list_instances() if c.service == "tikv1")
     undo = await KINDS["cpu-stress"].plan(labs[0], target, InjectionSpec("stress", {"workers": 1}, 10.0))
     assert undo["group"] == f"/libpod_parent/libpod-{target.id}"

@@ -1,4 +1,4 @@
-"""Test that the steps of docs/extending.md are all that a new fault needs."""
+"""Test that the steps in docs/extending.md are enough to add a fault type."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def insert_before(path: Path, anchor: str, code: str) -> None:
 
 
 @pytest.mark.thorough
-def test_the_fault_of_the_manual_is_injected_diagnosed_and_reverted(tmp_path: Path) -> None:
+def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the code goes into a copy of the source, where `invented_fault.py` runs."""
     word, row, kind_class, listed_kind, reason = read_snippets()
     source = copy_source(tmp_path)

@@ -55,7 +55,7 @@ def read_audit(database: Path) -> list[tuple[str, dict[str, Any]]]:
 async def test_a_refusal_touches_nothing(
     bed: Bed, hands: Hands, code: str, request_: InjectionRequest, policy: dict[str, Any]
 ) -> None:
-    """A refusal leaves no event in the engine and no row in the journal, but a row in the audit log."""
+    """A refusal is audited, but causes no engine event or journal entry."""
     hand, began = await hands(**policy), await bed.read_time()
     refused = await hand.actor.inject(request_, read_monitored_cluster)
     assert isinstance(refused, Refusal)
@@ -78,7 +78,7 @@ async def test_stopped_or_paused_target_is_refused(bed: Bed, hand: Hand) -> None
 
 @pytest.mark.thorough
 async def test_conflict_and_blast_radius_are_refused(bed: Bed, hands: Hands) -> None:
-    """A target has at most one fault, and only one target has one unless more are allowed."""
+    """Each target can have one fault, and the default blast radius is one target."""
     one = await hands()
     await one.inject_or_fail("pause", "tikv1")
     assert (await one.inject("kill", "tikv1")).code == "CONFLICT"
@@ -89,7 +89,7 @@ async def test_conflict_and_blast_radius_are_refused(bed: Bed, hands: Hands) -> 
 
 
 async def test_loss_of_the_majority_is_refused(bed: Bed, hand: Hand) -> None:
-    """With one member down, the next would take the majority, whoever stopped the first."""
+    """With one member down for any reason, a fault on a second would lose quorum."""
     await bed.run_docker("kill", bed.name("pd0"))
     for kind in ("kill", "pause", "stop", "partition", "restart"):
         refused = await hand.actor.inject(InjectionRequest(kind, "pd1", NO_PARAMS), read_monitored_cluster)
@@ -126,7 +126,7 @@ async def test_stale_monitoring_refuses_injection(bed: Bed, hand: Hand) -> None:
 
 @pytest.mark.thorough
 async def test_missing_or_production_label_refuses_injection(bed: Bed, hand: Hand) -> None:
-    """A container without the label is not injected upon, nor is any beside one of production."""
+    """Injection is refused if the target lacks the allow label, or another container is labeled as production."""
     await bed.add_guest("tikv7", {})
     began = await bed.read_time()
     assert (await hand.inject("kill", "tikv7")).code == "NOT_ALLOWED"
@@ -171,7 +171,7 @@ async def test_kill_switch_without_faults_only_disarms(bed: Bed, hand: Hand) -> 
 
 
 async def test_as_many_stores_may_go_as_a_region_can_lose_peers(bed: Bed, hands: Hands) -> None:
-    """The majority is that of a region, by PD's own rules, and not of the containers."""
+    """Quorum is calculated per region from PD's placement rules, not from the container count."""
     hand = await hands(limit=3)
     assert (await hand.actor.lab.pd_queries.read_placement()).layouts == Placement.from_count(3).layouts
     refused = await hand.actor.inject(InjectionRequest("kill", "n-2", NO_PARAMS), read_monitored_cluster)

@@ -1,4 +1,4 @@
-"""Test reading the voters of regions: responses are limited, and a missing one never means that all is well."""
+"""Test reading region voters. An oversized or missing response is never treated as healthy."""
 
 from __future__ import annotations
 
@@ -102,13 +102,13 @@ async def test_joint_consensus_needs_both_quorums() -> None:
     assert [region.voters for region in peers.regions] == [set("abc"), set("abd")]
 
 
-async def test_no_shortage_takes_three_short_responses() -> None:
+async def test_healthy_regions_need_one_request_per_check() -> None:
     assert await ask_shortage(lambda check: build_http_response(200, EMPTY_ANSWER)) == ({}, "", list(REGION_CHECKS))
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("number", [1, 40, MAX_REGIONS_READ])
-async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
+async def test_list_within_limit_is_read_completely(number: int) -> None:
     listed = build_http_response(200, build_short_regions(number))
     found, unread, _ = await ask_shortage(
         lambda check: listed if check == "down-peer" else build_http_response(200, EMPTY_ANSWER)
@@ -118,7 +118,7 @@ async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
 
 
 @pytest.mark.thorough
-async def test_oversized_list_is_unread_and_not_taken_for_empty() -> None:
+async def test_oversized_list_is_reported_as_unread() -> None:
     """A large cluster that lost a store lists all of its regions."""
     listed = build_http_response(200, build_short_regions(30_000))
     found, unread, paths = await ask_shortage(
@@ -138,14 +138,14 @@ async def test_oversized_list_is_unread_and_not_taken_for_empty() -> None:
         build_http_response(200, b"[]"),
     ],
 )
-async def test_missing_response_is_not_taken_for_no_shortage(answer: bytes) -> None:
+async def test_missing_response_is_reported_as_unread(answer: bytes) -> None:
     _, unread, _ = await ask_shortage(lambda check: answer)
     assert "under-replicated" in unread
 
 
 @pytest.mark.thorough
-async def test_a_store_is_spared_while_too_many_regions_lag_behind() -> None:
-    """Every store is up again, but 30,000 regions have one replica that still lags behind, as PD's own wire reports."""
+async def test_oversized_pending_peer_list_from_simulator_is_unread() -> None:
+    """All stores are up, but the simulated PD reports a pending peer in each of 30,000 regions."""
     bed = SimBed(speed=1.0, regions=30_000)
     engine = Engine(find_endpoint(bed.docker_host))
     lab = await DockerLab.create(engine, bed.project)

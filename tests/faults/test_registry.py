@@ -1,4 +1,4 @@
-"""Test reads of the journal during writes: the console's own injections are not another's, and none comes back."""
+"""Test journal reads that race with writes: injections keep their owner, and reverted ones stay reverted."""
 
 from __future__ import annotations
 

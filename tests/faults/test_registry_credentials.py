@@ -151,7 +151,7 @@ async def test_a_private_image_needs_its_login(engine) -> None:
     ("image", "registry"),
     [("tikv:v8.5", DOCKER_HUB), ("a/b:1", DOCKER_HUB), ("localhost/a", "localhost"), ("m:5000/a", "m:5000")],
 )
-def test_the_registry_of_an_image(image: str, registry: str) -> None:
+def test_find_registry(image: str, registry: str) -> None:
     assert find_registry(image) == registry
 
 

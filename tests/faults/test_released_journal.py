@@ -1,4 +1,4 @@
-"""Test that each fault that a released version has left in a Docker lab is reverted from that version's journal."""
+"""Test that Docker faults can be reverted from a journal written by a released version."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ROWS_BY_KIND = map_rows_by_kind(on_pods=False)
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ROWS_BY_KIND)
-async def test_a_released_row_reverts_its_fault(
+async def test_fault_from_released_journal_is_reverted(
     bed: Bed, lab: DockerLab, hands: Hands, tmp_path: Path, kind: str
 ) -> None:
     rows = ROWS_BY_KIND[kind]

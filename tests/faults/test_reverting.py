@@ -1,4 +1,4 @@
-"""Test reverts: repeated, simultaneous, after somebody else changed the container, and during the injection."""
+"""Test repeated and concurrent reverts, and reverts after external changes or during injection."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .journal_file import list_steps, map_states
 
 
 async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
-    """The second revert gives the same answer and changes nothing."""
+    """The second revert returns the same result."""
     injection = await hand.inject_or_fail("pause", "tikv1")
     assert (await hand.actor.revert_injections([injection.id]))[0].outcome is Outcome.COMPLETE
     began, picture = await bed.read_time(), await bed.snapshot_service("tikv1")
@@ -31,7 +31,7 @@ async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1")])
 async def test_concurrent_reverts_all_complete(bed: Bed, hands: Hands, kind: str, target: str) -> None:
-    """Two reverts of the kill switch's console and one of another process all say COMPLETE."""
+    """Two reverts from this console and one from another process all return COMPLETE."""
     one, two = await hands(), await hands()
     picture = await bed.snapshot_service(target)
     injection = await one.inject_or_fail(kind, target)
@@ -75,7 +75,7 @@ async def test_revert_completes_after_a_manual_revert(
 
 @pytest.mark.thorough
 async def test_revert_of_a_pause_leaves_a_killed_process_alone(bed: Bed, hand: Hand) -> None:
-    """A process killed while paused: the pause ended with it, and the kill is not the console's to revert."""
+    """An external kill ends the pause. The console did not inject the kill, so it does not revert it."""
     injection = await hand.inject_or_fail("pause", "tikv1")
     await bed.run_docker("kill", bed.name("tikv1"))
     await bed.wait_for_status("tikv1", "exited")
@@ -101,7 +101,7 @@ async def test_revert_restores_the_alias_after_a_manual_reconnect(bed: Bed, hand
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["pause", "kill", "stop", "partition", "restart"])
 async def test_revert_completes_after_the_container_was_removed(bed: Bed, hand: Hand, kind: str) -> None:
-    """The fault went with the removed container, which is no failure."""
+    """Removing the container also removes the fault."""
     injection = await hand.inject_or_fail(kind, "tikv1")
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
     (result,) = await hand.actor.revert_injections([injection.id])
@@ -118,7 +118,7 @@ async def _has_left_network(bed: Bed, since: float) -> bool:
 
 @parametrize_first_quick("kind", ["pause", "kill", "partition"])
 async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, hand: Hand, kind: str) -> None:
-    """The target is a container, not a name, so that its successor is left alone."""
+    """Targets are identified by container ID, not by name."""
     injection = await hand.inject_or_fail(kind, "tikv1")
     recreating = await bed.read_time()
     await bed.recreate_container("tikv1")
@@ -163,7 +163,7 @@ async def test_failed_revert_does_not_stop_the_others(bed: Bed, hands: Hands) ->
 
 @pytest.mark.thorough
 async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, hand: Hand) -> None:
-    """The engine waits for the grace period, the operator does not: later effects are reverted too."""
+    """The kill switch does not wait for the grace period, and later effects of the stop are reverted too."""
     await bed.make_stubborn("tikv1")
     began = await bed.read_time()
     injecting = asyncio.create_task(hand.inject("stop", "tikv1", grace=9))

@@ -1,4 +1,4 @@
-"""Test that no name, label or record lets a cluster in Docker pass for a scratch lab."""
+"""Test that no name, label or record can make an ordinary Docker cluster count as a scratch lab."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ async def test_ordinary_lab_refuses_destructive_faults(bed: Bed, hand: Hand, kin
     await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "requires a scratch lab")
 
 
-async def test_only_the_containers_that_the_console_has_made_count(
+async def test_destructive_fault_requires_original_scratch_container(
     lab: DockerLab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The project has the very name of a scratch lab, and its services have the names of that lab's servers."""
+    """The project and service names match those of a scratch lab."""
     record = records.ScratchRecord(lab.project, "docker", ScratchSpec(), {}, {}, "", is_ready=True, instances=("a",))
     monkeypatch.setattr(docker_lab, "read_record", lambda _: record)
     kind = DESTRUCTIVE_KINDS[0]

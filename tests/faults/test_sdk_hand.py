@@ -1,4 +1,4 @@
-"""Test that docker's SDK, which replaces a missing docker command line in tests, gives the same answers."""
+"""Test that the SDK-based Docker CLI emulation matches the real CLI."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the second client of the workload faults: the arguments of go-ycsb, and how the simulator reads them."""
+"""Test the go-ycsb arguments that workload faults use for their second client."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ def build_spec(kind: HotKeys | Overload) -> InjectionSpec:
 
 @pytest.mark.parametrize(("entry", "command"), [(["/bin/sh", "-c"], [LAB_COMMAND]), (["go-ycsb"], ["run", "tikv"])])
 @pytest.mark.parametrize("kind", [HotKeys(), Overload()])
-def test_hot_keys_are_one_record_whatever_the_lab_has(
+def test_simulator_parses_second_client_arguments(
     kind: HotKeys | Overload, entry: list[str], command: list[str]
 ) -> None:
-    """A share of the records would be no hot region, because their keys are hashed."""
+    """`hot-keys` uses one record. Keys are hashed, so a percentage of the records would not form a hot region."""
     asked = add_properties(entry, command, kind.build_properties(build_spec(kind)))
     assert "go-ycsb load" not in " ".join(asked), "the records are there already"
     guest = parse_foreign_load(" ".join([*entry, *asked]).split())
@@ -30,6 +30,6 @@ def test_hot_keys_are_one_record_whatever_the_lab_has(
     assert guest.threads == int(build_spec(kind).params["threads"])
 
 
-def test_other_program_is_not_taken_for_the_client() -> None:
+def test_program_other_than_go_ycsb_is_rejected() -> None:
     with pytest.raises(EngineError, match="not running go-ycsb"):
         add_properties(["sysbench"], ["run"], ["threadcount=1"])

@@ -1,4 +1,4 @@
-"""Test questions that several callers share: an error reaches those who wait, and the next caller asks anew."""
+"""Test request coalescing: an error reaches every waiting caller and is not cached."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from console.model.platform import PlatformError
 from console.platforms.docker.lab import DockerLab
 
 
-async def test_error_after_its_only_caller_left_is_neither_kept_nor_logged(lab: DockerLab) -> None:
+async def test_error_after_caller_cancels_is_not_cached_or_logged(lab: DockerLab) -> None:
     complaints: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: complaints.append(context))
     answered = asyncio.Event()

@@ -1,4 +1,4 @@
-"""Test signals to a console on its own terminal and to the watchdog: the faults are reverted."""
+"""Test that faults are reverted when the console or watchdog receives a signal."""
 
 from __future__ import annotations
 
@@ -63,7 +63,6 @@ async def test_signalled_console_reverts_and_restores_the_terminal(
 
 @pytest.mark.thorough
 async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -> None:
-    """The watchdog reverts the fault of a killed console."""
     was = await bed.snapshot_all()
     home = tmp_path / "state"
     with RunTerminal(

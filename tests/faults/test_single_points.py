@@ -97,7 +97,7 @@ SAME_RACK_NAME = ("zone=a rack=r1", "zone=b rack=r1", "zone=c rack=r1")
         (build_search(TWO_IN_A, zones="abcaab"), ["zone=a"]),
     ],
 )
-def test_each_kind_of_single_point_is_listed(search: SinglePointSearch, points: list[str]) -> None:
+def test_single_points_of_failure_are_listed(search: SinglePointSearch, points: list[str]) -> None:
     assert [point.what for point in search.find_points()] == points
 
 
@@ -127,5 +127,5 @@ async def test_labels_are_read_from_pd(bed: SimBed, lab: DockerLab) -> None:
 
 
 @pytest.mark.parametrize("answer", [None, [], {"stores": 3}, {"stores": [1, {"store": {"id": "x"}}]}])
-def test_a_strange_answer_has_no_labels(answer: object) -> None:
+def test_malformed_response_has_no_labels(answer: object) -> None:
     assert reduce_labels(answer) == {}

@@ -1,4 +1,4 @@
-"""Test that a revert ends the eviction that PD goes on with, or names it."""
+"""Test that a revert ends PD's slow-store eviction, or warns that it remains."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab
 
 
 @pytest.mark.thorough
-async def test_foreign_changes_are_left_and_named(bed: Bed, lab: Lab, hand: Hand) -> None:
+async def test_external_scheduler_changes_are_kept_and_reported(bed: Bed, lab: Lab, hand: Hand) -> None:
     injection = await cause_eviction(bed, lab, hand)
     theirs = await set_recovery(lab, 700)
     (changed,) = await hand.actor.revert_injections([injection])
@@ -114,7 +114,7 @@ async def test_interrupted_release_is_finished(lab: Lab, hand: Hand, was_added: 
 
 
 @pytest.mark.thorough
-async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, lab: Lab, hand: Hand) -> None:
+async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: Lab, hand: Hand) -> None:
     injection, store = await hand.inject_or_fail("hot-keys", "load"), await lab.pd_queries.find_store_id("tikv2")
 
     def hold(world: Any) -> None:
@@ -127,7 +127,7 @@ async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, 
 
 
 @pytest.mark.thorough
-async def test_a_pd_that_does_not_name_its_store_gets_the_warning(bed: SimBed, hand: Hand) -> None:
+async def test_revert_warns_if_pd_does_not_report_evicted_store(bed: SimBed, hand: Hand) -> None:
     def read_hold(world: Any) -> Any:
         world.pd.schedule.slow_hold.is_reported = False
         return world.pd.schedule.slow_hold.store

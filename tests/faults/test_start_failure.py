@@ -1,4 +1,4 @@
-"""Test which line explains why a server of a scratch lab did not start."""
+"""Test which log line is reported when a scratch lab server fails to start."""
 
 from __future__ import annotations
 
@@ -33,5 +33,5 @@ note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace
     ],
     ids=range(7),
 )
-def test_the_reason_is_quoted_and_no_line_around_it(log: str, errors: str, reason: str) -> None:
+def test_start_failure_quotes_relevant_log_line(log: str, errors: str, reason: str) -> None:
     assert explain_end([log, errors]).endswith(reason)

@@ -1,4 +1,4 @@
-"""Test selectors: the containers that each form selects, and the error of one that selects none."""
+"""Test target selectors and their error messages."""
 
 from __future__ import annotations
 
@@ -56,22 +56,22 @@ def test_selector_forms_choose_their_targets(selector: str, services: list[str])
     assert choose_targets(selector) == services
 
 
-def test_unknown_name_in_a_list_is_named() -> None:
+def test_unknown_target_in_list_is_reported() -> None:
     with pytest.raises(SelectorError, match=r"'tikv9' matches no target; this fault can target tikv0, tikv1, tikv2"):
         choose_targets("tikv0,tikv9")
 
 
-def test_labels_choose_among_the_roles_of_the_fault() -> None:
+def test_label_selector_matches_all_roles_of_fault() -> None:
     assert choose_targets("zone=a", (Role.STORE, Role.PD)) == ["pd0", "tikv0"]
 
 
-def test_pd_as_a_whole_is_a_target_of_faults_that_can_only_change_pd() -> None:
+def test_pd_selector_applies_to_pd_only_faults() -> None:
     assert choose_targets("pd", (Role.PD,)) == ["pd1"]
     assert choose_targets("pd", (Role.STORE, Role.PD)) == []
     assert choose_targets("pd", (Role.PD,), boxes=[build_container("pd")]) == ["pd"]
 
 
-def test_region_selectors_choose_its_stores() -> None:
+def test_region_selectors_choose_region_stores() -> None:
     assert (parse_region("store-of-region:7"), parse_region("stores-of-region:7"), parse_region("tikv1")) == (
         7,
         7,
@@ -85,7 +85,7 @@ def test_region_selectors_choose_its_stores() -> None:
         parse_region("store-of-region:x")
 
 
-def test_the_hottest_store_is_the_one_that_pd_names() -> None:
+def test_hottest_store_selector() -> None:
     assert choose_targets("hottest-store", hottest_store="tikv2") == ["tikv2"]
     assert choose_targets("hottest-store", hottest_store="") == []
 
@@ -105,19 +105,19 @@ def test_the_hottest_store_is_the_one_that_pd_names() -> None:
         ("100 %", 3),
     ],
 )
-def test_count_selectors_choose_that_many(selector: str, count: int) -> None:
+def test_count_selectors_choose_n_targets(selector: str, count: int) -> None:
     assert len(choose_targets(selector)) == count
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_n_minus_is_of_stores_where_the_fault_fits_stores(seed: int) -> None:
+def test_count_selectors_prefer_stores(seed: int) -> None:
     both = (Role.PD, Role.STORE)
     assert all(n.startswith("tikv") for n in (*choose_targets("n-2", both, seed), *choose_targets("70%", both, seed)))
     assert choose_targets("n-1", (Role.PD,), seed)[0].startswith("pd")
 
 
 @pytest.mark.parametrize("selector", ["0%", "101%", "random:0", "n-0"])
-def test_invalid_shares_are_refused(selector: str) -> None:
+def test_invalid_counts_and_percentages_are_rejected(selector: str) -> None:
     with pytest.raises(SelectorError):
         choose_targets(selector)
 
@@ -177,16 +177,16 @@ def choose_sides(selector: str) -> tuple[list[str], list[str]]:
         ("tikv3", ["tikv3"], ["tikv0"]),
     ],
 )
-def test_a_cut_has_two_sides(selector: str, near: list[str], far: list[str]) -> None:
+def test_two_sided_selector(selector: str, near: list[str], far: list[str]) -> None:
     assert choose_sides(selector) == (near, far)
 
 
 @pytest.mark.parametrize("selector", ["tikv0~tikv0", "zone:a~tikv1", "tikv0~pd0", "tikv0~nobody", "all"])
-def test_the_far_side_is_other_stores(selector: str) -> None:
+def test_far_side_must_be_other_stores(selector: str) -> None:
     with pytest.raises(SelectorError, match="the far side must be other stores"):
         choose_sides(selector)
 
 
-def test_other_faults_have_no_sides() -> None:
+def test_two_sided_selector_is_rejected_for_other_faults() -> None:
     with pytest.raises(SelectorError, match="only cut-between accepts a two-sided selector"):
         choose_targets("tikv0~tikv1")

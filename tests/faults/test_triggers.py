@@ -1,4 +1,4 @@
-"""A hung disk, a long absence and a store that joins: their diagnoses, their reverts, and the verdict of a run."""
+"""Test the disk-hang, long-absence and scale-out faults: diagnosis, revert and experiment verdicts."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def list_named(session: Session) -> list[tuple[str, str]]:
         ("tikv1", 200, "disk-hang.log", True),
     ],
 )
-def test_only_the_end_over_the_hung_disk_is_expected(component: str, t: float, log: str, is_finding: bool) -> None:
+def test_disk_hang_expects_only_its_own_crash(component: str, t: float, log: str, is_finding: bool) -> None:
     crash = Crash(component, t, read_words(log))
     hang = OrderedEnd("tikv1", 10, 100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
     found = list_crashes(Cluster(crashes=(crash,)), (), 0, [hang], allows_kills=False)
@@ -82,7 +82,7 @@ def test_only_the_end_over_the_hung_disk_is_expected(component: str, t: float, l
 
 
 @pytest.mark.parametrize(("message", "is_finding"), [(SYNC_ERROR, False), (DAMAGED_LOG_ERROR, True)])
-def test_under_a_disk_error_only_an_end_over_a_sync_is_expected(message: str, is_finding: bool) -> None:
+def test_disk_error_expects_only_sync_crash(message: str, is_finding: bool) -> None:
     crash = Crash("tikv1", 20, CrashLog(message))
     injection = Injection("x", "lab", "disk-error", (Target("tikv1", "c", "n", "s"),))
     found = list_crashes(Cluster(crashes=(crash,)), (), 0, list_ordered_ends(injection, 10), allows_kills=False)
@@ -91,7 +91,7 @@ def test_under_a_disk_error_only_an_end_over_a_sync_is_expected(message: str, is
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("target", ["tikv1", "pd-leader", "pd-follower"])
-def test_a_hung_disk_is_named(target: str) -> None:
+def test_disk_hang_is_diagnosed(target: str) -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:
             await wait_for(session, 12)
@@ -104,7 +104,7 @@ def test_a_hung_disk_is_named(target: str) -> None:
 
 
 @pytest.mark.thorough
-async def test_the_revert_starts_a_store_that_has_ended_itself(bed: SimBed, hand: Hand) -> None:
+async def test_revert_restarts_store_that_exited(bed: SimBed, hand: Hand) -> None:
     injection = await hand.inject_or_fail("disk-hang", "tikv1")
     await wait_in_world(bed, lambda world: not world.find_container("tikv1").alive)
     assert (await bed.inspect("tikv1"))["State"]["ExitCode"] == 1
@@ -182,7 +182,7 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, hand: H
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("is_labelled", [True, False])
-async def test_a_store_that_has_taken_the_address_stays(bed: SimBed, hand: Hand, is_labelled: bool) -> None:
+async def test_revert_keeps_new_store_at_reused_address(bed: SimBed, hand: Hand, is_labelled: bool) -> None:
     def replace_store(world: World) -> None:
         added = world.pd.stores.metas[max(world.stores)]
         added.state = StoreState.TOMBSTONE
@@ -207,7 +207,7 @@ def set_strict_labels(bed: SimBed, *, is_on: bool) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_store_without_the_label_is_reached_and_leaves(bed: SimBed, hand: Hand) -> None:
+async def test_unlabeled_added_store_is_found_and_removed(bed: SimBed, hand: Hand) -> None:
     set_strict_labels(bed, is_on=True)
     injection = await hand.inject_or_fail("scale-out", "tikv1")
     assert bed.server.call(lambda world: world.pd.stores.metas[max(world.stores)].labels) == {"host": "tikv1"}
@@ -216,12 +216,12 @@ async def test_a_store_without_the_label_is_reached_and_leaves(bed: SimBed, hand
     assert (result.outcome, bed.server.call(list_states)) == (Outcome.COMPLETE, [StoreState.UP] * 3), result.detail
 
 
-def test_the_new_store_is_protected_like_its_target() -> None:
+def test_added_store_inherits_security_config() -> None:
     security = {"ca-path": "ca.pem", "cert-allowed-cn": ["tidb"], "redact-info-log": "marker"}
     assert tomllib.loads(_format_config({"security": security}, {}))["security"] == security
 
 
-async def test_the_tombstone_of_another_store_is_never_removed(bed: SimBed, hand: Hand) -> None:
+async def test_scale_out_is_refused_if_tombstone_exists(bed: SimBed, hand: Hand) -> None:
     buried = StoreMeta(99, "old:20160", "old:20180", state=StoreState.TOMBSTONE)
     bed.server.call(lambda world: world.pd.stores.metas.update({99: buried}))
     refusal = await hand.inject("scale-out", "tikv1")
@@ -246,7 +246,7 @@ async def test_sigkill_of_the_console_leaves_no_fault(bed: SimBed, shell: Shell,
 
 
 @pytest.mark.thorough
-def test_the_end_over_a_hung_disk_rejects_no_experiment(tmp_path: Path) -> None:
+def test_expected_disk_hang_crash_does_not_fail_experiment(tmp_path: Path) -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:
             assert session.resources.actor is not None

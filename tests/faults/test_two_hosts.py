@@ -1,4 +1,4 @@
-"""Test a cluster whose containers run on two hosts, each with an engine of its own, and one engine that goes away."""
+"""Test a cluster that spans two Docker hosts, including an outage of one engine."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ async def test_two_hosts_form_one_cluster(session: Session) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["kill", "partition", "latency", "cpu"])
 async def test_a_fault_acts_on_the_host_of_its_target(hosts: TwoHosts, session: Session, kind: str) -> None:
-    """The journal says on which host, and the revert finds it there."""
+    """The journal records the host for the revert."""
     for target, host in (("tikv0", "a"), ("tikv1", "b")):
         injection = await inject(session, kind, target)
         assert {i.host for i in session.view().active} == {host}
@@ -99,7 +99,7 @@ async def test_a_fault_acts_on_the_host_of_its_target(hosts: TwoHosts, session: 
 
 @pytest.mark.thorough
 async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: TwoHosts, session: Session) -> None:
-    """They are not taken for dead, nothing new is injected, and all is seen again when the engine is back."""
+    """They are not reported as down. Injections are refused, and monitoring resumes when the engine returns."""
     await hosts.door.shut()
 
     def read_states() -> set[str]:
@@ -117,7 +117,7 @@ async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: T
 
 @pytest.mark.thorough
 async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoHosts, session: Session) -> None:
-    """The fault on the other host is reverted at once, this one when its engine is back."""
+    """The fault on the reachable host is reverted immediately, and the other when its engine returns."""
     session.operations.actor.policy = replace(session.operations.actor.policy, limit=2)
     for target in ("tikv0", "tikv1"):
         done = await session.operations.inject(InjectionRequest("pause", target, allow_quorum_loss=True))
@@ -137,7 +137,7 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
 
 
 @pytest.mark.thorough
-async def test_a_host_is_a_target(hosts: TwoHosts, session: Session) -> None:
+async def test_host_selector_targets_all_its_containers(hosts: TwoHosts, session: Session) -> None:
     session.operations.actor.policy = replace(session.operations.actor.policy, limit=2)
     done = await session.operations.inject(InjectionRequest("pause", "host:b"))
     assert not isinstance(done, Refusal), done
@@ -157,7 +157,7 @@ async def test_engine_order_does_not_change_the_lab(hosts: TwoHosts) -> None:
         assert lab.id == f"{hosts.address}/{hosts.project}"
 
 
-async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None:
+async def test_partition_requires_address_of_remote_peer(hosts: TwoHosts) -> None:
     lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
     found = {c.service: c for c in await lab.list_instances()}
     await lab.disconnect()

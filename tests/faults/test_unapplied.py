@@ -29,8 +29,10 @@ async def snapshot_everything(bed: Bed) -> tuple[Any, ...]:
 
 @pytest.mark.thorough
 async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: DockerLab) -> None:
-    """A console died, or the engine lost the call, just before the injection: the journal says that it may have
-    happened. The revert only runs helpers that look, and removes them."""
+    """The journal says the fault may be active, but the call never reached the engine.
+
+    The revert only runs read-only helpers and removes them.
+    """
     was, boxes = await snapshot_everything(bed), await lab.list_instances()
 
     async def revert_unapplied(name: str, kind: FaultKind) -> str:
@@ -75,7 +77,7 @@ async def test_reverting_an_intent_makes_no_engine_call(
 
 @pytest.mark.thorough
 async def test_intent_applied_meanwhile_is_reverted(bed: Bed, lab: DockerLab, hand: Hand) -> None:
-    """The injection was read as an intent, but is under way when it is to be closed: then it is reverted."""
+    """The injection starts between being read as an intent and being closed."""
     done = await hand.inject_or_fail("pause", "tikv1")
     read = replace(done, state=InjectionState.INTENT)
     result = await revert_procedure.revert_one(lab, hand.actor.journal, read, pace=bed.pace)

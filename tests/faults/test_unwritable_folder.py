@@ -1,4 +1,4 @@
-"""Test a full or read-only data folder: faults are reverted, new ones are refused, and the console says so."""
+"""Test a full or read-only data directory: reverts work, injections are refused, and the problem is reported."""
 
 from __future__ import annotations
 

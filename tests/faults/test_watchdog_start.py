@@ -1,4 +1,4 @@
-"""A console waits for its watchdog: one that gives way is followed by another, one that fails is an error."""
+"""Test watchdog startup: retries, failures and process lifetime."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def _ensure_running(db: Database) -> None:
 
 
 async def test_new_watchdog_starts_after_one_that_yielded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first one finds the lease of a watchdog that is about to end, and ends too."""
+    """The first one exits because a terminating watchdog still holds the lease."""
     db = await Database.open(tmp_path / "console.db")
     loop = asyncio.get_running_loop()
     started: list[subprocess.Popen[bytes]] = []
@@ -43,8 +43,8 @@ async def test_new_watchdog_starts_after_one_that_yielded(tmp_path: Path, monkey
     assert len(started) == 2
 
 
-async def test_failing_watchdog_is_an_error_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The message has the exit code and the place of the log."""
+async def test_watchdog_start_failure_raises(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The message includes the exit code and the log path."""
     db = await Database.open(tmp_path / "console.db")
     failing = [sys.executable, "-c", "raise SystemExit(3)"]
     monkeypatch.setattr(watchdog, "spawn_watchdog", lambda *_: subprocess.Popen(failing))

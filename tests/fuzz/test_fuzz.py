@@ -1,5 +1,7 @@
-"""Test that input from outside gives a value or an error of one line: a few generated inputs, the same in every run,
-and those that once failed (`make fuzz` tries many more)."""
+"""Test that external input yields a value or a one-line error.
+
+Runs a small deterministic sample and the regression corpus. `make fuzz` runs many more inputs.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that each period belongs to one fault, also when faults overlap or have long ended."""
+"""Test that each impact period is attributed to one fault, even if faults overlap or ended long ago."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def test_overlapping_faults_share_a_stall_and_neither_recovers_early() -> None:
     assert [summary.recovered for summary in summaries.values()] == [None, None]
 
 
-def test_a_fault_during_the_stall_of_another_is_not_called_harmless() -> None:
+def test_fault_during_existing_stall_is_reported_as_overlapping() -> None:
     impact = measure_impact(build_cluster([0] * 20 + [100] * 10), DURING_FAULT)
     summaries = summarize_faults(impact, [FaultSpan("first", FAULT_AT), FaultSpan("second", FAULT_AT + 8)])
     assert [summarize_impact(each) for each in summaries.values()] == ["clients stalled 20s", "during another fault"]
 
 
-def test_a_stall_stays_with_its_fault_after_that_record_has_closed() -> None:
+def test_stall_attribution_persists_after_fault_record_closes() -> None:
     def inject(name: str, kind: str, t: float) -> Injection:
         return Injection(name, "lab", kind, (Target(name, "c", "n", "s"),), state=InjectionState.VERIFIED, called=t)
 

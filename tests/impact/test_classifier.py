@@ -1,4 +1,4 @@
-"""Test how samples become periods, and what the status says about them."""
+"""Test how client samples are classified into impact periods and summarized."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_throughput_is_classified(percents: list[int], summary: str) -> None:
     assert summarize_impact(summarize(build_cluster(percents))) == summary
 
 
-def test_the_edges_of_a_stall_are_dated_by_the_missing_work() -> None:
+def test_stall_bounds_are_interpolated_from_missing_operations() -> None:
     cluster = build_cluster([100, 60, 0, 20, 100], seconds=5)
     assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("stalled", 8, 11)]
 
@@ -57,7 +57,7 @@ def test_probes_locate_a_stall_that_is_shorter_than_two_samples() -> None:
     assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("stalled", 7, 6)]
 
 
-def test_a_stall_continues_across_a_short_return() -> None:
+def test_brief_recovery_does_not_end_stall() -> None:
     summary = summarize(build_cluster([0] * 9 + [40, 135, 60, 0]))
     assert describe_impact(summary, is_open=True) == "Clients have been stalled for 13s (averaging 18% of baseline)."
     assert summarize_impact(summary, is_final=False) == "clients stalled 13s or more"
@@ -80,7 +80,7 @@ def test_a_rate_that_hovers_around_the_threshold_is_one_slowdown() -> None:
         assert (period.type, period.is_ongoing) == (ImpactType.DEGRADED, True)
 
 
-def test_a_slowdown_ends_after_a_hold_time_but_is_dated_by_its_last_low_sample() -> None:
+def test_slowdown_end_is_backdated_after_hold_time() -> None:
     assert summarize(build_cluster([40, 40, 40, 100, 100, 100])).recovered is None
     assert summarize(build_cluster([40, 40, 40, 100, 100, 100, 100])).recovered == FAULT_AT + 3
 
@@ -90,7 +90,7 @@ def test_noise_without_a_fault_is_no_impact(percents: list[int]) -> None:
     assert not measure_impact(build_cluster(percents), ()).periods
 
 
-def test_a_lasting_drop_is_a_change_of_load_unless_it_began_with_a_fault() -> None:
+def test_sustained_drop_is_slowdown_only_after_fault() -> None:
     cluster = build_cluster([40] * 60)
     assert measure_impact(cluster, ()).find_ongoing(ImpactType.DEGRADED) is None
     assert measure_impact(cluster, (Period(FAULT_AT, FAULT_AT + 10),)).find_ongoing(ImpactType.DEGRADED)
@@ -105,17 +105,17 @@ def test_catching_up_does_not_raise_the_baseline() -> None:
     ("latencies_ms", "is_expected"),
     [((9, 9, 9), False), ((9, 9, 9, 9), True), ((9, 9, 9, 9, 1, 1, 1), True), ((9, 9, 9, 9, 1, 1, 1, 1), False)],
 )
-def test_high_latency_begins_and_ends_only_once_it_lasts(latencies_ms: tuple, is_expected: bool) -> None:
+def test_high_latency_is_debounced(latencies_ms: tuple, is_expected: bool) -> None:
     impact = measure_impact(build_cluster([100] * len(latencies_ms), latencies_ms=latencies_ms), DURING_FAULT)
     assert (impact.find_ongoing(ImpactType.HIGH_LATENCY) is not None) is is_expected
 
 
-def test_errors_are_impact_at_any_throughput() -> None:
+def test_errors_count_as_impact_at_normal_throughput() -> None:
     summary = summarize(build_cluster([95] * 12, errors=[0, 2, 0, 0, 1, *[0] * 7]))
     assert (summarize_impact(summary), summary.recovered) == ("clients had 3 errors", FAULT_AT + 5)
 
 
-def test_the_usual_errors_of_a_benchmark_are_no_impact() -> None:
+def test_baseline_errors_do_not_count_as_impact() -> None:
     cluster = build_cluster([100] * 60, errors=[1, 0, 3, 2] * 15)
     assert summarize_impact(summarize(cluster, FAULT_AT + 40)) == "clients unaffected"
     cluster = build_cluster([100] * 60, errors=[1, 0, 3, 2] * 10 + [30] * 20)

@@ -1,4 +1,4 @@
-"""Test the periods of every source against what the simulated client really completed."""
+"""Test each source's impact periods against the operations that the simulated client completed."""
 
 from __future__ import annotations
 

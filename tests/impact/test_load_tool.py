@@ -85,7 +85,7 @@ class Script:
 
 @pytest.mark.parametrize("tool", ["sysbench", "go-tpc", "go-ycsb"])
 @pytest.mark.parametrize("down_s", [1, 8, 45])
-def test_downtime_is_no_stall_and_keeps_the_baseline(tool: str, down_s: int) -> None:
+def test_tool_downtime_is_not_a_stall_and_keeps_baseline(tool: str, down_s: int) -> None:
     script = Script(tool)
     script.run_process(*[100] * 30)
     script.crash(down_s)
@@ -108,7 +108,7 @@ def test_baseline_survives_a_crash_without_a_fault() -> None:
     assert measure_impact(script.cluster, ()).traffic.baseline_ops == 100
 
 
-def test_silent_crash_is_summarized_as_the_tools_own() -> None:
+def test_silent_crash_is_summarized_as_tool_downtime() -> None:
     script = Script()
     script.run_process(*[100] * 30)
     script.report("restarting")
@@ -130,7 +130,7 @@ def test_stall_before_a_crash_ends_with_it() -> None:
     )
 
 
-def test_failed_restarts_are_one_downtime_that_a_stop_ends() -> None:
+def test_failed_restarts_form_one_downtime_until_stop() -> None:
     script = Script()
     script.run_process(*[100] * 30)
     script.crash(2)
@@ -234,12 +234,12 @@ def test_built_in_workload_reports_codes_that_the_diagnosis_names() -> None:
         ("operation err: Error 1105 (HY000): unknown", "1105"),
     ],
 )
-def test_each_failed_request_has_one_line_with_a_code(line: str, code: str) -> None:
+def test_parse_error_code(line: str, code: str) -> None:
     assert parse_error_code(line) == code
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_sums_are_bounded_and_lose_no_error(seed: int) -> None:
+def test_error_code_sums_are_bounded_and_keep_total(seed: int) -> None:
     rng = random.Random(seed)
     parts = [Counter(str(rng.randint(1000, 1060)) for _ in range(rng.randint(1, 50))) for _ in range(8)]
     total = sum_error_codes(map(read_error_codes, parts))
@@ -257,5 +257,5 @@ def test_sums_are_bounded_and_lose_no_error(seed: int) -> None:
         ("4321", 2, "error 4321"),
     ],
 )
-def test_a_common_code_is_explained_and_a_count_is_given_once(code: str, stated_total: int | None, text: str) -> None:
+def test_describe_error_codes(code: str, stated_total: int | None, text: str) -> None:
     assert describe_error_codes(((code, 2),), stated_total) == text

@@ -1,4 +1,4 @@
-"""Test what is said of clients that the console cannot hear, against the count of the simulated client itself."""
+"""Test the impact estimated without client reports against the simulated client's own counts."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_client_summary_follows_the_read_rounds(rounds: dict[int, dict], message
     assert describe_impact(summarize(fold_rounds(rounds), 10.0, 35.0), is_open=False) == message
 
 
-def test_check_clients_count_while_no_other_client_reports() -> None:
+def test_check_clients_are_fallback_impact_source() -> None:
     cluster = Cluster()
     for t in range(1, 31):
         served = 0 if 20 <= t < 26 else 100
@@ -155,7 +155,7 @@ def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
 
 
 def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
-    """The figures are those of a real TiKV under isolate-peers, whose client got nothing for 20 s."""
+    """The data is from a real TiKV cluster under isolate-peers, where the client stalled for 20s."""
     times = [*range(140, 206, 5), 211.4, 220.3, 225.5, 230.3, 236.1, 240.6, 246.1]
     rates = [*[90.0] * 14, 85.7, 49.5, 0.2, 0.1, 13.2, 30.8, 103.7]
     intervals = tuple(
@@ -168,7 +168,7 @@ def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
 
 
 @pytest.mark.parametrize(("served_rounds", "longest_s"), [(1, 10), (2, 11), (3, 5)])
-def test_reads_that_are_served_for_a_moment_have_one_outage(served_rounds: int, longest_s: int) -> None:
+def test_brief_read_recovery_does_not_split_outage(served_rounds: int, longest_s: int) -> None:
     rounds = CALM | build_stall(11, 15) | build_stall(16 + served_rounds, 19 + served_rounds)
     assert summarize(fold_rounds(rounds), 10.0).stalled_s == longest_s
 

@@ -1,4 +1,4 @@
-"""Test the periods of real recordings against the counts of clients that the console did not know of."""
+"""Test the impact periods of real recordings against independent client measurements."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def read_client_losses(path: Path) -> list[tuple[ImpactType, Period]]:
     return losses
 
 
-def test_tidb_counters_show_what_a_client_behind_haproxy_felt(records: Path) -> None:
+def test_tidb_counters_match_client_impact_behind_haproxy(records: Path) -> None:
     expected = read_client_losses(records / "clients" / "tidb_behind_haproxy.csv")
     diagnosed = evaluate_record(read_record(records / "tidb_behind_haproxy.jsonl.gz")).diagnosed
     found = [period for each in diagnosed for period in each.impact.periods if period.type in LOSS_TYPES]
@@ -46,7 +46,7 @@ def test_tidb_counters_show_what_a_client_behind_haproxy_felt(records: Path) -> 
         assert (period.began, period.seconds) == pytest.approx((truth.began, truth.seconds), abs=TOLERANCE_S)
 
 
-def test_store_counters_invent_no_stall_and_never_call_clients_unaffected(records: Path) -> None:
+def test_store_counters_report_no_false_stall_or_false_all_clear(records: Path) -> None:
     """This recording has no read probes, and its stores publish their counters in bursts."""
     expected = read_client_losses(records / "clients" / "tikv_bare_processes.csv")
     diagnosed = evaluate_record(read_record(records / "tikv_bare_processes.jsonl.gz")).diagnosed

@@ -1,4 +1,4 @@
-"""Test what is measured and said while PD gives no timestamps, apart from the reads."""
+"""Test that TSO stalls are measured and reported separately from read stalls."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def build_rounds(until: int, stalled: range = range(0)) -> dict[int, dict]:
     return {t: {"timestamp_waited_s": t - stalled.start + 1 if t in stalled else 0} for t in range(1, until + 1)}
 
 
-def test_a_present_stall_is_told_apart_from_the_reads() -> None:
+def test_ongoing_tso_stall_is_reported_separately_from_reads() -> None:
     cluster = fold_rounds(build_rounds(20, range(15, 21)))
     stats = summarize(cluster, 10.0, None)
     assert (stats.blocked_s, stats.stalled_s) == (6, 0)
@@ -33,7 +33,7 @@ def test_a_present_stall_is_told_apart_from_the_reads() -> None:
     assert "transactions have been blocked for 6s. RawKV requests do not need TSO. Read probes are succeeding." in words
 
 
-def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
+def test_past_tso_and_read_stalls_have_separate_durations() -> None:
     rounds = build_rounds(40, range(15, 29))
     rounds |= {t: rounds[t] | fields for t, fields in build_stall(20, 23).items()}
     stats = summarize(fold_rounds(rounds), 10.0, 35.0)
@@ -43,32 +43,32 @@ def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
     assert "for 14s. Read probes stalled for 4s" in words
 
 
-def test_one_slow_timestamp_is_no_stall() -> None:
+def test_one_slow_tso_request_is_not_a_stall() -> None:
     stats = summarize(fold_rounds(build_rounds(40, range(15, 16))), 10.0, 35.0)
     assert summarize_impact(stats) == "read probes did not stall"
 
 
-def test_a_round_without_the_figure_measures_no_timestamps() -> None:
+def test_round_without_tso_data_reports_no_impact() -> None:
     assert not measure_impact(fold_rounds({t: {} for t in range(1, 9)}), ()).periods
 
 
 @pytest.mark.parametrize("figure", [-1, math.inf, math.nan, "long"])
-def test_a_round_with_an_impossible_figure_is_left_out(figure: object) -> None:
+def test_round_with_invalid_tso_wait_is_dropped(figure: object) -> None:
     assert not fold_rounds({1: {"timestamp_waited_s": figure}}).reads.rounds
 
 
-def test_only_a_wait_for_a_timestamp_is_urgent() -> None:
+def test_round_is_urgent_only_with_tso_wait() -> None:
     rounds = [Observation(1, READER, "round", {"timestamp_waited_s": waited_s}) for waited_s in (0.0, 1.0)]
     assert [is_urgent(obs) for obs in rounds] == [False, True]
 
 
-def test_a_stall_that_is_no_longer_measured_has_not_ended() -> None:
+def test_stall_stays_open_when_measurement_stops() -> None:
     (period,) = measure_impact(fold_rounds(build_rounds(8, range(5, 9)) | {9: {}}), ()).periods
     assert (period.type, period.is_ongoing) == ("transactions-blocked", True)
 
 
 @pytest.mark.thorough
-async def test_a_frozen_pd_leader_stalls_transactions_and_no_raw_client() -> None:
+async def test_paused_pd_leader_blocks_transactions_but_not_rawkv() -> None:
     leader = (await asyncio.to_thread(play, 1))[-1].cluster.leader
     views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)
     stalled_view = next(

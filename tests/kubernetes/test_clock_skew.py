@@ -1,4 +1,4 @@
-"""Test a wrong clock: the pod's own answers show its skew and its end, and no store is lost by it."""
+"""Test that clock skew is verified from pod responses and causes no false store failures."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def test_clock_skew_is_injected_and_reverted(
 
 
 async def test_remaining_skew_is_reported_with_its_remedy(session: Session, server: SimServer) -> None:
-    """A chaos-daemon that was started anew recovers nothing, and Chaos Mesh says that it has."""
+    """A restarted chaos-daemon reverts nothing, although Chaos Mesh reports recovery."""
     injection = await skew(session, "tikv1", -600)
 
     def forget(world: object) -> None:
@@ -54,8 +54,8 @@ async def test_remaining_skew_is_reported_with_its_remedy(session: Session, serv
     assert "delete pod tikv1" in result.detail
 
 
-async def test_the_wrong_clock_of_the_pd_leader_is_no_incident(session: Session) -> None:
-    """PD misses every store until the next heartbeats, which come within ten seconds."""
+async def test_pd_leader_clock_skew_causes_no_false_store_failure(session: Session) -> None:
+    """PD sees every heartbeat as overdue until the next ones arrive, within 10s."""
     assert await session.wait_until(lambda: session.view().cluster.leader is not None, TIMEOUT_S)
     assert await session.wait_until(lambda: session.now() > 25, TIMEOUT_S)  # heartbeats of all stores are known
     await skew(session, "pd-leader", 600)

@@ -1,4 +1,4 @@
-"""Test faults of pods: each kind is injected by an object, felt, and taken back so that its recovery is proven."""
+"""Test injecting, detecting and reverting each fault type on Kubernetes pods."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def test_fault_is_injected_and_reverted(session: Session, server: SimServe
 
 
 @pytest.mark.parametrize("kind", ["stop", "restart"])
-async def test_a_process_that_ends_comes_back_by_itself(
+async def test_exited_process_restarts_automatically(
     session: Session, server: SimServer, kube: KubeServer, kind: str
 ) -> None:
     await inject(session, kind)
@@ -83,7 +83,7 @@ async def test_without_chaos_mesh_a_pod_can_still_be_stopped(
     await inject(session, "stop")
 
 
-async def test_a_namespace_has_to_allow_faults(session: Session, server: SimServer, kube: KubeServer) -> None:
+async def test_namespace_without_allow_label_is_refused(session: Session, server: SimServer, kube: KubeServer) -> None:
     server.call(lambda _: kube.namespace_labels.clear())
     refused = await session.operations.inject(InjectionRequest("partition", "tikv1"))
     assert isinstance(refused, Refusal)
@@ -99,7 +99,7 @@ async def test_pd_fault_is_shorter_than_the_operator_failover(session: Session) 
     assert "the maximum is 240s" in long.refusal.reason
 
 
-async def test_a_stop_may_take_its_whole_grace(
+async def test_stop_may_use_full_grace_period(
     session: Session, server: SimServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(apply, "EFFECT_TIMEOUT_S", 0.0)
@@ -108,8 +108,8 @@ async def test_a_stop_may_take_its_whole_grace(
     assert not isinstance(await session.operations.inject(InjectionRequest("stop", "tikv1", duration_s=1)), Refusal)
 
 
-async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
-    """It is not frozen: the console's own bridge accepts the connection."""
+async def test_partitioned_pod_is_unreachable(session: Session) -> None:
+    """The port bridge still accepts connections, which must not make the pod look paused."""
     await inject(session, "partition")
 
     def is_found() -> bool:
@@ -122,7 +122,7 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     assert not evidence.is_missing(Symptom.NO_NETWORK)
 
 
-async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: SimServer, kube: KubeServer) -> None:
+async def test_pod_replacement_ends_fault_early(session: Session, server: SimServer, kube: KubeServer) -> None:
     before = session.view().cluster.instances["tikv1"].id
     injection = await inject(session, "latency")
     server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), 0))
@@ -138,7 +138,7 @@ async def wait_until_ended(session: Session, injection: str) -> str:
 
 
 async def test_killed_pod_is_not_reported_as_crashed(session: Session) -> None:
-    """Its exit code, 128, is the kubelet's failure to start the command in the other image."""
+    """Exit code 128 comes from the kubelet failing to run the command in the pause image."""
     injection = await inject(session, "kill")
     assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.diagnosed), TIMEOUT_S)
     diagnosis = session.diagnosed[-1].diagnosis
@@ -149,7 +149,7 @@ async def test_killed_pod_is_not_reported_as_crashed(session: Session) -> None:
     assert [j.diagnosis.fault for j in session.diagnosed if j.diagnosis.component == "tikv1"] == ["kill"]
 
 
-async def test_a_full_disk_is_a_crash_that_ends_the_fault(
+async def test_disk_full_ends_early_when_container_restarts(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
     note = await wait_until_ended(session, await inject(session, "disk-full"))
@@ -158,16 +158,14 @@ async def test_a_full_disk_is_a_crash_that_ends_the_fault(
     assert count_objects(server, kube) == 0
 
 
-async def test_a_full_disk_does_not_take_the_majority(session: Session, server: SimServer, kube: KubeServer) -> None:
+async def test_quorum_guard_applies_to_disk_full(session: Session, server: SimServer, kube: KubeServer) -> None:
     server.call(lambda world: kube.chaos._apply_pod_action({"action": "pod-failure"}, world.find_container("tikv0")))
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].state != "running", TIMEOUT_S)
     preview = await session.operations.preview(InjectionRequest("disk-full", "tikv1"))
     assert preview.refusal.code == "QUORUM"
 
 
-async def test_a_fault_whose_object_somebody_deletes_has_ended(
-    session: Session, server: SimServer, kube: KubeServer
-) -> None:
+async def test_deleting_chaos_object_ends_fault(session: Session, server: SimServer, kube: KubeServer) -> None:
     injection = await inject(session, "partition")
     server.call(lambda _: kube.chaos.handle_deleted("networkchaos", f"cc-{injection}"))
     assert f"the object cc-{injection} was deleted" in await wait_until_ended(session, injection)
@@ -200,7 +198,7 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
     assert (await session.operations.preview(InjectionRequest("partition", "tikv2"))).refusal is None
 
 
-async def test_without_the_right_to_withdraw_the_remedy_is_named(session: Session, kube: KubeServer) -> None:
+async def test_missing_withdraw_permission_reports_manual_fix(session: Session, kube: KubeServer) -> None:
     kube.chaos.apply_error = "unable to set tcs for pod tikv1"
     kube.denied.add("patch podnetworkchaos")
     refused = await session.operations.inject(InjectionRequest("latency", "tikv1"))
@@ -216,7 +214,7 @@ async def test_a_bandwidth_cap_queues_for_less_than_a_second(session: Session, k
     assert 0 < bucket["limit"] - bucket["buffer"] < 12500
 
 
-async def test_an_experiment_goes_on_without_its_canary(session: Session) -> None:
+async def test_canary_is_skipped_without_container_exec(session: Session) -> None:
     written, reason = await SessionContext(
         RunHarness(session, session.resources.database.path.parent), mock.Mock(raw={})
     ).write_canary()

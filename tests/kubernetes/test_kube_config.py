@@ -1,4 +1,4 @@
-"""Test the kubeconfig: files are found and merged as kubectl does it, and what is wrong is said with file and field."""
+"""Test that kubeconfig files are found and merged as in kubectl, and that errors give the file and field."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "config"
 
 
-def test_the_current_context_counts(config: Path) -> None:
+def test_current_context_is_used(config: Path) -> None:
     access = load_access()
     assert (access.context, access.server, access.namespace) == ("lab", "http://127.0.0.1:1", "tidb")
     assert load_access(namespace="other").namespace == "other"
 
 
-def test_of_several_files_the_first_entry_counts(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_first_entry_wins_across_files(config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first = config.parent / "more" / "first"
     first.parent.mkdir()
     first.write_text("\ufeffclusters: null\r\nusers: [{name: me, user: {tokenFile: t, exec: null}}]\r\n---\r\n")
@@ -69,7 +69,7 @@ def test_of_several_files_the_first_entry_counts(config: Path, monkeypatch: pyte
         ("https://[2001:db8::1]", "[2001:db8::1]:443", False),
     ],
 )
-def test_the_environment_names_a_proxy(
+def test_proxy_is_read_from_environment(
     server: str, no_proxy: str, is_proxied: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("HTTPS_PROXY", "HTTP_PROXY", "http_proxy", "NO_PROXY"):

@@ -1,4 +1,4 @@
-"""Test what a kubeconfig makes a request show. Where kubectl is installed, it has to show the same."""
+"""Test the credentials sent for a kubeconfig. If kubectl is installed, it must send the same ones."""
 
 from __future__ import annotations
 
@@ -66,27 +66,27 @@ async def test_a_server_without_tls_gets_no_credentials(client: str, front: Logi
     assert shown == (["impersonate-user: viewer"], False)
 
 
-async def test_a_server_may_have_a_path_and_no_check(client: str, front: LoginServer) -> None:
+async def test_server_with_path_prefix_and_skip_tls_verify(client: str, front: LoginServer) -> None:
     cluster = {"server": f"{front.url}/k8s/c-1/", "insecure-skip-tls-verify": True, "certificate-authority": None}
     await send(client, front, TOKEN, cluster)
     assert front.seen[-1][0] == "/k8s/c-1/version"
 
 
-async def test_an_authority_may_have_comments_and_line_breaks(client: str, front: LoginServer) -> None:
+async def test_ca_data_may_contain_comments_and_line_breaks(client: str, front: LoginServer) -> None:
     bundle = "# Autorité\r\n".encode() + (front.folder / "ca.pem").read_bytes().replace(b"\n", b"\r\n")
     cluster = {"certificate-authority": "", "certificate-authority-data": base64.encodebytes(bundle).decode()}
     assert await send(client, front, TOKEN, cluster) == ([BEARER], False)
 
 
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
-async def test_a_proxy_gets_its_login(client: str, front: LoginServer, scheme: str) -> None:
+async def test_proxy_credentials_are_sent(client: str, front: LoginServer, scheme: str) -> None:
     assert await send(client, front, TOKEN, {"proxy-url": await front.start_proxy(scheme)}) == ([BEARER], False)
     reported = b"".join(front.proxied)
     assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in reported
     assert b"Bearer" not in reported
 
 
-async def test_the_certificate_is_checked_for_another_name(client: str, front: LoginServer) -> None:
+async def test_tls_server_name_overrides_hostname(client: str, front: LoginServer) -> None:
     cluster = {"server": f"https://localhost:{front.port}", "tls-server-name": "127.0.0.1"}
     assert await send(client, front, TOKEN, cluster) == ([BEARER], False)
 
@@ -106,11 +106,11 @@ async def test_plugin_receives_its_cluster_info(client: str, front: LoginServer)
     assert (argument, variable, info["spec"]) == ("a b", "c", {"interactive": False, "cluster": cluster})
 
 
-async def test_a_plugin_gives_a_certificate(client: str, front: LoginServer) -> None:
+async def test_plugin_provides_client_certificate(client: str, front: LoginServer) -> None:
     certificate, key = ((front.folder / name).read_text() for name in CERTIFICATE.values())
     user = front.write_plugin(format_answer(clientCertificateData=certificate, clientKeyData=key))
     assert await send(client, front, user) == ([], True)
 
 
-async def test_a_plugin_is_not_run_beside_a_token(client: str, front: LoginServer) -> None:
+async def test_token_takes_precedence_over_plugin(client: str, front: LoginServer) -> None:
     assert await send(client, front, {**TOKEN, **front.write_plugin("exit 1")}) == ([BEARER], False)

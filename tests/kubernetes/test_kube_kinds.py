@@ -1,4 +1,4 @@
-"""Test that the kinds of Chaos Mesh describe what happens to a pod, not what Docker would do."""
+"""Test that Chaos Mesh fault descriptions do not describe Docker behavior."""
 
 from __future__ import annotations
 
@@ -13,5 +13,5 @@ DOCKER_ONLY = re.compile(r"helper|engine|qdisc|aliases|code 137|does not resolve
 
 
 @pytest.mark.parametrize("kind", CHAOS_MESH_FAULTS, ids=lambda kind: kind.spec.kind)
-def test_signs_and_help_promise_nothing_of_docker(kind: ChaosFault) -> None:
+def test_symptoms_and_help_have_no_docker_only_terms(kind: ChaosFault) -> None:
     assert not DOCKER_ONLY.findall(f"{kind.spec.signature} {kind.spec.help}")

@@ -1,4 +1,4 @@
-"""Test the renewal of credentials, and that a failure names its party."""
+"""Test credential renewal, and that login errors identify the failing component."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def format_token(expiry: float) -> str:
 
 
 @pytest.mark.thorough
-async def test_one_run_serves_all_requests_until_the_expiry(front: LoginServer, clock: SimpleNamespace) -> None:
+async def test_plugin_token_is_cached_until_expiry(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_token(clock.now + 25)))
     for step_s, runs in ((0, 1), (20, 1), (6, 2), (1, 2)):  # the second run gives a token that has expired
         clock.now += step_s
@@ -48,7 +48,7 @@ async def test_one_run_serves_all_requests_until_the_expiry(front: LoginServer, 
 
 
 @pytest.mark.thorough
-async def test_the_old_token_serves_during_an_early_renewal(front: LoginServer, clock: SimpleNamespace) -> None:
+async def test_old_token_is_used_during_early_renewal(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_token(clock.now + 60)))
     await ask_many(api)
     front.write_plugin("echo waiting >&2; exec sleep 600")
@@ -61,7 +61,7 @@ async def test_the_old_token_serves_during_an_early_renewal(front: LoginServer, 
 
 
 @pytest.mark.thorough
-async def test_a_refusal_renews_once_and_then_after_pauses(front: LoginServer, clock: SimpleNamespace) -> None:
+async def test_401_renews_credentials_with_backoff(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_answer(token="a")))
     await ask_many(api)
     front.token, said = "b", "the API server rejected the credentials of the plugin ./plugin (HTTP 401, Unauthorized)"
@@ -74,7 +74,7 @@ async def test_a_refusal_renews_once_and_then_after_pauses(front: LoginServer, c
     assert await ask_many(api) == []
 
 
-async def test_a_failing_plugin_is_quoted_and_paused(front: LoginServer, clock: SimpleNamespace) -> None:
+async def test_plugin_failure_is_reported_and_retried_with_backoff(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin("printf 'log in first\\nusage: x\\n  -h  help\\n' >&2; exit 3"))
     for step_s, runs in ((0, 1), (0, 1), (1, 2), (1, 2), (1, 3), (3, 3)):
         clock.now += step_s
@@ -84,7 +84,7 @@ async def test_a_failing_plugin_is_quoted_and_paused(front: LoginServer, clock: 
 
 
 @pytest.mark.thorough
-async def test_a_refusal_reads_the_kubeconfig_again(front: LoginServer, clock: SimpleNamespace) -> None:
+async def test_401_reloads_kubeconfig(front: LoginServer, clock: SimpleNamespace) -> None:
     api, front.token = front.open_api({"token": "a\n"}), "b"
     front.write_config({"token": "b"}, {"server": f"{front.url}/another"})
     assert "points to a different server" in (await ask_many(api))[0]
@@ -94,7 +94,9 @@ async def test_a_refusal_reads_the_kubeconfig_again(front: LoginServer, clock: S
     assert front.seen[-1] == ("/version", ["authorization: Bearer b"], True)
 
 
-async def test_a_login_is_shown_and_has_no_deadline(front: LoginServer, capfd: pytest.CaptureFixture) -> None:
+async def test_login_prompt_is_shown_and_ignores_request_deadline(
+    front: LoginServer, capfd: pytest.CaptureFixture
+) -> None:
     api = front.open_api(front.write_plugin("printf 'code AB-12: \\033[2J' >&2; sleep 0.2; exit 1"))
     with pytest.raises(PlatformError, match="plugin failed"):
         await api.request("GET", "/version", deadline_s=0.05)
@@ -102,7 +104,7 @@ async def test_a_login_is_shown_and_has_no_deadline(front: LoginServer, capfd: p
 
 
 @pytest.mark.thorough
-async def test_a_login_before_the_screen_is_kept(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_login_before_ui_start_is_reused(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
     user = front.write_plugin(format_answer(token="a"))
     front.write_config(user)
     monkeypatch.setenv("KUBECONFIG", str(front.config))
@@ -125,12 +127,12 @@ async def test_a_login_before_the_screen_is_kept(front: LoginServer, monkeypatch
         (format_answer(token="a"), {"apiVersion": "client.authentication.k8s.io/v1beta1"}, "returned apiVersion"),
     ],
 )
-async def test_a_wrong_plugin_is_named(front: LoginServer, script: str, fields: dict[str, str], said: str) -> None:
+async def test_invalid_plugin_is_reported(front: LoginServer, script: str, fields: dict[str, str], said: str) -> None:
     with pytest.raises(PlatformError, match=said):
         await front.open_api(front.write_plugin(script, **fields)).request("GET", "/version")
 
 
-async def test_a_silent_plugin_is_ended(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_silent_plugin_times_out(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("SILENT_TIMEOUT_S", "ATTENDED_TIMEOUT_S"):
         monkeypatch.setattr(credential_plugin, name, 0.1)
     with pytest.raises(PlatformError, match="returned no credentials within"):
@@ -175,7 +177,7 @@ async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
         ("socks5", b"", "cannot be used: connection refused"),
     ],
 )
-async def test_a_proxy_is_named(front: LoginServer, scheme: str, refusal: bytes, said: str) -> None:
+async def test_proxy_failure_identifies_proxy(front: LoginServer, scheme: str, refusal: bytes, said: str) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         proxy = (
@@ -186,6 +188,6 @@ async def test_a_proxy_is_named(front: LoginServer, scheme: str, refusal: bytes,
 
 
 @pytest.mark.parametrize(("field", "value"), [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")])
-async def test_a_wrong_certificate_names_the_field(front: LoginServer, field: str, value: str) -> None:
+async def test_certificate_error_names_kubeconfig_field(front: LoginServer, field: str, value: str) -> None:
     with pytest.raises(PlatformError, match=f"certificate was rejected .* the kubeconfig {field}"):
         await front.open_api({}, {field: value}).request("GET", "/version")

@@ -1,4 +1,4 @@
-"""Test the simulated API server by the requests of `kubectl apply` and `kubectl label`, as the manual has them."""
+"""Test the simulated API server with the requests sent by the documented `kubectl apply` and `kubectl label`."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_a_namespace_is_labelled(server: SimServer) -> None:
 
 
 def test_a_role_is_applied(server: SimServer) -> None:
-    """The schema says that the server checks the fields; without that `kubectl` refuses to send anything."""
+    """`kubectl` sends nothing unless the schema advertises server-side field validation."""
     del server
     role = {"kind": "Role", "metadata": {"name": "chaos-console"}, "rules": []}
     schema, made, read = asyncio.run(

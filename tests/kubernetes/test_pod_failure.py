@@ -1,4 +1,4 @@
-"""Test that `kill` is a crash: SIGKILL follows the kubelet's SIGTERM, and no object of it is left."""
+"""Test that `kill` follows the kubelet's SIGTERM with SIGKILL, and leaves no SIGKILL object behind."""
 
 from __future__ import annotations
 

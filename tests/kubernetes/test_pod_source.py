@@ -1,4 +1,4 @@
-"""Test the watch of the pods: it goes on after it was cut or is too old, and a pod made anew is seen as another one."""
+"""Test the pod watch: reconnection, expired resource versions and recreated pods."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def test_pods_have_the_names_and_nodes_that_pd_and_kubernetes_use(session:
 
 
 @pytest.mark.thorough
-async def test_a_watch_that_is_too_old_begins_anew(session: Session, server: SimServer, kube: KubeServer) -> None:
+async def test_expired_watch_is_restarted(session: Session, server: SimServer, kube: KubeServer) -> None:
     def forget() -> None:
         """End every watch, and forget the versions from which they would go on."""
         for _ in range(kube.state.changes.maxlen or 0):
@@ -57,7 +57,7 @@ async def test_a_pod_has_the_zone_of_its_node(session: Session) -> None:
     assert [t.service for t in preview.targets] == ["pd1", "tikv1"]
 
 
-async def test_without_the_right_to_list_nodes_the_pods_are_seen(server: SimServer, kube: KubeServer) -> None:
+async def test_pods_are_listed_without_node_permission(server: SimServer, kube: KubeServer) -> None:
     server.call(lambda _: kube.denied.add("list nodes"))
     pods = KubePods.find(ADDRESS)
     try:
@@ -74,7 +74,7 @@ async def test_nodes_are_listed_once(server: SimServer) -> None:
     assert [call.args[1] for call in ask.call_args_list].count("/api/v1/nodes") == 1
 
 
-def test_a_pause_image_in_the_place_of_a_store_is_no_store_that_runs() -> None:
+def test_store_running_pause_image_counts_as_exited() -> None:
     state = {"name": "tikv", "image": "google-containers/pause:latest", "state": {"running": {"startedAt": "now"}}}
     pod = {"spec": {"containers": [{"name": "tikv"}]}, "status": {"containerStatuses": [state]}}
     assert parse_pod(pod, {}).state == "exited"
@@ -82,7 +82,7 @@ def test_a_pause_image_in_the_place_of_a_store_is_no_store_that_runs() -> None:
 
 @pytest.mark.thorough
 async def test_silent_watch_times_out(session: Session, server: SimServer, kube: KubeServer) -> None:
-    """A connection that was lost without a sign brings neither changes nor its end."""
+    """A silently dropped connection delivers neither events nor EOF."""
     is_silent = asyncio.Event()
 
     async def stay_silent(*_: object) -> None:

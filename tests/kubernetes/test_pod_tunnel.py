@@ -1,4 +1,4 @@
-"""Test a cluster that uses TLS inside: it is reached by kept port-forwards, and its ports stay free for others."""
+"""Test access to a TLS cluster through persistent port-forwards, which must not block other clients."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ async def test_one_tunnel_serves_all_probes_and_ends_with_the_console(lab: KubeL
     await wait_for_count(forwards, "ended", 1)
 
 
-async def test_a_slow_handshake_is_not_evaluated(
+async def test_probe_result_is_unknown_during_slow_handshake(
     lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", TIMEOUT_S)
@@ -127,7 +127,7 @@ async def test_a_slow_handshake_is_not_evaluated(
     assert forwards == {"opened": 1}
 
 
-async def test_a_handshake_without_end_is_closed_and_counts_as_silence(
+async def test_hung_handshake_is_closed_and_fails_probe(
     lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", 1.0)
@@ -140,7 +140,7 @@ async def test_a_handshake_without_end_is_closed_and_counts_as_silence(
 
 
 @pytest.mark.thorough
-async def test_dead_store_hangs_up_and_dead_api_server_is_unknown(lab: KubeLab, server: SimServer) -> None:
+async def test_dead_store_is_reset_and_dead_api_server_is_unknown(lab: KubeLab, server: SimServer) -> None:
     url = await find_store(lab)
     assert await wait_for_verdict(url) is Reach.OK
     server.call(lambda world: world.calls.kill(world.find_container("tikv1")))
@@ -153,7 +153,7 @@ async def test_dead_store_hangs_up_and_dead_api_server_is_unknown(lab: KubeLab, 
 
 
 @pytest.mark.parametrize(("flaw", "said"), [("ca", "certificate verification failed"), ("right", "portforward")])
-async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, flaw: str, said: str) -> None:
+async def test_refused_tunnel_is_not_a_pod_failure(kube: KubeServer, pki: Path, flaw: str, said: str) -> None:
     kube.denied.update(
         f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS if flaw == "right"
     )
@@ -169,7 +169,7 @@ async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, fla
 
 
 @pytest.mark.thorough
-async def test_console_observes_the_cluster_and_commands_pd(server: SimServer, pki: Path, tmp_path: Path) -> None:
+async def test_monitoring_and_pd_faults_work_through_tunnel(server: SimServer, pki: Path, tmp_path: Path) -> None:
     session = await open_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki)))
     try:
         await session.start()
@@ -187,7 +187,7 @@ async def test_console_observes_the_cluster_and_commands_pd(server: SimServer, p
         kill_watchdog(tmp_path / "console.db")
 
 
-async def test_the_doctor_asks_for_the_permissions_of_tls(
+async def test_doctor_requires_port_forward_permission_for_tls(
     kube: KubeServer, pki: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("console.cli.doctor.load_settings", lambda: build_settings(pki))

@@ -1,4 +1,4 @@
-"""Test what is read from a pod: its role, its limits, and why it does not run."""
+"""Test parsing a pod's role, resource limits and failure reason."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def read(container: dict[str, Any], component: str = "", status: dict[str, Any] 
         ({"image": "ours/base", "command": ["/usr/bin/etcd"], **PD_PORT}, "", Role.OTHER),
     ],
 )
-def test_the_port_of_pd_does_not_make_a_member(container: dict[str, Any], component: str, role: Role) -> None:
+def test_pd_port_alone_does_not_imply_pd_role(container: dict[str, Any], component: str, role: Role) -> None:
     assert read(container, component).role is role
 
 
@@ -66,5 +66,5 @@ UNPLACED = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"
         ("tikv", wait("CrashLoopBackOff", exitCode=1, reason="Error"), ""),
     ],
 )
-def test_a_pod_that_does_not_run_has_the_kubelets_reason(image: str, status: dict[str, Any], reason: str) -> None:
+def test_stopped_pod_reports_kubelet_reason(image: str, status: dict[str, Any], reason: str) -> None:
     assert read({"image": image}, "tikv", status).reason == reason

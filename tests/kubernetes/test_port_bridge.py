@@ -1,4 +1,4 @@
-"""Test that a failure of the API server is not taken for a failure of the pods behind it."""
+"""Test that API server failures are not reported as pod failures."""
 
 from __future__ import annotations
 
@@ -40,7 +40,9 @@ async def read_reach(url: str) -> Reach:
     return HttpResponse.parse(await probe.get(url, "/status", TIMEOUT_S)).reach
 
 
-async def test_unforwarded_request_has_unknown_reach(url: str, server: SimServer, kube: KubeServer) -> None:
+async def test_probe_result_is_unknown_if_request_is_not_forwarded(
+    url: str, server: SimServer, kube: KubeServer
+) -> None:
     assert await read_reach(url) is Reach.OK
     kube.denied.add("get pods/proxy")
     assert await read_reach(url) is Reach.UNKNOWN
@@ -50,19 +52,21 @@ async def test_unforwarded_request_has_unknown_reach(url: str, server: SimServer
     assert await read_reach(url) is Reach.UNKNOWN
 
 
-async def test_a_removed_pod_does_not_answer(url: str, server: SimServer, kube: KubeServer) -> None:
+async def test_deleted_pod_resets_connection(url: str, server: SimServer, kube: KubeServer) -> None:
     server.call(lambda _: kube.state.drop("pods", "tikv1"))
     assert await read_reach(url) is Reach.RESET
 
 
-async def test_a_path_stays_at_its_pod(url: str) -> None:
+async def test_path_traversal_is_rejected(url: str) -> None:
     for path in ("/../../tikv0", "/%2e%2e/%2e%2e/tikv0"):
         assert (await probe.get(url, path, TIMEOUT_S))["status"] == 400
 
 
 @pytest.mark.thorough
-async def test_a_busy_server_makes_the_console_blind(session: Session, server: SimServer, kube: KubeServer) -> None:
-    """The watch is refused too, and goes on where it ended."""
+async def test_throttled_api_server_makes_cluster_unobservable(
+    session: Session, server: SimServer, kube: KubeServer
+) -> None:
+    """The watch is also rejected with 429, and later resumes without relisting."""
     kube.is_busy = True
     server.call(lambda _: kube.lists.end_watches())
     assert await session.wait_until(lambda: "429" in session.view().cluster.sources[KUBE].error, TIMEOUT_S)
@@ -73,7 +77,7 @@ async def test_a_busy_server_makes_the_console_blind(session: Session, server: S
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)
 
 
-async def test_the_bridge_serves_no_other_user_and_no_web_page(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_bridge_rejects_other_users_and_browser_requests(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async with aiohttp.ClientSession() as browser:
         for headers in ({"Origin": "https://page.test"}, {"Host": "page.test"}):
             assert (await browser.get(f"{url}/status", headers=headers)).status == 403

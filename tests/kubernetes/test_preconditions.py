@@ -1,4 +1,4 @@
-"""Test what `doctor --kube` finds: each right that is missing, with the rule to add, and each kind that would fail."""
+"""Test that `doctor --kube` reports missing permissions with their RBAC rules, and unsupported fault types."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def test_complete_setup_passes_all_preconditions(lab: KubeLab) -> None:
 @parametrize_first_quick(
     "permission", [*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS], ids=lambda r: f"{r.verb} {r.resource}"
 )
-async def test_a_missing_right_is_named_with_its_rule(
+async def test_missing_permission_is_reported_with_rbac_rule(
     lab: KubeLab, server: SimServer, kube: KubeServer, permission: Permission
 ) -> None:
     server.call(lambda _: kube.denied.add(f"{permission.verb} {permission.resource}"))
@@ -59,14 +59,14 @@ async def test_a_missing_right_is_named_with_its_rule(
     assert f"resources: [{permission.resource}], verbs: [{permission.verb}]" in missing.remedy
 
 
-async def test_faults_work_without_the_right_to_withdraw_them(lab: KubeLab, kube: KubeServer) -> None:
+async def test_withdraw_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("patch podiochaos")
     (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
     assert missing.ok is None
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
-async def test_missing_right_to_forward_ports_is_noted(lab: KubeLab, kube: KubeServer) -> None:
+async def test_port_forward_permission_is_optional(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.update({"get pods/portforward", "create pods/portforward"})
     (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
     assert missing.ok is None
@@ -74,7 +74,7 @@ async def test_missing_right_to_forward_ports_is_noted(lab: KubeLab, kube: KubeS
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
 
 
-async def test_own_clients_name_the_missing_right(lab: KubeLab, kube: KubeServer, tmp_path: Path) -> None:
+async def test_built_in_clients_report_missing_permission(lab: KubeLab, kube: KubeServer, tmp_path: Path) -> None:
     kube.denied.update({"get pods/portforward", "create pods/portforward"})
     path = tmp_path / "console.db"
     db = await Database.open(path)
@@ -89,7 +89,7 @@ async def test_own_clients_name_the_missing_right(lab: KubeLab, kube: KubeServer
 
 
 @pytest.mark.thorough
-async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer) -> None:
+async def test_disk_faults_are_refused_on_arm64(lab: KubeLab, kube: KubeServer) -> None:
     kube.processor = "arm64"
     (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.ok]
     assert refused == ("disk-slow, disk-hang, disk-full: Chaos Mesh disk faults require amd64, and node1 is arm64")
@@ -127,13 +127,13 @@ async def test_namespace_without_a_cluster_is_named(server: SimServer, address: 
     assert "--namespace" in missing.remedy
 
 
-async def test_a_dead_webhook_is_named_with_its_remedy(lab: KubeLab, kube: KubeServer) -> None:
+async def test_unavailable_webhook_is_reported_with_fix(lab: KubeLab, kube: KubeServer) -> None:
     kube.chaos.is_webhook_down = True
     (missing,) = [p for p in await check_all(lab) if p.ok is False]
     assert "rollout restart" in missing.remedy
 
 
-async def test_a_namespace_filter_is_named_with_its_remedy(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
     ask, container = lab.pods.api.request, {"env": [{"name": "ENABLE_FILTER_NAMESPACE", "value": "true"}]}
 
     async def add_controller(method: str, path: str, *body: Any, **more: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Test the console with the shipped role on a real API server. `.ci/kube` finds the programs and runs these tests."""
+"""Test the shipped RBAC role on a real API server. `.ci/kube` finds the binaries and runs these tests."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ async def wait_for_remedies(*rules: str) -> None:
         await lab.disconnect()
 
 
-async def test_each_missing_right_is_named(real: RealApiServer) -> None:
+async def test_each_missing_permission_is_reported(real: RealApiServer) -> None:
     permissions, path = (*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS), f"{PERMISSIONS_PATH}/roles/chaos-console"
     for missing in permissions:
         rules = [
@@ -106,7 +106,7 @@ async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Se
     assert (await real.admin.request("GET", CUTS))["items"] == []
 
 
-async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, session: Session) -> None:
+async def test_resource_version_expires_on_server_restart(real: RealApiServer, session: Session) -> None:
     pods = session.resources.plan.instances.pods
     _, version = await pods.list_pods()
     await real.admin.request("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})

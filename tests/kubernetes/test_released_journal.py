@@ -1,4 +1,4 @@
-"""Test that each fault that a released version has left in pods is reverted from that version's journal."""
+"""Test that Kubernetes faults can be reverted from a journal written by a released version."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ ROWS_BY_KIND = map_rows_by_kind(on_pods=True)
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ROWS_BY_KIND)
-async def test_a_released_row_reverts_its_fault(server: SimServer, kube: KubeServer, tmp_path: Path, kind: str) -> None:
+async def test_fault_from_released_journal_is_reverted(
+    server: SimServer, kube: KubeServer, tmp_path: Path, kind: str
+) -> None:
     rows = ROWS_BY_KIND[kind]
     lab = await find_platform(ADDRESS).find_lab(LabSelector(ADDRESS))
     try:

@@ -1,4 +1,4 @@
-"""Test that the crash of a bare process is told by its own words, and a kill is not."""
+"""Test that a bare process crash is reported from its log and distinguished from a kill."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) ->
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("has_panicked", [True, False])
-async def test_a_panic_of_go_is_in_the_standard_error(servers: StandIns, has_panicked: bool) -> None:
+async def test_go_panic_is_read_from_stderr(servers: StandIns, has_panicked: bool) -> None:
     errors = servers.folder["tikv2"] / "errors"
     errors.write_text(GO_PANIC.replace("nil map", "a map of an earlier process"))
     servers.start("pd0", "tikv0", "tikv1")
@@ -84,7 +84,7 @@ async def test_crash_before_the_session_is_reported(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-async def test_the_panic_of_a_unit_is_read_on_its_host(hosts: StandIns) -> None:
+async def test_systemd_unit_panic_is_read_from_its_host(hosts: StandIns) -> None:
     async with open_console("tiup://lab") as session:
         await wait_for_marks(session)
         crash(hosts, "tikv1", "tikv_stderr.log", GO_PANIC)
@@ -92,7 +92,7 @@ async def test_the_panic_of_a_unit_is_read_on_its_host(hosts: StandIns) -> None:
         assert await list_summaries(session) == [f"tikv1 crashed: {GO_WORDS}"]
 
 
-def test_a_kill_for_memory_is_counted_in_the_nearest_group(tmp_path: Path) -> None:
+def test_oom_counter_detects_new_kill(tmp_path: Path) -> None:
     events = tmp_path / "memory.events"
     events.write_text("oom 3\noom_kill 1\n")
     counter = OomCounter()
@@ -104,7 +104,7 @@ def test_a_kill_for_memory_is_counted_in_the_nearest_group(tmp_path: Path) -> No
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
-async def test_an_end_wakes_the_watch_and_a_pause_shows() -> None:
+async def test_process_watch_detects_pause_and_exit() -> None:
     with subprocess.Popen(["sleep", "600"]) as sleeper:
         process = psutil.Process(sleeper.pid)
         watch = ProcessWatch()
@@ -121,7 +121,7 @@ async def test_an_end_wakes_the_watch_and_a_pause_shows() -> None:
 
 @pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
 @pytest.mark.parametrize("is_collected", [False, True])
-def test_the_signal_of_a_process_is_learned_without_waiting_for_it(is_collected: bool) -> None:
+def test_exit_signal_is_read_without_reaping_process(is_collected: bool) -> None:
     with subprocess.Popen(["sleep", "600"]) as sleeper:
         status = ExitStatus(identify_process(psutil.Process(sleeper.pid)), os.geteuid())
         assert status.read_code() is None
@@ -134,7 +134,7 @@ def test_the_signal_of_a_process_is_learned_without_waiting_for_it(is_collected:
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
-async def test_a_death_by_sigabrt_is_a_crash(servers: StandIns) -> None:
+async def test_sigabrt_is_reported_as_crash(servers: StandIns) -> None:
     servers.start("pd0", "tikv0", "tikv1")
     with subprocess.Popen(servers.build_command("tikv2"), cwd=servers.folder["tikv2"]) as server:
         servers.wait()

@@ -1,4 +1,4 @@
-"""Test a hung disk of a bare process with the machine's own strace."""
+"""Test the disk-hang fault on a bare process, using the host's strace."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def is_traced(servers: StandIns, name: str) -> bool:
 
 
 @pytest.mark.thorough
-async def test_syncs_wait_while_the_process_answers_and_an_ended_store_returns(servers: StandIns) -> None:
+async def test_disk_hang_blocks_syncs_and_revert_restarts_dead_store(servers: StandIns) -> None:
     servers.start()
     url = f"http://{servers.status['tikv1']}"
     async with open_console(f"local://{servers.id}") as session, httpx.AsyncClient(trust_env=False) as client:

@@ -1,4 +1,4 @@
-"""Test that the local servers are the cluster's own, each once, and each asked at a port that is its own."""
+"""Test matching local processes to cluster members and their status ports."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_a_tidb_belongs_to_the_cluster_whose_data_it_serves(
         assert ("tidb0" in await list_servers(servers)) == is_ours
 
 
-async def test_a_microservice_of_pd_is_no_member_and_is_named_as_unwatched(servers: StandIns) -> None:
+async def test_pd_microservice_is_reported_as_unmonitored(servers: StandIns) -> None:
     servers.start("pd0")
     with run_idle_program(servers, f"pd-server services tso --backend-endpoints=http://{servers.address['pd0']}"):
         lab = await find_local_lab(servers.id, NO_TLS)
@@ -66,14 +66,14 @@ async def test_a_microservice_of_pd_is_no_member_and_is_named_as_unwatched(serve
     assert lab.list_notes() == ["PD microservices are not monitored: tso"]
 
 
-async def test_a_member_has_the_number_that_pd_gives_it(servers: StandIns) -> None:
+async def test_member_number_comes_from_pd_name(servers: StandIns) -> None:
     servers.pd_name = "pd-2"
     servers.update_pd()
     servers.start("pd0")
     assert list(await list_servers(servers)) == ["pd2"]
 
 
-async def test_servers_are_probed_at_listen_addresses_and_joined_by_advertised_ones(servers: StandIns) -> None:
+async def test_listen_and_advertised_addresses_may_differ(servers: StandIns) -> None:
     servers.advertised = {name: f"127.0.0.9:{servers.reserve_port()}" for name in servers.address}
     servers.update_pd()
     servers.start()
@@ -86,7 +86,7 @@ async def test_servers_are_probed_at_listen_addresses_and_joined_by_advertised_o
         assert await session.wait_until(lambda: list_well() == ["pd0", *STORES], DEADLINE_S), list_well()
 
 
-async def test_a_store_is_not_evaluated_by_the_status_port_of_another(servers: StandIns) -> None:
+async def test_shared_status_port_does_not_affect_other_store(servers: StandIns) -> None:
     servers.status["tikv1"] = servers.status["tikv0"]
     servers.start("pd0", "tikv0", "tikv2")
     servers.start("tikv1")
@@ -101,9 +101,7 @@ async def test_a_store_is_not_evaluated_by_the_status_port_of_another(servers: S
     assert list_notes(cluster)[0].endswith("no dedicated status port, so monitored by process and PD state only: tikv1")
 
 
-async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
-    servers: StandIns, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_tombstone_store_is_removed_from_view(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0.1)
     monkeypatch.setattr(local, "URGENT_SEARCH_PERIOD_S", 0.1)
     servers.start()
@@ -116,7 +114,7 @@ async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
     assert list(await list_servers(servers)) == ["pd0", "tikv0", "tikv1"]
 
 
-async def test_a_process_at_the_address_of_a_tombstone_counts_once_pd_lists_it(
+async def test_tombstone_address_is_ignored_until_store_is_up(
     servers: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0.1)
@@ -131,7 +129,7 @@ async def test_a_process_at_the_address_of_a_tombstone_counts_once_pd_lists_it(
         assert await session.wait_until(lambda: "tikv2" in session.view().cluster.instances, DEADLINE_S)
 
 
-async def test_a_store_whose_configuration_is_gone_is_known_by_its_port(servers: StandIns) -> None:
+async def test_store_with_deleted_config_is_identified_by_port(servers: StandIns) -> None:
     servers.start("pd0")
     command = [word for word in servers.build_command("tikv1") if not word.startswith(("--addr", "--advertise-addr"))]
     with subprocess.Popen([*command, "--config=gone.toml"], env={"STANDIN_ADDR": servers.address["tikv1"]}) as store:
@@ -160,7 +158,7 @@ async def test_member_is_probed_at_its_bound_address(servers: StandIns) -> None:
         (STORES, "Down", "127.0.0.9:7 is already down"),
     ],
 )
-async def test_the_guard_knows_of_the_stores_of_other_hosts(
+async def test_quorum_guard_counts_stores_on_other_hosts(
     servers: StandIns, here: list[str], state: str, reason: str
 ) -> None:
     servers.advertised["far"] = "127.0.0.9:7"
@@ -173,9 +171,7 @@ async def test_the_guard_knows_of_the_stores_of_other_hosts(
     assert reason in refusal.reason
 
 
-async def test_a_pd_that_is_starting_is_waited_for_and_not_blamed_on_tls(
-    servers: StandIns, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_discovery_waits_for_starting_pd(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster_id = servers.id
     servers.id = ""
     servers.update_pd()

@@ -1,4 +1,4 @@
-"""Test the processes of this machine: how they are found, the consent, signals, and the playground."""
+"""Test local process clusters: discovery, consent, signals and TiUP playground."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from console.tikv.tls import NO_TLS
 from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
 
-async def test_a_killed_store_is_named_and_started_again_without_its_secrets(servers: StandIns) -> None:
+async def test_killed_store_is_diagnosed_and_restarted_without_secrets(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         injection = await inject(session, "kill", "tikv1")
@@ -53,7 +53,7 @@ async def test_pause_and_stop_are_distinguished(servers: StandIns) -> None:
     assert all(map(is_listening, servers.status.values()))
 
 
-async def test_the_consent_is_for_one_cluster_id(servers: StandIns) -> None:
+async def test_consent_applies_to_one_cluster_id(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}", is_allowed=False) as session:
         assert "`chaos-console allow --local" in await refuse(session, "pause", "tikv0")
@@ -66,7 +66,7 @@ async def test_the_consent_is_for_one_cluster_id(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-def test_allow_asks_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixture[str]) -> None:
+def test_allow_requires_confirmation_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixture[str]) -> None:
     servers.start()
     consent, words = get_cluster_folder() / f"{servers.id}.allowed", ["allow", "--local", servers.id]
     assert (run(words), consent.exists()) == (2, False)
@@ -111,7 +111,7 @@ async def test_restarted_server_ends_with_the_playground(servers: StandIns) -> N
 
 
 @pytest.mark.thorough
-async def test_the_last_own_server_of_a_playground_is_not_killed(servers: StandIns) -> None:
+async def test_faults_that_would_end_playground_are_refused(servers: StandIns) -> None:
     servers.start_playground("tiup-playground-ng")
     async with open_console(f"local://{servers.id}") as session:
         for kind, target in (("kill", "pd0"), ("rolling-restart", "all-stores")):
@@ -121,7 +121,7 @@ async def test_the_last_own_server_of_a_playground_is_not_killed(servers: StandI
 
 
 @pytest.mark.thorough
-def test_the_first_lines_of_the_manual_work_twice(servers: StandIns) -> None:
+def test_documented_quick_start_is_repeatable(servers: StandIns) -> None:
     page = (Path(__file__).parents[2] / "docs/processes.md").read_text()
     lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
     allow, kill, status, revert_all = (words[1:] for words in lines if words[0] == "chaos-console")
@@ -136,7 +136,7 @@ def test_the_first_lines_of_the_manual_work_twice(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-def test_watchdog_restarts_the_server_that_a_killed_console_had_killed(servers: StandIns) -> None:
+def test_watchdog_restarts_server_after_console_is_killed(servers: StandIns) -> None:
     servers.start()
     assert run(["allow", "--local", servers.id, "--yes"]) == 0
     words = ("inject", "kill", "tikv2", "--local", servers.id, "--watch", "--allow-quorum-loss")
@@ -157,7 +157,7 @@ def test_watchdog_restarts_the_server_that_a_killed_console_had_killed(servers: 
 
 
 @pytest.mark.thorough
-async def test_a_store_that_calls_pd_by_another_name_is_found_in_its_list(servers: StandIns) -> None:
+async def test_store_using_pd_alias_is_discovered(servers: StandIns) -> None:
     servers.start("pd0", "tikv0", "tikv1")
     command = [
         word.replace("--pd-endpoints=127.0.0.1", "--pd-endpoints=db1") for word in servers.build_command("tikv2")
@@ -173,7 +173,7 @@ async def test_a_store_that_calls_pd_by_another_name_is_found_in_its_list(server
 
 
 @pytest.mark.thorough
-async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> None:
+async def test_multiple_clusters_require_a_choice(servers: StandIns, tmp_path: Path) -> None:
     other = StandIns(tmp_path / "other")
     servers.start()
     other.start()

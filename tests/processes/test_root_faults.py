@@ -1,4 +1,4 @@
-"""Test the faults that need root, with the kernel's own nftables and control groups."""
+"""Test the faults that require root, using real nftables and cgroups."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ async def test_delay_affects_one_process(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_cpu_limit_is_a_fact(servers: StandIns) -> None:
+async def test_cpu_limit_is_diagnosed_and_reverted(servers: StandIns) -> None:
     servers.start()
     groups = read_groups(servers)
     async with open_console(f"local://{servers.id}") as session:
@@ -117,7 +117,7 @@ async def test_a_cpu_limit_is_a_fact(servers: StandIns) -> None:
 async def test_a_partition_ends_without_the_console(
     servers: StandIns, monkeypatch: pytest.MonkeyPatch, has_timer: bool
 ) -> None:
-    """The timer clears up; if it is gone too, the kernel still lets the rules expire."""
+    """The timer removes the rules. If it is killed too, they expire in the kernel."""
     monkeypatch.setattr(host_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
@@ -135,7 +135,7 @@ async def test_a_partition_ends_without_the_console(
 
 
 @pytest.mark.thorough
-async def test_memory_is_limited_only_where_a_process_is_alone(servers: StandIns) -> None:
+async def test_memory_limit_requires_dedicated_cgroup(servers: StandIns) -> None:
     servers.start()
     own = Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text().partition(":memory:")[2].partition("\n")[0]
     if not own:

@@ -1,4 +1,4 @@
-"""Test scratch labs of bare processes: their start and their end, and the faults that only they offer."""
+"""Test bare-process scratch labs: startup, removal and destructive faults."""
 
 from __future__ import annotations
 
@@ -200,9 +200,7 @@ def test_record_without_tidb_fields_still_loads() -> None:
     assert (record.spec, record.sql_endpoint) == (ScratchSpec(4), "")
 
 
-async def test_the_programs_of_tiup_are_the_newest_or_those_of_the_version(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_tiup_binaries_are_newest_or_requested_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TIUP_HOME", str(tmp_path))
     for kind, version in (("pd", "v8.5.9"), ("pd", "v8.5.10"), *(("tikv", f"v8.5.{n}") for n in (9, 10, 11))):
         write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
@@ -215,7 +213,7 @@ async def test_the_programs_of_tiup_are_the_newest_or_those_of_the_version(
         await host.choose_place("", ScratchSpec(tidb=1), "")
 
 
-async def test_nightly_builds_may_differ_and_come_after_releases(
+async def test_releases_are_preferred_and_nightly_dates_may_differ(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def find_versions(version: str) -> list[str]:
@@ -241,7 +239,7 @@ def start_small_lab(programs: Path) -> ScratchRecord:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("is_link_kept", [True, False])
-def test_down_ends_servers_that_were_started_by_another_path(
+def test_down_stops_servers_started_through_symlink(
     programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_link_kept: bool
 ) -> None:
     get_state_dir().mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -262,7 +260,7 @@ def test_down_ends_servers_that_were_started_by_another_path(
 
 @pytest.mark.thorough
 @pytest.mark.skipif(os.geteuid() != 0, reason="it needs root")
-def test_root_ends_the_servers_of_a_user_and_not_their_imitators(programs: Path) -> None:
+def test_down_as_root_kills_only_lab_owner_processes(programs: Path) -> None:
     record = start_small_lab(programs)
     for path in (get_state_dir(), *get_state_dir().rglob("*")):
         os.chown(path, 4001, 4001)
@@ -278,7 +276,7 @@ def test_root_ends_the_servers_of_a_user_and_not_their_imitators(programs: Path)
     assert ((get_state_dir() / "audit.head").stat().st_uid, roots_own.stat().st_uid) == (4001, 0)
 
 
-def test_down_turns_to_no_other_lab_over_a_damaged_record(capsys: pytest.CaptureFixture[str]) -> None:
+def test_down_fails_on_corrupt_lab_record(capsys: pytest.CaptureFixture[str]) -> None:
     (make_lab_folder("scratch-000000") / "lab.json").write_text("{")
     assert run(["down"]) == 6
     assert "lab.json is corrupt" in capsys.readouterr().err
@@ -314,7 +312,7 @@ async def test_symlink_targets_are_not_changed(programs: Path, tmp_path: Path) -
 
 
 @pytest.mark.thorough
-def test_a_temporary_lab_goes_with_a_console_that_is_killed(programs: Path) -> None:
+def test_temporary_lab_is_removed_when_console_is_killed(programs: Path) -> None:
     with subprocess.Popen([sys.executable, "-c", OWNER, programs], stdout=subprocess.PIPE) as owner:
         assert owner.stdout.readline() == b"ready\n"
         assert asyncio.run(scratch_labs.remove_abandoned_labs()) == []
@@ -325,7 +323,7 @@ def test_a_temporary_lab_goes_with_a_console_that_is_killed(programs: Path) -> N
 
 
 @pytest.mark.thorough
-async def test_each_destructive_fault_has_its_effect_and_ends_in_a_fresh_lab(programs: Path) -> None:
+async def test_destructive_faults_take_effect_and_revert_rebuilds_lab(programs: Path) -> None:
     async with open_scratch(programs) as (session, record):
         preview = await session.operations.preview(InjectionRequest("lying-disk", "tikv0"))
         assert "ALL DATA IS LOST" in preview.undo
@@ -349,7 +347,7 @@ async def test_each_destructive_fault_has_its_effect_and_ends_in_a_fresh_lab(pro
 
 
 @pytest.mark.thorough
-async def test_a_check_ends_before_its_lab_and_a_full_folder_goes_with_it(programs: Path) -> None:
+async def test_snapshots_full_revert_stops_checks_before_rebuild(programs: Path) -> None:
     if not (await ProcessScratchHost().check_full_folder()).ok:
         pytest.skip("it needs user namespaces")
     async with open_scratch(programs) as (session, record):
@@ -370,7 +368,7 @@ async def test_a_check_ends_before_its_lab_and_a_full_folder_goes_with_it(progra
 
 @pytest.mark.thorough
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("strace"), reason="it needs root and strace")
-async def test_a_store_that_a_disk_error_has_ended_returns_with_its_data(programs: Path) -> None:
+async def test_disk_error_revert_restarts_store_with_its_data(programs: Path) -> None:
     async with open_scratch(programs) as (session, record):
         kept = write_file(record, "kept")
         await inject(session, "disk-error", "tikv0")

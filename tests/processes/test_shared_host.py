@@ -1,4 +1,4 @@
-"""Test a console with root beside two ordinary users: one runs the servers, and the other is a stranger."""
+"""Test a console running as root on a host with two users: the cluster owner and an unrelated user."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ async def revert_kill(host: SharedHost, undo: dict) -> None:
 
 
 @pytest.mark.thorough
-def test_a_file_is_opened_with_the_rights_of_its_user(host: SharedHost) -> None:
+def test_open_as_enforces_user_permissions(host: SharedHost) -> None:
     own = host.folder["tikv1"] / "tikv.log"
     own.chmod(0o600)
     os.close(open_as(host.owner, str(own)))
@@ -120,7 +120,7 @@ def test_a_file_is_opened_with_the_rights_of_its_user(host: SharedHost) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) -> None:
+async def test_symlinked_log_does_not_expose_root_file(host: SharedHost) -> None:
     store = host.start_as(host.owner, "tikv0")
     log = host.folder["tikv0"] / "tikv.log"
     async with host.open_lab() as lab:
@@ -134,7 +134,7 @@ async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) 
 
 
 @pytest.mark.thorough
-async def test_a_configuration_of_root_is_not_read_for_a_user(host: SharedHost) -> None:
+async def test_root_only_config_is_not_read_for_user_process(host: SharedHost) -> None:
     command = [word for word in host.build_command("tikv0") if not word.startswith(("--addr", "--advertise-addr"))]
     with subprocess.Popen([*command, f"--config={host.private}/secret"], user=host.owner.uid, cwd="/") as store:
         try:
@@ -147,7 +147,7 @@ async def test_a_configuration_of_root_is_not_read_for_a_user(host: SharedHost) 
 
 
 @pytest.mark.thorough
-async def test_a_start_does_not_enter_a_folder_of_root(host: SharedHost) -> None:
+async def test_restart_does_not_enter_root_only_directory(host: SharedHost) -> None:
     host.start_as(host.owner, "tikv0")
     (host.private / "open").mkdir(0o777)
     async with host.open_lab() as lab:
@@ -160,7 +160,7 @@ async def test_a_start_does_not_enter_a_folder_of_root(host: SharedHost) -> None
 
 
 @pytest.mark.thorough
-async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> None:
+async def test_restart_preserves_process_settings(host: SharedHost) -> None:
     owner = host.owner
     wrapper = (
         *("prlimit", "--nofile=500:900", "--nproc=400", "nice", "-n", "8", "taskset", "-c", "0", "ionice", "-c", "3"),

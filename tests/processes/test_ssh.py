@@ -1,4 +1,4 @@
-"""Test logins against a real sshd on the loopback: the user's settings, noisy start files, and causes of failure."""
+"""Test SSH logins against a real loopback sshd: user settings, noisy shell startup files and failure messages."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ async def test_a_script_is_unaffected_by_interactive_settings_and_a_noisy_login(
 
 @pytest.mark.usefixtures("agent")
 @pytest.mark.parametrize("accepted", ["key", "other0"])
-async def test_the_key_of_the_cluster_comes_first_and_the_agent_second(host: Host, accepted: str) -> None:
+async def test_login_works_with_cluster_key_or_agent_key(host: Host, accepted: str) -> None:
     shutil.copy(host.folder / f"{accepted}.pub", host.folder / "authorized")
     assert await host.run("echo in") == "in\n"
 

@@ -1,4 +1,4 @@
-"""Test that a server of this machine comes back through its supervisor, or is not ended."""
+"""Test that a supervised local server is restarted by its supervisor, or the fault is refused."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def test_restarted_unit_stays_under_systemd(servers: StandIns, unit: Path,
 
 
 @pytest.mark.thorough
-async def test_a_unit_that_systemctl_does_not_reach_is_refused(servers: StandIns, unit: Path) -> None:
+async def test_fault_is_refused_if_systemctl_fails(servers: StandIns, unit: Path) -> None:
     (servers.bin / "systemctl").write_text("#!/bin/sh\necho no bus >&2; exit 1")
     assert "systemctl failed (no bus); try --tiup" in await find_refusal(servers)
 
@@ -149,7 +149,7 @@ async def test_kill_without_a_revert_is_refused(servers: StandIns, script: str, 
 
 
 @pytest.mark.thorough
-async def test_a_secret_in_a_command_is_kept_only_while_it_is_needed(servers: StandIns) -> None:
+async def test_command_line_secret_is_stored_only_until_revert(servers: StandIns) -> None:
     plain = servers.build_command
     servers.build_command = lambda name: [*plain(name), "--storage.s3.secret_access_key=hunter2"]
     servers.start()
@@ -179,7 +179,7 @@ async def test_a_secret_in_a_command_is_kept_only_while_it_is_needed(servers: St
         ("user.slice/user-1000.slice/session-3.scope", None),
     ],
 )
-def test_a_user_cannot_name_a_service_of_the_system(group: str, found: tuple | None) -> None:
+def test_user_cgroup_cannot_impersonate_system_unit(group: str, found: tuple | None) -> None:
     assert control_groups.find_unit(f"/sys/fs/cgroup/{group}") == found
 
 
@@ -192,7 +192,7 @@ def test_a_user_cannot_name_a_service_of_the_system(group: str, found: tuple | N
         ({}, "has no cpu cgroup controller"),
     ],
 )
-async def test_a_limit_where_version_2_does_not_hand_the_controller_down(
+async def test_cpu_limit_without_cgroup_v2_delegation(
     monkeypatch: pytest.MonkeyPatch, shown: dict, expected: str
 ) -> None:
     class Recorder:

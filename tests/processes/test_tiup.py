@@ -1,4 +1,4 @@
-"""Test a cluster of `tiup cluster`: its `meta.yaml`, and three hosts on the loopback behind a real sshd."""
+"""Test a `tiup cluster` deployment: its `meta.yaml`, and three loopback hosts behind a real sshd."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def edit_topology() -> Iterator[dict]:
 
 
 @pytest.mark.thorough
-async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hosts: StandIns, tmp_path: Path) -> None:
+async def test_kill_and_revert_use_one_ssh_connection_per_host(hosts: StandIns, tmp_path: Path) -> None:
     async with open_console("tiup://lab") as session:
         await inject(session, "kill", "tikv1")
         assert hosts.find("tikv1") is None
@@ -148,9 +148,7 @@ def test_member_names_never_conflict_with_those_of_pd(
     ]
 
 
-async def test_units_whose_ports_are_all_closed_from_here_are_explained(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_unreachable_unit_ports_are_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with reserve_port() as port:
         topology = {"pd_servers": [{"host": "127.0.0.1", "client_port": port}]}
         inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))
@@ -159,9 +157,7 @@ async def test_units_whose_ports_are_all_closed_from_here_are_explained(
     assert f"their ports are unreachable from this host (tried: 127.0.0.1:{port})" in note
 
 
-async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_corrupt_topology_and_unknown_roles_are_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     topology = {"pd_servers": [{"host": "db1"}], "tso_servers": [{"host": "db2"}], "grafana_servers": [{"host": "a"}]}
     inventory = Inventory(write_meta(tmp_path, monkeypatch, topology))
     (inventory.folder / "meta.yaml").write_text("topology: [")
@@ -174,7 +170,7 @@ async def test_a_damaged_file_and_servers_of_unknown_roles_are_named(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("word", ["pause", "stop"])
-async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
+async def test_remote_timer_reverts_fault(hosts: StandIns, monkeypatch: pytest.MonkeyPatch, word: str) -> None:
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
     lab, kind = tiup.TiupLab(find_cluster_folder("lab"), Settings()), load_platform("processes").kinds[word]
     listed = await lab.list_instances()
@@ -186,9 +182,7 @@ async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: py
 
 
 @pytest.mark.thorough
-async def test_a_stop_that_has_not_ended_keeps_its_timer_and_is_finished_by_the_revert(
-    hosts: StandIns, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_unfinished_stop_keeps_timer_until_revert(hosts: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(platform, "LAST_GRACE_S", 0)
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
@@ -208,17 +202,17 @@ async def test_a_stop_that_has_not_ended_keeps_its_timer_and_is_finished_by_the_
 
 
 @pytest.mark.parametrize(("flags", "memory"), [(0x400100, 1500), (0x400104, None)])
-def test_a_process_that_is_ending_shows_no_limits(
+def test_exiting_process_reports_no_limits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: int, memory: int | None
 ) -> None:
-    """The kernel then names the root group as its own, whose limit is that of the whole host."""
+    """The kernel reports an exiting process in the root cgroup, which has the whole host's limit."""
     lab = tiup.TiupLab(write_meta(tmp_path, monkeypatch, {"pd_servers": [{"host": "db1"}]}), Settings())
     shown = {"MainPID": "7", "memory.max": "1500", "stat": f"R 1 7 7 0 -1 {flags} 0 0"}
     facts = lab.build_facts(lab.get_instance("pd@db1:2379"))
     assert units.add_unit_state(facts, "pd-2379.service", shown).limits.get("Memory") == memory
 
 
-def test_the_folder_of_a_connection_ends_with_a_killed_console() -> None:
+def test_ssh_directory_is_removed_when_console_is_killed() -> None:
     program = "from console.platforms.processes import ssh; print(ssh._make_temporary_folder()[0], flush=True); input()"
     with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as console:
         folder = Path(console.stdout.readline().decode().strip())
@@ -229,7 +223,7 @@ def test_the_folder_of_a_connection_ends_with_a_killed_console() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.usefixtures("nftables")
-async def test_a_cut_spares_ssh_and_a_silent_host_is_unseen(hosts: StandIns) -> None:
+async def test_partition_spares_ssh_and_silent_host_is_unobservable(hosts: StandIns) -> None:
     async with open_console("tiup://lab") as session:
         await inject(session, "cut-between", "tikv1~tikv2")
         links = [hosts.probe_link("tikv2", hosts.address[name]) for name in ("tikv1", "tikv0")]
@@ -267,14 +261,14 @@ async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, t
         ({}, "tidb", "host: 'None' is not a valid name"),
     ],
 )
-def test_a_value_that_could_be_a_command_is_refused(
+def test_shell_injection_in_topology_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, row: dict, user: str, said: str
 ) -> None:
     with pytest.raises(PlatformError, match=f"meta.yaml: .*{said}"):
         read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": [row]}, user))
 
 
-async def test_a_folder_is_never_a_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_directory_name_is_shell_quoted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     logs = tmp_path / "-it's $(touch made) `touch made`"
     logs.mkdir()
@@ -288,10 +282,8 @@ async def test_a_folder_is_never_a_command(tmp_path: Path, monkeypatch: pytest.M
     assert not (tmp_path / "made").exists()
 
 
-def test_the_certificates_of_the_cluster_are_loaded_for_each_client(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The client of gRPC changes its context to HTTP/2, which PD would then speak to all who share it."""
+def test_each_client_gets_separate_tls_context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The gRPC client enables HTTP/2 on its context, which would break other PD clients that shared it."""
     folder = write_meta(tmp_path, monkeypatch, {"global": {"enable_tls": True}, "pd_servers": [{"host": "db1"}]})
     with pytest.raises(TlsError, match=r"tls/ca\.crt"):
         tiup.TiupLab(folder, Settings())
