@@ -1,4 +1,4 @@
-"""Test abort conditions: their form, measure and holding time; a measure without data never trips one."""
+"""Test abort conditions: syntax, metrics and hold time. A metric without data never triggers an abort."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_unmeasurable_condition_does_not_trip(metric: str) -> None:
     assert start_watch([metric], None).check_cluster(Cluster(t=99))[1] is None
 
 
-def test_share_without_a_baseline_is_refused() -> None:
+def test_percentage_threshold_requires_baseline() -> None:
     with pytest.raises(AbortError, match="requires baseline throughput"):
         start_watch(["throughput < 30%"], None)
     assert start_watch([], None, ["throughput < 30%"]).check_cluster(Cluster(t=9))[1] is None

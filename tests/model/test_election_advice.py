@@ -29,7 +29,7 @@ def read_numbers(settings: tuple[str, ...]) -> list[int]:
     return [int(setting.partition("=")[2].removesuffix("ms")) for setting in settings]
 
 
-def test_the_defaults_get_all_keys_with_the_trade_off_and_a_safe_order() -> None:
+def test_advice_for_defaults_has_settings_trade_off_and_order() -> None:
     stores, pd = recommend_for_stores(DEFAULTS), recommend_for_pd(DEFAULTS)
     assert stores.settings == (
         "raftstore.raft-base-tick-interval=200ms",
@@ -42,7 +42,7 @@ def test_the_defaults_get_all_keys_with_the_trade_off_and_a_safe_order() -> None
 
 
 @pytest.mark.parametrize("settings", [TUNED, ElectionSettings()], ids=["already short", "not read"])
-def test_nothing_is_recommended_without_a_gain_or_a_basis(settings: ElectionSettings) -> None:
+def test_no_advice_without_benefit_or_known_settings(settings: ElectionSettings) -> None:
     assert (recommend_for_stores(settings), recommend_for_pd(settings)) == (None, None)
 
 

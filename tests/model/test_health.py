@@ -1,4 +1,4 @@
-"""Test the evaluation of health, for each component and for the whole cluster."""
+"""Test component and cluster health evaluation."""
 
 from __future__ import annotations
 
@@ -45,9 +45,7 @@ def build_heard_cluster(state: str, age_s: float) -> Cluster:
         ("Offline", 100, Condition.LOST),
     ],
 )
-def test_a_store_that_only_pd_can_see_is_evaluated_by_its_heartbeats(
-    state: str, age_s: float, condition: Condition
-) -> None:
+def test_unprobed_store_is_evaluated_by_heartbeats(state: str, age_s: float, condition: Condition) -> None:
     assert evaluate_store(build_heard_cluster(state, age_s), "tikv1").condition is condition
 
 
@@ -103,17 +101,17 @@ def build_members(views: dict[str, dict[str, bool]], lost: str = "") -> Cluster:
         ({}, Condition.WELL),
     ],
 )
-def test_member_is_unhealthy_if_most_others_say_so(views: dict[str, dict[str, bool]], condition: Condition) -> None:
+def test_member_health_follows_majority_of_peers(views: dict[str, dict[str, bool]], condition: Condition) -> None:
     assert evaluate_member(build_members(views), "pd0").condition is condition
 
 
-def test_the_view_of_a_lost_member_does_not_count() -> None:
+def test_health_report_from_down_member_is_ignored() -> None:
     cluster = build_members({"pd1": {"pd0": False}, "pd2": {"pd0": True}}, lost="pd1")
     assert evaluate_member(cluster, "pd0").condition is Condition.WELL
     assert evaluate_member(cluster, "pd1").condition is Condition.LOST
 
 
-def test_majority_counts_only_stores_with_replicas() -> None:
+def test_quorum_ignores_tombstone_stores() -> None:
     stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store("Up", n)) for n in range(3)}
     stores["tikv8"] = Store("tikv8", build_pd_store("Tombstone", 8))
     stores["tikv9"] = Store("tikv9", build_pd_store("Tombstone", 9))
@@ -126,7 +124,7 @@ def test_majority_counts_only_stores_with_replicas() -> None:
 
 
 @pytest.mark.parametrize("state", ["exited", "created", "running"])
-def test_container_that_never_joined_is_no_lost_replica(state: str) -> None:
+def test_container_that_never_joined_is_not_a_down_store(state: str) -> None:
     """`docker run IMAGE --version` leaves a stopped container that PD has never heard of."""
     cluster = build_store_cluster()
     old = Instance("old-tikv", "old-tikv", Role.STORE, state)
@@ -142,15 +140,15 @@ def test_unknown_cluster_is_neither_healthy_nor_lost() -> None:
     assert find_lost_majority(Cluster()) is None
 
 
-def test_a_starved_console_counts_nothing() -> None:
+def test_overloaded_console_reports_unknown_health() -> None:
     late = Observer(10, 1200, sick_since=10, sick_until=13, late_ms=1200)
     cluster = replace(build_store_cluster(SILENT_PROBE), observer=late)
     assert count_well(cluster, Role.STORE) is None
     assert evaluate_level(cluster, ()) is Level.BLIND
 
 
-def test_a_starved_console_that_gets_answers_is_not_blind() -> None:
-    """On a busy machine all is late, and the answers still say how the cluster is."""
+def test_overloaded_console_with_responses_stays_green() -> None:
+    """Late responses on an overloaded host still show the cluster's state."""
     late = Observer(10, 1200, sick_since=1, sick_until=13, late_ms=1200)
     cluster = replace(build_store_cluster(), observer=late)
     assert evaluate_level(cluster, ()) is Level.GREEN
@@ -190,7 +188,7 @@ def test_cluster_without_a_store_is_not_green() -> None:
     assert evaluate_level(replace(cluster, t=2), ()) is Level.GREEN
 
 
-def test_port_that_never_answered_as_pd_is_no_healthy_member() -> None:
+def test_member_health_is_unknown_without_pd_api_response() -> None:
     wrong = Probe(Reach.UNKNOWN, at=9.0, misses=2)
     cluster = Cluster(
         t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE, "stores": wrong, "members": wrong}}
@@ -207,7 +205,7 @@ def test_port_that_never_answered_as_pd_is_no_healthy_member() -> None:
         (REFUSED_PROBE, 1.0, 12.0, Level.RED),
     ],
 )
-def test_a_majority_that_only_the_console_misses_is_not_lost(probe, beat_at, sick_until, level) -> None:
+def test_failed_probes_alone_do_not_mean_quorum_loss(probe, beat_at, sick_until, level) -> None:
     cluster = replace(
         build_store_cluster(replace(probe, down_since=5.0)),
         stores={"tikv1": Store("tikv1", replace(build_pd_store("Up"), beat_at=beat_at))},

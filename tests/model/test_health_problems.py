@@ -1,4 +1,4 @@
-"""Test the problems that last: each is named, makes the level yellow, and a store that leaves on purpose is none."""
+"""Test that persistent problems are reported and turn the health level yellow. Planned store removal does not."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def add_healthy_store(cluster: Cluster) -> Cluster:
         (replace(WELL, state="Tombstone", available="0B", slow_score=100), {}, []),
     ],
 )
-def test_a_problem_is_named_and_makes_the_level_yellow(pd: PdStore, regions: dict[str, int], said: list[str]) -> None:
+def test_problem_is_reported_and_turns_level_yellow(pd: PdStore, regions: dict[str, int], said: list[str]) -> None:
     cluster = add_healthy_store(build_cluster(pd, **regions))
     assert [t.text for t in find_health_problems(cluster)] == said
     if pd.state == "Up":
@@ -59,8 +59,8 @@ def test_notes_leave_the_level_green() -> None:
     ]
 
 
-def test_every_level_but_green_has_its_reasons() -> None:
-    """What `status`, `incidents`, chats and the header say of one cluster comes to the same."""
+def test_non_green_levels_have_reasons() -> None:
+    """`status`, `incidents`, chat replies and the header share these reasons."""
     down, disconnected = replace(WELL, state="Down"), replace(WELL, state="Disconnected")
     source = SourceHealth("pd0", ok=False, error="pd0: 403 forbidden")
     refusing = Cluster(t=10, members={"pd0": Member("pd0")}, sources={"pd0": source})
@@ -86,7 +86,7 @@ def list_problems(*observations: Observation) -> list[str]:
     return [t.text for t in find_health_problems(fold_all(observations))]
 
 
-def test_regions_without_a_leader_are_a_problem_unless_pd_is_still_learning() -> None:
+def test_leaderless_regions_are_reported_except_after_pd_election() -> None:
     def count(t: float) -> Observation:
         return answer(t, "regions", {"count": 12, "leaders": {"1": 5, "2": 4}})
 
@@ -96,7 +96,7 @@ def test_regions_without_a_leader_are_a_problem_unless_pd_is_still_learning() ->
     assert list_problems(*election, count(100))
 
 
-def test_a_store_that_only_pd_shows_keeps_restarting() -> None:
+def test_restart_loop_is_detected_from_pd_start_times() -> None:
     def list_starts(*starts: tuple[float, int]) -> list[str]:
         row = {"id": 1, "addr": "tikv0:20160", "state": "Up"}
         return list_problems(*(answer(t, "stores", [{**row, "start": start}]) for t, start in starts))
@@ -114,7 +114,7 @@ def test_a_store_that_only_pd_shows_keeps_restarting() -> None:
         ("grafana/grafana", 1, [], ["sql, in the same project, exited with code 1"]),
     ],
 )
-def test_another_container_that_died_is_named(image: str, code: int, problems: list[str], notes: list[str]) -> None:
+def test_exited_auxiliary_container_is_reported(image: str, code: int, problems: list[str], notes: list[str]) -> None:
     container = Instance("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
     cluster = replace(build_cluster(WELL), instances={"sql": container})
     assert ([t.text for t in find_health_problems(cluster)], list_notes(cluster)) == (problems, notes)

@@ -1,4 +1,4 @@
-"""Test every measure: its unit, its limit, and when it has no value."""
+"""Test each metric's unit, threshold and behavior without data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that an abort condition sees moves which no operator of PD shows."""
+"""Test that abort conditions detect data movement that has no PD operator."""
 
 import pytest
 
@@ -12,7 +12,7 @@ def build_cluster(t: int, leaders: int) -> Cluster:
 
 
 @pytest.mark.parametrize(("period_s", "first_trip"), [(5, [25]), (15, []), (999, [])])
-def test_only_changes_without_a_break_add_up(period_s, first_trip):
+def test_only_continuous_movement_triggers_abort(period_s, first_trip):
     watch, trips = start_watch(["moving > 20 s"], None), []
     for t in range(60):
         watch, tripped = watch.check_cluster(build_cluster(t, t // period_s))

@@ -1,4 +1,4 @@
-"""Test what `up` waits for: each step is named, and a lab is ready only when it can take a fault."""
+"""Test the readiness steps that `up` waits for before a lab can accept faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the table of roles, and that the row in docs/extending.md is all that a new server needs."""
+"""Test the role table, and that the example row in docs/extending.md is enough to add a role."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.source_copy import ROOT, copy_source, run_tests_in
 
 
 @pytest.mark.parametrize("role", SERVER_ROLES)
-def test_a_server_is_known_by_name_image_and_program(role: Role) -> None:
+def test_role_is_detected_by_name_image_and_binary(role: Role) -> None:
     family = role.traits.family
     assert guess_role(extract_service_name(f"lab-{family}-1")) is role
     assert find_program_role(f"pingcap/{family}:v8", ()) is role
@@ -22,7 +22,7 @@ def test_a_server_is_known_by_name_image_and_program(role: Role) -> None:
 
 
 @pytest.mark.thorough
-def test_the_row_of_the_manual_is_shown_probed_killed_diagnosed_and_reverted(tmp_path: Path) -> None:
+def test_documented_example_role_works_end_to_end(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the row goes into a copy of the source, on which `invented_role.py` runs."""
     row = re.search(r"^CACHE = .*$", (ROOT / "docs/extending.md").read_text(encoding="utf-8"), re.MULTILINE)
     assert row is not None

@@ -1,4 +1,4 @@
-"""Test the description of a scratch lab: its settings, and what is refused."""
+"""Test scratch lab specs: settings and validation."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
 
 
-def test_a_server_gets_its_own_settings_over_those_of_its_kind() -> None:
+def test_server_settings_override_role_settings() -> None:
     spec = ScratchSpec(2, settings=("tikv0:raftstore.a=50s", "raftstore.a=7", 'pd:x.y=["a", 1]', "pd1:lease=true"))
     spec.check()
     configs = {name: tomllib.loads(spec.format_config(name)) for name in spec.server_names}
@@ -40,7 +40,7 @@ def test_a_server_gets_its_own_settings_over_those_of_its_kind() -> None:
         *(({"set": [f"a.b={value}"]}, "its own paths") for value in ("/srv", '["\\u002fsrv"]', "..", "db1:2379")),
     ],
 )
-def test_a_mistake_is_named(block: dict[str, object], message: str) -> None:
+def test_invalid_lab_spec_is_rejected(block: dict[str, object], message: str) -> None:
     with pytest.raises(ScratchSpecError, match=message):
         parse_lab_block(block)
 
@@ -60,6 +60,6 @@ def test_label_may_look_like_a_path() -> None:
     parse_lab_block({"set": ["server.labels.host=rack/7", "rocksdb.max-open-files=100"]})
 
 
-def test_a_stored_setting_that_leads_outside_reaches_no_server() -> None:
+def test_stored_setting_with_external_path_is_dropped() -> None:
     stored = ScratchSpec(settings=("rocksdb.titan.dirname=/srv", "rocksdb.titan.enabled=true"))
     assert tomllib.loads(stored.format_config("tikv0"))["rocksdb"]["titan"] == {"enabled": True}

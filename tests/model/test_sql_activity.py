@@ -1,4 +1,4 @@
-"""Test how the probe's tables are told from background traffic."""
+"""Test how the probe's tables are distinguished from background traffic."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_only_statements_that_stop_with_the_probes_count(
     assert find_probe_tables(probing, build_activity(5, {}, background), PROBES) == expected
 
 
-def test_job_that_misses_the_pause_is_not_the_probe() -> None:
+def test_intermittent_job_is_not_mistaken_for_probe() -> None:
     quiet = build_activity(3, {("ping",): 4})
     burst = build_activity(3, {("ping",): 4, ("job", "a"): 10})
     assert find_probe_tables([burst, quiet, burst], build_activity(5), PROBES) == ProbeTables()

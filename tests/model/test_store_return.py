@@ -1,4 +1,4 @@
-"""Test the answer to whether a store is back."""
+"""Test when a restarted store counts as recovered."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from console.model.store_return import StoreSigns, find_missing_sign
         ("Disconnected", 100.0, 101.0, "PD reports it as Disconnected"),
     ],
 )
-def test_up_counts_only_with_a_heartbeat_since_the_start(
+def test_up_state_requires_heartbeat_since_start(
     state: str, running_since: float | None, heard_at: float | None, missing: str
 ) -> None:
     assert find_missing_sign(StoreSigns(state, running_since, heard_at)) == missing
 
 
 def test_store_health_waits_for_a_new_heartbeat() -> None:
-    """The guard counts a store as lost until PD has heard from it again."""
+    """The guard counts a store as down until PD receives a new heartbeat."""
 
     def evaluate(beat_at: float) -> tuple[bool, str]:
         store = Store("tikv0", pd=PdStore(1, "tikv0:20160", "Up", 1, 3, 9, 1, beat_at=beat_at))

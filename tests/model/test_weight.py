@@ -1,4 +1,4 @@
-"""Test the summary of the load on a target, which is shown before a fault."""
+"""Test the target load summary shown before an injection."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def build_store(number: int, leaders: int | None) -> Store:
 LED_CLUSTER = Cluster(leader="pd0", stores={f"tikv{n}": build_store(n, leaders) for n, leaders in enumerate((6, 3, 0))})
 
 
-def test_leaders_are_a_share_of_all() -> None:
+def test_load_summary_describes_leadership() -> None:
     assert describe_load(LED_CLUSTER, ["tikv0"]) == "tikv0 leads 6 of 9 regions (67%, most of any store)"
     assert describe_load(LED_CLUSTER, ["pd0"]) == "pd0 is the PD leader and handles all cluster operations"
 

@@ -1,4 +1,4 @@
-"""Test the negotiated API version with real engines' answers, and every call with a matrix of simulated engines."""
+"""Test API version negotiation with real engine responses, and every call on a matrix of simulated engines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test which observations may wait in the buffer, and for what."""
+"""Test which observations are buffered, and when they are flushed."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ SILENT = Observation(1.0, "tikv0", "status", {"error": "ReadTimeout"})
 ANSWERED = Observation(1.0, "tikv0", "status", {"status": 200})
 
 
-async def test_repeated_failure_waits_until_it_changes():
+async def test_repeated_failure_is_buffered_until_it_changes():
     passed = []
     buffer = ObservationBuffer(passed.append)
     sent = [REFUSED] * (URGENT_FAILURES + 2)
@@ -21,7 +21,7 @@ async def test_repeated_failure_waits_until_it_changes():
     assert passed == [*sent, SILENT]
 
 
-async def test_long_queue_is_passed_on_in_groups_and_in_order():
+async def test_long_queue_is_flushed_in_ordered_batches():
     passed = []
     buffer = ObservationBuffer(passed.append)
     sent = [*[ANSWERED] * MAX_GROUP, REFUSED]
@@ -32,8 +32,8 @@ async def test_long_queue_is_passed_on_in_groups_and_in_order():
     assert passed == sent
 
 
-async def test_key_defers_an_urgent_observation_for_a_limited_time(monkeypatch):
-    """A key that is held down does not stop the observation."""
+async def test_keypress_defers_urgent_observation_for_limited_time(monkeypatch):
+    """Holding a key down must not delay observations indefinitely."""
     loop = asyncio.get_running_loop()
     now = loop.time()
     monkeypatch.setattr(loop, "time", lambda: now)

@@ -1,4 +1,4 @@
-"""Test a load client whose log cannot be read: that is said once, and its successor is read again."""
+"""Test reading the load generator's log: read failures and log floods."""
 
 from __future__ import annotations
 

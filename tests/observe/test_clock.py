@@ -1,4 +1,4 @@
-"""Test that repeated polls fall on common beats, so that their tasks wake together."""
+"""Test that polls align to shared ticks, and the conversion to Unix time."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ class ManualClock(Clock):
         (0.3, 0.31, 2.0, 0.5, 2.5),
     ],
 )
-async def test_a_turn_is_on_the_beat(began: float, now: float, period: float, offset: float, due: float) -> None:
+async def test_poll_is_aligned_to_shared_tick(
+    began: float, now: float, period: float, offset: float, due: float
+) -> None:
     clock = ManualClock(now)
     assert await clock.sleep_until_due(began, period, offset) == pytest.approx(due)
     assert clock.t == pytest.approx(due)

@@ -1,4 +1,4 @@
-"""Test PD and stores over TLS: with the right certificates, with none, and with a part of them."""
+"""Test TLS connections to PD and stores with valid, missing and incomplete certificates."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def test_configured_server_name_is_verified(pki: Path) -> None:
 
 
 async def test_plain_request_to_a_tls_port_is_explained(pki: Path) -> None:
-    """A handshake shows that the port speaks TLS, whatever its answer, so the process does not count as dead."""
+    """A handshake identifies the port as TLS, so the process is not reported as down."""
     async with serve_tls(pki) as port:
         url, check = f"http://127.0.0.1:{port}", TlsCheck()
         assert await is_tls_port(url)

@@ -35,7 +35,7 @@ async def serve_answer(slow: asyncio.Event | None = None) -> AsyncIterator[tuple
 
 
 async def test_address_that_was_never_reached_is_not_reported() -> None:
-    """The addresses of a remote engine lead nowhere from here, which says nothing about the process."""
+    """A remote engine's container addresses are not routable from here, so a failure proves nothing."""
     seen: list[Observation] = []
     async with serve_answer() as (url, _):
         there: list[str | None] = [None]
@@ -52,7 +52,7 @@ async def test_address_that_was_never_reached_is_not_reported() -> None:
 
 
 @pytest.mark.parametrize("name", ["pd0", "tikv0"])
-async def test_idle_connection_closed_by_its_process_is_reported_at_once(name: str) -> None:
+async def test_closed_idle_connection_is_reported_immediately(name: str) -> None:
     seen: list[Observation] = []
     reported = asyncio.Event()
 
@@ -108,8 +108,8 @@ async def keeps(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, requ
     writer.close()
 
 
-async def test_probe_reuses_its_connection_and_reads_the_path_delay_from_the_kernel() -> None:
-    """The delay of the path is measured apart from the speed of the process."""
+async def test_probe_reuses_connection_and_reads_kernel_rtt() -> None:
+    """Network latency is measured separately from the server's response time."""
     requested: list[int] = []
     server = await asyncio.start_server(lambda r, w: keeps(r, w, requested), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -137,8 +137,8 @@ async def test_fresh_connection_finds_the_failing_step_after_a_timeout() -> None
     assert (await path.send_request(url, 1.0))["error"] == "ConnectError"
 
 
-async def test_new_idle_connection_ends_the_earlier_reset() -> None:
-    """A RESET that never ended would turn the next late answer into an incident."""
+async def test_reconnect_clears_earlier_reset() -> None:
+    """A stale RESET would turn the next slow response into an incident."""
     reported: asyncio.Queue[Observation] = asyncio.Queue()
     held: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
 

@@ -1,4 +1,4 @@
-"""Test the engine as a source: it is always asked for the list, and for details after a change or a while."""
+"""Test that the Docker source always lists containers, but inspects them only on changes or periodically."""
 
 from __future__ import annotations
 
@@ -128,10 +128,10 @@ class CollectingEngine(Engine):
 
 
 @pytest.mark.parametrize(("version", "in_one_call"), [("20.10", 1), ("24.0", 1), ("25.0", len(SERVICES))])
-async def test_statistics_are_read_in_turn_only_where_none_waits_for_a_collector(
+async def test_stats_batch_size_depends_on_engine_version(
     version: str, in_one_call: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Seven samples in turn take Docker 20.10 seven seconds, and all would be dated by the last."""
+    """On Docker 20.10, seven sequential samples take 7s, and all would get the last one's timestamp."""
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
     monkeypatch.setitem(PERIODS, Poll.STATISTICS, Periods(0.1, 0.1, 0.1, 0.1))
     bed = SimBed(engine=version)

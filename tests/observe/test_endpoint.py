@@ -88,7 +88,7 @@ def test_invalid_timeout_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch,
 
 
 def test_several_engines_are_named_by_their_hosts(home: Path) -> None:
-    """A context is used with its certificates, and the text for another process names the same engines."""
+    """Each context uses its own certificates, and the serialized address resolves to the same engines."""
     found = find_endpoints("a=lab b=tcp://127.0.0.1:2375")
     assert [(e.host, e.url, e.remote) for e in found] == [
         ("a", "https://lab.example:2376", True),

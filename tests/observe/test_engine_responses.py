@@ -1,4 +1,4 @@
-"""Test that every answer of an engine's socket gives a sample, output, or one clear error."""
+"""Test that every engine response yields a sample, output or a clear error."""
 
 import asyncio
 import tempfile
@@ -26,7 +26,7 @@ async def read_answer(status, body):
         return (await engine.read_stats(["abc"])).get("abc")
 
 
-async def test_a_container_that_is_gone_has_no_sample():
+async def test_removed_container_has_no_sample():
     assert await read_answer(200, b'{"pids_stats": {}}') == {"pids_stats": {}}
     assert await read_answer(404, b"gone") is None
 
@@ -42,7 +42,7 @@ async def test_a_container_that_is_gone_has_no_sample():
     ],
     ids=["error", "no JSON", "no object", "too deep", "no answer"],
 )
-async def test_a_bad_answer_is_an_error_of_the_engine(status, body, message):
+async def test_bad_response_raises_engine_error(status, body, message):
     with pytest.raises(EngineError, match=message):
         await read_answer(status, body)
 
@@ -51,7 +51,7 @@ async def test_a_bad_answer_is_an_error_of_the_engine(status, body, message):
 @pytest.mark.parametrize(
     "stream", [b"\1\0\0\0\0\0\0\2a\n\2\0\0\0\0\0\0\0\2\0\0\0\0\0\0\1b", b"a\nb"], ids=["frames", "tty"]
 )
-def test_output_is_the_same_however_it_is_split(stream, size):
+def test_frame_decoding_is_independent_of_chunk_size(stream, size):
     decoder = FrameDecoder(caps.ENGINE_PIECE)
     assert b"".join(decoder.decode(stream[start : start + size]) for start in range(0, len(stream), size)) == b"a\nb"
 
@@ -62,6 +62,6 @@ def test_a_frame_above_the_limit_is_refused():
 
 
 @pytest.mark.parametrize("url", ["tcp://127.0.0.1", "tcp://127.0.0.1:x", "ftp://127.0.0.1:1", "ssh://", "tcp://[::1"])
-async def test_an_invalid_address_is_an_error_of_the_engine(url):
+async def test_invalid_address_raises_engine_error(url):
     with pytest.raises(EngineError, match="invalid engine address"):
         await Engine(EngineEndpoint(url, "a test")).read_version()

@@ -1,4 +1,4 @@
-"""Test an engine behind ssh, with a local sshd of the test's own and the docker CLI's `dial-stdio`."""
+"""Test an engine over SSH, using a private local sshd and the Docker CLI's `dial-stdio`."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ async def test_context_ca_overrides_the_environment(
 
 
 @pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
-async def test_a_context_that_says_not_to_verify_is_obeyed(
+async def test_context_can_skip_tls_verification(
     pki: Path, socket_path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with run_tls_proxy(pki, socket_path) as port:
@@ -97,7 +97,7 @@ async def test_a_context_that_says_not_to_verify_is_obeyed(
             await engine.close()
 
 
-async def test_another_ca_is_an_error_that_says_so(
+async def test_wrong_ca_is_reported(
     pki: Path, socket_path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with run_tls_proxy(pki, socket_path) as port:

@@ -1,4 +1,4 @@
-"""Test the measurement of this machine's own load, as far as the system reports it."""
+"""Test the host load metrics, including systems that report only some of them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def test_pressure_and_stolen_time_are_read(tmp_path: Path, monkeypatch: py
 
 
 @pytest.mark.parametrize("pressure", [None, "", "some avg10=much\n"])
-async def test_unavailable_figures_are_left_out(
+async def test_unavailable_metrics_are_omitted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pressure: str | None
 ) -> None:
     (seen,) = await read_pressure(tmp_path, monkeypatch, pressure)

@@ -1,4 +1,4 @@
-"""Test the pace of polls: full for a few components, shared by many, and full for one that does not answer."""
+"""Test how the poll rate adapts to cluster size, failures and operator activity."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PORT = Poll.PUBLISHED_PORT
     ("number", "share"),
     [(1, 1), (FULL_PACE_PROCESSES, 1), (10 * FULL_PACE_PROCESSES, 10), (1000, 1000 / FULL_PACE_PROCESSES)],
 )
-def test_polls_a_second_are_bounded(number: int, share: float) -> None:
+def test_poll_rate_is_bounded(number: int, share: float) -> None:
     pace = Pace(lambda: number)
     assert pace.get_share() == pytest.approx(share)
     assert pace.get_period(PORT, share=pace.get_share()) == pytest.approx(0.25 * share)
@@ -75,7 +75,7 @@ def test_known_failure_halves_the_polls() -> None:
     assert pace.poll_rate is PollRate.FULL
 
 
-def test_answers_that_are_always_slow_are_baseline_on_a_busy_machine() -> None:
+def test_consistently_slow_responses_become_baseline() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 80.0 + n % 7})
@@ -84,7 +84,7 @@ def test_answers_that_are_always_slow_are_baseline_on_a_busy_machine() -> None:
     assert pace.poll_rate is PollRate.FULL
 
 
-def test_calm_cluster_is_polled_half_as_often_while_the_operator_is_idle() -> None:
+def test_healthy_cluster_is_polled_less_while_operator_is_idle() -> None:
     pace = Pace(lambda: 3)
     pace.set_operator_idle(idle=True)
     assert pace.poll_rate is PollRate.FULL, "it is not calm yet"
@@ -99,8 +99,8 @@ def test_calm_cluster_is_polled_half_as_often_while_the_operator_is_idle() -> No
     assert pace.poll_rate is PollRate.FULL
 
 
-def test_a_slow_answer_is_known_though_the_first_of_all_was_slower() -> None:
-    """The first answer waits for the start of the console itself."""
+def test_slow_first_response_does_not_inflate_baseline() -> None:
+    """Console startup delays the first response."""
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 150.0 if n < 3 else 2.0})

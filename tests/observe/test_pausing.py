@@ -1,4 +1,4 @@
-"""Test that a freeze which runc gave up on a busy machine is tried again, and another refusal is not."""
+"""Test that a pause is retried if runc times out on a busy host, but not after other errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test how often a PD member is asked for long lists."""
+"""Test how often large lists are polled from PD."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.tikv.http_server import build_http_response, serve_handler
 
 @pytest.mark.parametrize(("listed", "expected"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])
 async def test_long_list_is_polled_seldom(listed: int, expected: int) -> None:
-    """PD builds the whole list for its count, so that a million regions every few seconds would be a load."""
+    """PD builds the whole list to count it, which is expensive with a million regions."""
     requested: Counter[str] = Counter()
     enough = asyncio.Event()
 

@@ -56,7 +56,7 @@ async def test_compose_run_leftover_is_no_component() -> None:
     assert len(await list_project_containers(cast("Engine", Listed()), "lab")) == 1
 
 
-def test_a_scaled_service_has_as_many_components() -> None:
+def test_scaled_service_has_one_component_per_replica() -> None:
     scaled = [build_container(f"lab-tikv-{n}", "tikv", number=str(n)) for n in (3, 1, 2)]
     assert list_names(*scaled) == [(f"tikv-{n}", Role.STORE) for n in (1, 2, 3)]
 

@@ -1,4 +1,4 @@
-"""Test the rounds of the reading client against stores that answer as a test tells them to."""
+"""Test read probe rounds against mock stores."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Stores:
             self.rounds.take_answer(request, is_served=request.store == leader)
 
 
-def test_a_calm_round_sends_one_request_to_each_store_and_the_regions_take_turns() -> None:
+def test_healthy_round_reads_each_store_once_and_rotates_regions() -> None:
     stores = Stores()
     results = [stores.play_round() for _ in range(3)]
     assert [sorted(read.store for read in result.served) for result in results] == [[1, 2, 3]] * 3
@@ -48,7 +48,7 @@ def test_a_calm_round_sends_one_request_to_each_store_and_the_regions_take_turns
     assert Counter(request.key for request in stores.sent) == dict.fromkeys(stores.leaders, 1)
 
 
-def test_a_silent_store_stalls_its_own_regions_until_they_have_new_leaders() -> None:
+def test_unresponsive_store_stalls_its_regions_until_election() -> None:
     stores = Stores()
     stores.silent = {1}
     results = [stores.play_round() for _ in range(4)]
@@ -77,7 +77,7 @@ def test_the_sample_is_bounded_and_has_every_store() -> None:
     assert set(sample.values()) == set(leaders.values())
 
 
-def test_many_stores_take_turns() -> None:
+def test_large_cluster_is_read_round_robin() -> None:
     stores = Stores(count=2 * MAX_READS_PER_ROUND, regions=2 * MAX_READS_PER_ROUND)
     first, second = ({read.store for read in stores.play_round().served} for _ in range(2))
     assert len(first) == MAX_READS_PER_ROUND

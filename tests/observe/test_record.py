@@ -1,4 +1,4 @@
-"""Test flight records: they are read as they were written, and a bad file gives one line and all readable rows."""
+"""Test writing and reading recordings. A corrupt file yields a one-line error or its readable rows."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_record_survives_the_round_trip(tmp_path_factory: pytest.TempPathFactory
     assert record.header["started_at"] == "2026-01-01T00:00:00Z"
 
 
-def test_a_record_is_private(tmp_path: Path) -> None:
+def test_recording_has_owner_only_permissions(tmp_path: Path) -> None:
     RecordWriter(tmp_path / "d" / "a.jsonl", {}).close()
     assert stat.S_IMODE(os.stat(tmp_path / "d" / "a.jsonl").st_mode) == 0o600
     assert stat.S_IMODE(os.stat(tmp_path / "d").st_mode) == 0o700
@@ -98,7 +98,7 @@ def test_unreadable_path_is_a_one_line_error(tmp_path: Path, name: str) -> None:
         read_record(tmp_path / name)
 
 
-def test_a_pipe_is_not_waited_for(tmp_path: Path) -> None:
+def test_fifo_is_rejected_without_blocking(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(RecordError, match="not a file"):
         read_record(tmp_path / "pipe")
@@ -174,13 +174,13 @@ def test_a_record_may_have_been_saved_on_windows(encoding: str, tmp_path: Path) 
         assert [o.data for o in read_record(tmp_path / name).observations] == ["Störung"] * 3
 
 
-def test_one_source_is_found_without_the_others(tmp_path: Path) -> None:
+def test_iterate_source_filters_observations(tmp_path: Path) -> None:
     path = tmp_path / "x.jsonl"
     path.write_text("".join(json.dumps({"t": t, "src": s, "kind": "lab"}) + "\n" for t, s in ((1, "a"), (2, "lab"))))
     assert [o.t for o in read_record(path).iterate_source(LAB)] == [2]
 
 
-def test_every_part_that_is_written_can_be_read_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_written_part_fits_reader_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The reader accepts all that the writer may write: many small lines, and parts of the largest allowed size."""
     monkeypatch.setattr(caps, "RECORD_PART", caps.Cap(caps.RECORD_PART.most_bytes, 10))
     writer = RecordWriter(tmp_path / "a.jsonl", {}, max_parts=9)

@@ -1,4 +1,4 @@
-"""Test the source of regions with its fold: on PD's real answers, and on simulated clusters."""
+"""Test region polling and state with real PD responses and simulated clusters."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def build_list(t: float, **row: Any) -> Observation:
     return Observation(t, "pd0", REGION_LIST_KIND, {"status": 200, "body": body})
 
 
-def test_real_answers_are_read() -> None:
+def test_real_responses_are_parsed() -> None:
     listed, hot, operators = read_region_answers()
     (row,) = reduce_region_rows(listed)
     assert (row["id"], row["leader"], row["voters"]) == (1000, 1, [1, 2, 3])
@@ -35,12 +35,12 @@ def test_real_answers_are_read() -> None:
     assert map_operators(operators)[1011].startswith("labeler-split-region {split: region 1011")
 
 
-def test_a_key_is_printable_text() -> None:
+def test_key_is_escaped_for_display() -> None:
     assert format_key(b"t\x1b[2J\xff".hex()) == "t\\x1b[2J\\xff"
 
 
 @pytest.mark.parametrize(("flows", "hot"), [((5, 5, 5, 5), []), ((1, 20, 1, 1), [2])])
-def test_only_a_flow_that_stands_out_is_hot(flows: tuple[int, ...], hot: list[int]) -> None:
+def test_only_outlier_flow_is_hot(flows: tuple[int, ...], hot: list[int]) -> None:
     rows = [{"region_id": n, "flow_bytes": flow} for n, flow in enumerate(flows, 1)]
     assert list_hot_regions({"as_leader": {"1": {"statistics": rows}}}, len(flows)) == hot
 
@@ -60,7 +60,7 @@ def test_change_between_two_lists_is_recorded(second: Observation, change: Regio
 
 
 @pytest.mark.parametrize("data", [None, [], {"body": {"regions": [1, {"id": "x"}, {"id": 1, "voters": [[], -1]}]}}])
-def test_any_shape_folds(data: Any) -> None:
+def test_malformed_region_list_does_not_raise(data: Any) -> None:
     evaluate_regions(fold(Cluster(), Observation(1, "pd0", REGION_LIST_KIND, data)))
 
 
@@ -98,7 +98,7 @@ async def test_unhealthy_regions_are_listed_among_thousands() -> None:
 
 
 @pytest.mark.thorough
-def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
+def test_regions_are_polled_during_elections_and_on_demand() -> None:
     async def watch_kill() -> None:
         async with open_virtual_session(1) as session:
             await asyncio.sleep(15)

@@ -1,4 +1,4 @@
-"""Test that polls are asked one after the other while answers are prompt, and that none waits for long."""
+"""Test that polls run sequentially while responses are fast, and that a slow poll blocks no others."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def test_silent_or_cancelled_poll_blocks_no_other() -> None:
         assert await last is not None
 
 
-async def test_a_poll_that_fails_gives_its_turn_back() -> None:
+async def test_failed_poll_does_not_block_queue() -> None:
     pace, order, enough = Pace(lambda: 3), asyncio.Queue[str](), asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)

@@ -1,4 +1,4 @@
-"""Test that stores are probed at the addresses that PD lists, where no engine tells their ports."""
+"""Test that stores are probed at their PD-listed addresses when no engine provides their ports."""
 
 from __future__ import annotations
 

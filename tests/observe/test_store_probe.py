@@ -1,4 +1,4 @@
-"""Test that a store's probe reports its period when it asks less often."""
+"""Test that a store probe reports its interval when it slows down."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .servers import answer_ok, run_server
 
 
 async def test_relaxed_probe_reports_its_period() -> None:
-    """With the usual period of a quarter second, the probe would count as stale, and every fault would be refused."""
+    """Judged by the default 250ms interval, the probe would look stale and every fault would be refused."""
     reported: list[Observation] = []
     clock, pace = Clock(), Pace(lambda: 3)
     async with run_server(answer_ok) as url:

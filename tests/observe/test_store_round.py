@@ -1,4 +1,4 @@
-"""Test the requests to a very large cluster: stores are asked in turn, and one PD member at a time lists them."""
+"""Test polling a very large cluster: stores are probed round-robin, and one PD member at a time lists them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class NotedProbe:
         self.requested.put_nowait(f"{self.name} metrics")
 
 
-async def test_suspects_are_polled_each_beat_and_the_others_once_a_round() -> None:
+async def test_suspects_are_polled_every_tick_and_others_once_per_round() -> None:
     beats, queue, pace = 10, asyncio.Queue[str](), Pace(lambda: 3)
     urls = {f"tikv{n}": "" for n in range(beats * STORES_PER_BEAT)}
     pace.note_response("tikv7", {"error": "ReadTimeout"})
@@ -46,7 +46,7 @@ async def test_suspects_are_polled_each_beat_and_the_others_once_a_round() -> No
     assert set(requested) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}
 
 
-def test_a_long_list_is_read_by_one_member_that_answers() -> None:
+def test_large_store_list_is_read_from_one_responsive_member() -> None:
     turn = StoreListTurn(lambda: 1000)
     assert not turn.take_turn(0.0, has_answered=False)
     assert [turn.take_turn(t, has_answered=True) for t in (0.0, 0.0, 2.0, 4.0)] == [True, False, False, True]

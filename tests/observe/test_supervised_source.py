@@ -10,7 +10,7 @@ import pytest
 from console.observe.supervised_source import HealthReporter, Tasks
 
 
-async def test_a_caller_that_is_cancelled_while_it_stops_a_task_ends() -> None:
+async def test_stop_propagates_caller_cancellation() -> None:
     async def work() -> None:
         try:
             await asyncio.Event().wait()

@@ -1,4 +1,4 @@
-"""Test the reduction of a store's metrics page: the needed metrics are added up, and invalid numbers left out."""
+"""Test parsing TiKV metrics: required series are summed, and invalid values are dropped."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_only_wanted_metrics_are_kept() -> None:
     }
 
 
-def test_requests_among_stores_and_redirected_clients_do_not_count() -> None:
+def test_internal_requests_and_redirects_are_not_counted() -> None:
     page = """tikv_grpc_msg_duration_seconds_count{type="check_leader",priority="unknown"} 700
 tikv_grpc_msg_duration_seconds_count{type="kv_get",priority="medium"} 40
 tikv_grpc_msg_fail_total{type="kv_get"} 2
@@ -63,6 +63,6 @@ def test_simulated_page_has_all_metrics_that_distinguish_faults() -> None:
 
 
 @given(st.text(max_size=300))
-def test_any_text_is_survived(text: str) -> None:
+def test_arbitrary_text_does_not_raise(text: str) -> None:
     assert all(isinstance(v, float) for v in reduce_metrics(text).values())
     reduce_metrics("tikv_grpc_msg_duration_seconds_sum{" + text)

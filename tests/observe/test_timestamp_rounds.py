@@ -1,4 +1,4 @@
-"""Test the requests for timestamps against PD members that answer as a test tells them to."""
+"""Test TSO probe rounds against mock PD members."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ class Members:
             self.rounds.take_answer(member, TimestampAnswer.MISSING if member in self.unreachable else answer)
 
 
-def test_a_calm_round_asks_only_the_leader() -> None:
+def test_healthy_round_queries_only_leader() -> None:
     members = Members()
     assert members.play(1) == [0.0]
     assert members.play(3) == [0.0] * 3
     assert members.sent == ["pd0"] * 3
 
 
-def test_a_frozen_leader_has_one_open_request_and_delays_no_other_member() -> None:
+def test_paused_leader_does_not_delay_other_members() -> None:
     members = Members()
     members.play(1)
     members.frozen = {"pd0"}
@@ -66,7 +66,7 @@ def test_a_moved_leader_is_found_within_the_round() -> None:
     assert members.play(2) == [0.0, 0.0]
 
 
-def test_failures_are_repeated_only_twice_in_a_round() -> None:
+def test_failures_are_retried_twice_per_round() -> None:
     members = Members()
     members.play(1)
     members.unreachable = {"pd0"}
@@ -74,7 +74,7 @@ def test_failures_are_repeated_only_twice_in_a_round() -> None:
     assert members.sent == ["pd0", *MEMBERS, *MEMBERS]
 
 
-def test_timestamps_that_never_worked_are_not_measured_and_seldom_asked_for() -> None:
+def test_never_reachable_tso_is_unmeasured_and_polled_rarely() -> None:
     members = Members()
     members.unreachable = set(MEMBERS)
     assert set(members.play(UNMEASURED_PERIOD_ROUNDS)) == {None}
@@ -83,7 +83,7 @@ def test_timestamps_that_never_worked_are_not_measured_and_seldom_asked_for() ->
     assert members.play(1) == [0.0]
 
 
-def test_a_leader_that_was_never_in_reach_is_no_stall() -> None:
+def test_never_reachable_leader_is_not_a_stall() -> None:
     members = Members()
     members.unreachable = {"pd2"}
     members.play(1)

@@ -1,4 +1,4 @@
-"""Test the console's own load in virtual time, on a simulated cluster that has no go-ycsb."""
+"""Test the built-in workload in virtual time, on a simulated cluster without go-ycsb."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_stall_is_not_followed_by_a_catch_up(play: Play) -> None:
 
 
 @pytest.mark.thorough
-def test_load_start_and_stop_are_no_incident_and_its_pause_is_named(play: Play) -> None:
+def test_workload_pause_is_an_incident_but_start_and_stop_are_not(play: Play) -> None:
     async def scene(session: Session) -> None:
         await session.own_load.start(RAW_LOAD)
         await asyncio.sleep(10)
@@ -129,7 +129,7 @@ def test_load_start_and_stop_are_no_incident_and_its_pause_is_named(play: Play) 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "params"), [("overload", {"threads": 8, "rate": 400}), ("hot-keys", {"threads": 1})])
-def test_a_second_client_adds_requests_that_are_not_in_its_figures(play: Play, kind: str, params: Any) -> None:
+def test_second_client_is_excluded_from_workload_metrics(play: Play, kind: str, params: Any) -> None:
     async def count_requests(world: World) -> Counter[bytes]:
         keys = Counter[bytes]()
         serve = world.raw.serve
@@ -175,7 +175,7 @@ def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: 
 
 
 @pytest.mark.thorough
-def test_an_experiment_on_an_idle_cluster_gets_the_load_or_the_remedy(play: Play) -> None:
+def test_experiment_on_idle_cluster_starts_workload_or_shows_fix(play: Play) -> None:
     async def scene(session: Session) -> None:
         assert await needs_own_load(RunHarness(session, Path("/nowhere")), build_experiment())
         assert "--raw" in (await start_own_load(session, print)).reason
@@ -186,7 +186,7 @@ def test_an_experiment_on_an_idle_cluster_gets_the_load_or_the_remedy(play: Play
     play(scene)
 
 
-def test_a_project_with_a_generator_keeps_it() -> None:
+def test_workload_is_refused_if_project_has_load_generator() -> None:
     async def scene() -> None:
         async with open_virtual_session(1) as session:
             assert "has its own load generator, ycsb" in await session.operations.set_load(on=True, request=RAW_LOAD)
@@ -199,7 +199,7 @@ def test_a_project_with_a_generator_keeps_it() -> None:
     ("tick", "counts"),
     [({"seconds": 1, "count": 7}, [7]), ({"seconds": 0}, []), ({"seconds": 1, "count": -1}, []), ("no tick", [])],
 )
-def test_a_record_folds_to_intervals_and_outlasts_a_list_of_containers(tick: Any, counts: list[int]) -> None:
+def test_workload_state_survives_container_list_update(tick: Any, counts: list[int]) -> None:
     cluster = fold_all(
         [
             Observation(1.0, OWN_LOAD, "state", {"run": "1-load", "phase": "running"}),
@@ -219,7 +219,7 @@ def test_load_request_is_parsed() -> None:
 
 
 @pytest.mark.thorough
-def test_the_demo_suggests_only_a_remedy_that_it_accepts(play: Play) -> None:
+def test_demo_suggests_raw_setting_in_config_file(play: Play) -> None:
     async def scene(session: Session) -> None:
         lines = list[str]()
         options = PlayOptions(lambda _, line: lines.append(line), auto=True)

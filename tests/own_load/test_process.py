@@ -1,4 +1,4 @@
-"""Test the load's process over real sockets: other processes hear it and put faults on it, and no key outlives it."""
+"""Test the built-in workload process over real sockets: sharing between consoles, faults and key cleanup."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def start_command(server: SimServer, *words: str) -> subprocess.Popen[str]:
     return subprocess.Popen([*command, *where], cwd=ROOT, stdout=subprocess.PIPE, text=True)
 
 
-def test_the_command_prints_its_seconds_and_leaves_no_key(server: SimServer) -> None:
+def test_command_prints_intervals_and_removes_its_keys(server: SimServer) -> None:
     with start_command(server, "--for", "2", "--json") as command:
         answer = json.loads(command.communicate(timeout=2 * TIMEOUT_S)[0])
     assert (command.returncode, answer["trouble"], count_keys(server)) == (0, None, 0)
@@ -52,7 +52,7 @@ def test_the_command_prints_its_seconds_and_leaves_no_key(server: SimServer) -> 
 
 
 @pytest.mark.parametrize("is_load_killed", [False, True])
-async def test_another_console_sees_the_load_and_no_key_is_left_after_a_sigkill(
+async def test_workload_is_shared_and_keys_are_removed_after_sigkill(
     server: SimServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_load_killed: bool
 ) -> None:
     relax_deadlines(monkeypatch.setattr)
@@ -83,7 +83,7 @@ async def test_another_console_sees_the_load_and_no_key_is_left_after_a_sigkill(
     assert (count_keys(server), list_journal(tmp_path)) == (0, [])
 
 
-async def test_client_faults_are_available_while_the_own_load_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_faults_are_available_while_workload_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     def is_offered() -> bool:
         return any(each.fault.kind == "client-paused" and each.availability.ok for each in session.view().faults)
 

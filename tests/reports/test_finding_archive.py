@@ -1,4 +1,4 @@
-"""Test the archive of a finding: what it holds, and what it hides."""
+"""Test the contents and redaction of finding archives."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the report of an incident: its cost for the clients, and its course in the record of a real cluster."""
+"""Test incident reports built from a real recording: client impact and timeline."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def to_wall_time(t: float) -> float:
 
 
 @pytest.mark.thorough
-def test_report_of_a_real_record_names_fault_and_onset(record: FlightRecord) -> None:
+def test_report_from_real_recording_has_fault_and_onset(record: FlightRecord) -> None:
     (killed,) = (o for o in record.iterate_source("lab") if o.kind == "inject")
     found = build_incident_report(record, to_wall_time(killed.t), None, ["tikv0", "tikv1", "tikv2"])
     assert found.diagnosis.fault == "kill"

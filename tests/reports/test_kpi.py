@@ -1,4 +1,4 @@
-"""Test the KPIs and their targets, with hand-made records and with none."""
+"""Test the KPIs and their targets, with synthetic records and with no data."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def test_percentiles_are_values_that_were_measured() -> None:
     assert rows["recovery p95"].result is KpiResult.NO_DATA
 
 
-def test_hypotheses_that_were_not_decided_do_not_count() -> None:
+def test_inconclusive_hypotheses_are_not_counted() -> None:
     runs = [build_run(), build_run(), build_run("HYPOTHESIS_REJECTED"), build_run("EXPERIMENT_FAILED")]
     rows = map_by_name(calculate_kpis(0.0, DAY_S, runs, [], []))
     assert rows["hypotheses confirmed"].value == pytest.approx(200 / 3)
@@ -139,8 +139,8 @@ def test_unwatched_time_does_not_count_as_free_of_incidents() -> None:
     assert list_outages([], DAY_S) == []
 
 
-def test_people_are_counted_and_have_no_target() -> None:
-    """Each person once, in the period alone; a drill counts by its points."""
+def test_user_count_and_drill_kpis() -> None:
+    """Each user counts once per period, without a target. A drill passes based on its score."""
     logins = [LoginHour(0.0, "ann"), LoginHour(HOUR_S, "ann"), LoginHour(HOUR_S, "bob"), LoginHour(DAY_S, "eve")]
     attempts = [Attempt("ann", "dead-store", 1, 1, points, 0, 9.0, "kill", HOUR_S) for points in (100, 100, 20)]
     rows = map_by_name(count_people(0.0, DAY_S, logins, attempts))

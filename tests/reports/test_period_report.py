@@ -1,4 +1,4 @@
-"""Test the report of a period, an empty one too: its counts are those of the database."""
+"""Test that period reports match the database, including for an empty period."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def test_report_has_counts_findings_and_actions() -> None:
     assert "- [ ] N-1 \\| x: errors <= 1% did not hold: 7%" in text
 
 
-def test_incidents_are_named_with_cost_cause_and_lesson() -> None:
-    """Occurrences of one ticket stand together, the most costly first."""
+def test_report_lists_incident_impact_cause_and_lessons() -> None:
+    """Incidents are grouped by ticket and sorted by impact."""
     crash = UnplannedOutage(
         "tikv1", "exited", 90_000.0, 90_043.0, "T1", 41_234.0, "kill", "it was <b>killed", ("raise it",)
     )
@@ -75,8 +75,8 @@ def test_invalid_dates_are_refused(words: tuple[str, ...]) -> None:
     assert command(["report", *words]) == 2
 
 
-def test_report_measures_the_response_of_people() -> None:
-    """An incident that is still open has no length yet."""
+def test_report_has_time_to_acknowledge_and_resolve() -> None:
+    """An open incident has no duration yet."""
     monday_noon, sunday_noon = (datetime(2026, 1, day, 12).astimezone().timestamp() for day in (5, 11))
     until = sunday_noon + 900
     outages = [
@@ -106,7 +106,7 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
     assert "still open, ticket T2" in text
 
 
-def test_simulated_runs_and_a_short_watch_are_not_taken_for_more() -> None:
+def test_report_flags_simulated_runs_and_low_coverage() -> None:
     runs = [build_run(1, "HYPOTHESIS_CONFIRMED"), replace(build_run(2, "HYPOTHESIS_CONFIRMED"), mode="SIMULATED")]
     text = build_period_report(runs, ReportPeriod(0.0, 7 * 86400.0, watched_s=60.0))
     assert "Experiments run: 2 (1 on simulated clusters)" in text
@@ -116,7 +116,7 @@ def test_simulated_runs_and_a_short_watch_are_not_taken_for_more() -> None:
 @pytest.mark.parametrize(
     ("has_terminal", "options", "is_mail"), [(True, (), False), (False, (), True), (True, ("--output", "-"), True)]
 )
-def test_a_terminal_gets_the_weekly_text_and_a_pipe_the_mail(
+def test_weekly_report_is_text_on_terminal_and_email_on_pipe(
     has_terminal: bool,
     options: tuple[str, ...],
     is_mail: bool,

@@ -1,4 +1,4 @@
-"""Test the draft of a post-mortem: it has all known facts, invents none, and names no person."""
+"""Test that a postmortem draft contains only known facts and no personal names."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_postmortem_names_the_injection_after_the_reveal() -> None:
     assert "What was the root cause?" not in text
 
 
-def test_without_a_record_the_gaps_are_questions() -> None:
+def test_postmortem_without_recording_marks_unknowns() -> None:
     text = build_postmortem(
         PostmortemCase(replace(TICKET, over_wall=None), HISTORY[:1], None, "there is no flight record of it")
     )

@@ -1,4 +1,4 @@
-"""Test the JUnit file and the HTML page: every ending is in them, and text from outside stays text."""
+"""Test that JUnit and HTML results cover every outcome and escape external text."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ def test_markup_is_escaped_in_junit(tmp_path: Path) -> None:
     assert "hunter2secret" not in "".join(page.texts)
 
 
-def test_a_run_of_an_older_version_claims_no_outage(tmp_path: Path) -> None:
+def test_run_from_older_version_shows_no_outage_value(tmp_path: Path) -> None:
     run = asyncio.run(run_experiment(FakeWorld()))
     _, page = report_run(run, tmp_path, without=("outage", "outage_s", "timeline", "hypothesis", "unexpected", "how"))
     assert page.texts[page.texts.index("Longest outage") + 1] == "–"
@@ -120,14 +120,14 @@ def test_a_run_of_an_older_version_claims_no_outage(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", ["run", "campaign run", "campaign resume", "report", "campaign report"])
-def test_a_mistake_is_an_error_in_the_file(command: str, tmp_path: Path) -> None:
+def test_invalid_experiment_is_junit_error(command: str, tmp_path: Path) -> None:
     (tmp_path / "bad.json").write_text(json.dumps({"title": 1}))
     line = ["experiment", *command.split(), str(tmp_path / "bad.json"), "--junit", str(tmp_path / "junit.xml")]
     assert run_command(line) == 2
     assert [e.get("type") for e in parse_junit(tmp_path / "junit.xml").iter("error")] == ["exit 2"]
 
 
-def test_the_file_never_shows_an_earlier_result(tmp_path: Path) -> None:
+def test_interrupted_run_overwrites_previous_junit_file(tmp_path: Path) -> None:
     junit = tmp_path / "junit.xml"
     junit.write_text("<testsuites/>")
 
@@ -140,13 +140,13 @@ def test_the_file_never_shows_an_earlier_result(tmp_path: Path) -> None:
     assert parse_junit(junit).findtext(".//error") == "interrupted"
 
 
-def test_a_bad_path_costs_no_run(tmp_path: Path) -> None:
+def test_unwritable_path_fails_before_run(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(CommandError, match="failed to write"):
         collect_results("x", tmp_path / "file" / "junit.xml", None, lambda _: pytest.fail("it ran"))
 
 
-async def test_a_stopped_campaign_names_its_outage_and_what_it_left_out(stage: CampaignSession) -> None:
+async def test_stopped_campaign_reports_outage_and_skipped_runs(stage: CampaignSession) -> None:
     stage.ends = {
         "tier-client": {"outage": "Nothing was served for 3 s", "outage_s": 3.0},
         "domain-n-1": {"outage": "Nothing was served for 10 s", "outage_s": 10.0},

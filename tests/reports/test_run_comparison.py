@@ -48,7 +48,7 @@ async def store_series(home: Path, name: str, version: str, recoveries: list[flo
     await db.close()
 
 
-async def test_single_runs_differ_in_their_outcome_and_no_figure_is_evaluated(tmp_path: Path) -> None:
+async def test_single_runs_are_compared_by_outcome_only(tmp_path: Path) -> None:
     db, good, bad = await store_two_runs(tmp_path)
     found = await Reports(db).compare(bad.id, good.id)
     rows = {r.name: r for r in found.rows}
@@ -91,7 +91,7 @@ def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     assert compare("old0", "old1")[0] == 6
 
 
-async def test_the_list_is_newest_first_and_a_lost_file_is_one_line(tmp_path: Path) -> None:
+async def test_runs_are_listed_newest_first_and_missing_report_is_noted(tmp_path: Path) -> None:
     db, good, bad = await store_two_runs(tmp_path)
     reports = Reports(db)
     entries = await reports.list_runs()
@@ -105,7 +105,7 @@ async def test_the_list_is_newest_first_and_a_lost_file_is_one_line(tmp_path: Pa
     await db.close()
 
 
-async def test_a_record_holds_no_reports() -> None:
+async def test_reports_are_unavailable_in_replay() -> None:
     with pytest.raises(UnavailableError, match="a recording has no reports"):
         await Reports().list_runs()
 
@@ -127,7 +127,7 @@ def test_compare_command_prints_the_table(
 
 
 async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Path) -> None:
-    """A run is listed as soon as it has begun, whatever its end."""
+    """A run is listed from its start, regardless of outcome."""
     db, good, bad = await store_two_runs(tmp_path)
     place = started_runs.RunLocation("lab", "SIMULATED", "lab1", "console1", "/tmp/flight.jsonl")
     await started_runs.add_begun_run(db, "r9", good.experiment, place, 300.0, str(tmp_path / "r9"))
@@ -149,7 +149,7 @@ async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Pa
     await db.close()
 
 
-def test_versions_name_each_program() -> None:
+def test_versions_list_each_binary() -> None:
     facts = {"versions": {"pd0": "8.5.7", "tidb0": "8.5.4", "tikv0": "8.5.0"}, "stores": [{"store": "tikv0"}]}
     assert run_comparison._describe_versions(SimpleNamespace(facts=facts)) == "TiKV 8.5.0, TiDB 8.5.4, PD 8.5.7"
 

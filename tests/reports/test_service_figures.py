@@ -1,4 +1,4 @@
-"""Test the figures about answers to clients: percentile and share, without the minutes of injected faults."""
+"""Test the client latency and error rate KPIs, which exclude minutes with injected faults."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ def build_minutes(lab: str = "lab", slow: tuple[int, ...] = ()) -> list[ClientMi
     ]
 
 
-def test_without_requests_there_is_no_figure() -> None:
+def test_kpis_have_no_data_without_requests() -> None:
     assert {k.result for k in measure_service(0.0, HOUR_S, [])} == {KpiResult.NO_DATA}
 
 
-def test_two_slow_minutes_of_an_hour_pass_and_four_do_not() -> None:
+def test_two_slow_minutes_per_hour_pass_and_seven_fail() -> None:
     answers, failed = measure_service(0.0, HOUR_S, build_minutes(slow=(3, 4)))
     assert (answers.value, answers.result) == (4.0, KpiResult.PASS)
     assert (round(failed.value or 0, 4), failed.result) == (0.0333, KpiResult.PASS)
@@ -38,7 +38,7 @@ def test_minutes_with_an_injected_fault_do_not_count() -> None:
     assert len(left) == 117
 
 
-def test_an_injected_fault_excuses_a_slow_pd_but_no_slow_chat() -> None:
+def test_fault_excludes_pd_latency_but_not_chat_latency() -> None:
     fault = FaultTime("i1", "latency", "lab", frozenset({"pd1"}), 200.0, 290.0)
     answers = [
         ResponseTime(10, "lab", "PD", 3),

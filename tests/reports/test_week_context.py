@@ -1,4 +1,4 @@
-"""Test the parts of the weekly letter that look beyond its week."""
+"""Test the parts of the weekly report that use data from outside its week."""
 
 from console.model.ticket import TicketState
 from console.reports.period_figures import PeriodFigures

@@ -1,4 +1,4 @@
-"""Test that the weekly summary is a mail with text, HTML and a plot, which mail programs can read."""
+"""Test that the weekly report is a valid email with text, HTML and a plot."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_email_has_text_html_and_its_plot() -> None:
     ET.fromstring(picture.get_content())
 
 
-def test_a_reader_without_markdown_sees_straight_columns() -> None:
+def test_plain_text_table_has_aligned_columns() -> None:
     text = format_plain_text("**bold**\n\n| a | of |\n| --- | --- |\n| long \\| x | 1 |\n\nend\n")
     assert text == "bold\n\na         of\nlong | x  1\n\nend\n"
 
@@ -51,15 +51,15 @@ def test_the_plot_counts_by_day() -> None:
     assert draw_outage_chart([], 0.0, 7 * DAY_S).count("#c0392b") == 0
 
 
-def test_figures_as_a_table_hold_no_markup() -> None:
+def test_kpi_table_has_no_raw_html() -> None:
     assert "<b>" not in format_kpi_table(KPIS)
 
 
-def test_a_week_that_nobody_watched_is_not_called_free_of_incidents() -> None:
+def test_unmonitored_week_is_marked_in_subject() -> None:
     assert build_subject(PeriodFigures(0.0, 7 * DAY_S, [], [], [], [])).endswith(": not monitored, no target measured")
 
 
-def test_a_simulated_week_says_so_in_subject_and_title() -> None:
+def test_simulated_week_is_marked_in_subject_and_title() -> None:
     week = replace(build_week(), is_simulated=True)
     assert "(simulated)" in build_subject(week)
     assert build_text(week).startswith("# Resilience report of simulated clusters")

@@ -1,4 +1,4 @@
-"""Test contradicting explanations: a read-only deciding test runs by itself, once, and only if they persist."""
+"""Test that persistently conflicting hypotheses trigger one automatic, read-only deciding test."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_swap_of_two_close_hypotheses_changes_nothing() -> None:
     ]
 
 
-def test_settled_ambiguity_starts_its_wait_anew() -> None:
+def test_resolved_ambiguity_resets_its_timer() -> None:
     assert (
         list_due(
             (0, build_diagnosed_incident()),

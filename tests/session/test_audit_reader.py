@@ -1,4 +1,4 @@
-"""Test how the screen reads the audit log and the KPIs."""
+"""Test the audit log and KPI readers that the UI uses."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def test_missing_audit_log_gives_its_reason() -> None:
     assert await reader.verify_chain() == ("", True)
 
 
-async def test_figure_has_a_series_over_the_window(tmp_path: Path) -> None:
+async def test_kpi_has_series_over_window(tmp_path: Path) -> None:
     db, now = await Database.open(tmp_path / "console.db"), time.time()
     await watch_log.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
     kpis = await KpiReader(db, "LIVE").list_kpis(14)

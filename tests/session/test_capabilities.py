@@ -1,4 +1,4 @@
-"""Test what each kind of session can do beside being viewed; what it cannot do is missing instead of refusing."""
+"""Test the capabilities of each session type. Unsupported ones are absent instead of raising errors."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ def list_capabilities(session: SessionApi) -> tuple[bool, bool, bool]:
     return session.live is not None, session.transport is not None, session.demo is not None
 
 
-def test_a_record_moves_in_time_and_cannot_be_acted_on() -> None:
+def test_replay_has_only_playback_capability() -> None:
     session = ReplaySession(read_record(RECORD))
     assert list_capabilities(session) == (False, True, False)
     assert not {name for name in LIVE_NAMES | DEMO_NAMES if hasattr(session, name)}
 
 
-async def test_a_session_acts_and_presents_the_demo_that_begins(tmp_path: Path) -> None:
+async def test_live_session_has_operations_and_accepts_demo(tmp_path: Path) -> None:
     session = await open_session(Options(sim=True, record=False, home=tmp_path))
     try:
         assert list_capabilities(session) == (True, False, False)

@@ -1,4 +1,4 @@
-"""Test that two clusters in one place are told apart by PD's id, and that one can be chosen."""
+"""Test that colocated clusters are distinguished by cluster ID, and that one can be selected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test that the console follows no link out of its data folder or out of the temporary folder."""
+"""Test that the console follows no symlink out of its data or temporary directory."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_symlinks_in_the_data_folder_are_not_followed(tmp_path: Path, name: str,
 
 
 def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A link in the temporary folder may lead to a socket or folder of others, which stays."""
+    """A symlink in the temporary directory may point to another user's socket or directory."""
     with tempfile.TemporaryDirectory(dir="/tmp") as short:  # the path of a socket must be short
         temporary, theirs = Path(short, "t"), Path(short, "theirs")
         monkeypatch.setattr(tempfile, "tempdir", str(temporary))
@@ -93,7 +93,7 @@ def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pyte
         assert (temporary / "chaos-sim-inner" / "docker.sock").is_symlink()
 
 
-def test_doctor_says_where_others_may_write(capsys: pytest.CaptureFixture[str]) -> None:
+def test_doctor_warns_about_directory_writable_by_others(capsys: pytest.CaptureFixture[str]) -> None:
     """Whoever can write the journal decides how a fault is reverted."""
     get_state_dir().mkdir(mode=0o700)
     for mode, said in ((0o700, False), (0o770, True), (0o703, True), (0o755, False)):

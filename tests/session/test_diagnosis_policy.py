@@ -1,4 +1,4 @@
-"""Test which incident is diagnosed when, and that no answer is interrupted while it is written."""
+"""Test the order in which incidents are diagnosed, and when a streaming diagnosis may be interrupted."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def _no_key(monkeypatch: pytest.MonkeyPatch) -> None:
     ("asked", "answered"),
     [("i1", ["i1"]), ("i3", ["i3"]), ("", ["i2"]), ("i9", [])],
 )
-def test_named_incident_is_diagnosed_else_the_newest_open(asked: str, answered: list[str]) -> None:
+def test_diagnose_defaults_to_newest_open_incident(asked: str, answered: list[str]) -> None:
     diagnoser = Diagnoser()
     watch = FakePipeline(
         build_diagnosed_incident("i1", "tikv1"),
@@ -74,7 +74,7 @@ def test_named_incident_is_diagnosed_else_the_newest_open(asked: str, answered: 
     assert answered or "unknown incident i9 (available: i1, i2, i3)" in said
 
 
-def test_a_model_that_writes_is_not_interrupted_by_another_incident() -> None:
+def test_new_incident_does_not_interrupt_streaming_diagnosis() -> None:
     writing = DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0)
     diagnoser = Diagnoser(writing)
     watch = FakePipeline(build_diagnosed_incident("i1", "tikv1"))
@@ -89,7 +89,7 @@ def test_a_model_that_writes_is_not_interrupted_by_another_incident() -> None:
     assert diagnoser.asked == ["i2"]
 
 
-def test_a_slow_model_on_an_ended_incident_does_not_hold_up_a_new_one() -> None:
+def test_diagnosis_of_ended_incident_does_not_block_new_one() -> None:
     diagnoser = Diagnoser(DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0))
     watch = FakePipeline(build_diagnosed_incident("i1", "tikv1", over=5.0), build_diagnosed_incident("i2", "tikv2"))
     create_policy(watch, diagnoser).follow_incidents(10.0)

@@ -1,4 +1,4 @@
-"""Test the deciding test between two explanations: it only reads, and always answers with one line."""
+"""Test that the deciding test between two hypotheses is read-only and always returns one line."""
 
 from __future__ import annotations
 

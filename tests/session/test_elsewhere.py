@@ -1,4 +1,4 @@
-"""Test that another process's faults in this lab are reported to record, screen and sinks like the console's own."""
+"""Test that faults injected by another process reach the recording, UI and event sinks."""
 
 from __future__ import annotations
 
@@ -155,7 +155,7 @@ async def test_foreign_injection_and_its_revert_are_in_the_flight_record(here: L
 
 
 async def test_foreign_injection_is_dated_from_its_start(here: LocalSession) -> None:
-    """The fault is dated from its begin, not from its discovery up to a beat later."""
+    """The journal poll may discover the fault up to one interval later."""
     await here.theirs.begin(build_injection(began_ago=5.0))
     await here.actor.refresh()
     (reported,) = [e for e in here.reported.events if isinstance(e, Injected)]

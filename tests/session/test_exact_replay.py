@@ -1,4 +1,4 @@
-"""Test that the record of a session gives exactly the incidents and diagnoses of that session."""
+"""Test that replaying a recording reproduces the session's incidents and diagnoses exactly."""
 
 from __future__ import annotations
 

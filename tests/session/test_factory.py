@@ -1,4 +1,4 @@
-"""Test which cluster a session opens: the named one or an error, and never a simulation by mistake."""
+"""Test which cluster a session opens, and when it may fall back to the simulator."""
 
 from __future__ import annotations
 
@@ -50,14 +50,14 @@ async def test_command_that_needs_a_cluster_gets_no_simulation(tmp_path: Path) -
     assert refused.value.code is ExitCode.UNREACHABLE
 
 
-async def test_a_simulation_that_was_asked_for_needs_no_reason(tmp_path: Path) -> None:
+async def test_explicit_simulation_has_no_fallback_reason(tmp_path: Path) -> None:
     session = await open_session(build_options(tmp_path, sim=True))
     assert session.view().why_simulated == ""
     await session.close("over")
 
 
 @pytest.mark.parametrize("detached", [False, True])
-async def test_a_command_that_leaves_at_once_keeps_no_record_and_no_tickets(tmp_path: Path, detached: bool) -> None:
+async def test_detached_command_keeps_no_recording_or_history(tmp_path: Path, detached: bool) -> None:
     session = await open_session(Options(home=tmp_path / "home", sim=True, detached=detached))
     resources = session.resources
     assert (resources.recording is None, resources.keeps_history) == (detached, not detached)
@@ -65,7 +65,7 @@ async def test_a_command_that_leaves_at_once_keeps_no_record_and_no_tickets(tmp_
 
 
 @pytest.mark.parametrize("name", ["DOCKER_HOST", "argument"])
-async def test_named_engine_that_does_not_answer_is_an_error(
+async def test_unreachable_explicit_engine_is_an_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     url = f"unix://{tmp_path}/nowhere.sock"
@@ -77,10 +77,10 @@ async def test_named_engine_that_does_not_answer_is_an_error(
     assert refused.value.code is ExitCode.UNREACHABLE
 
 
-async def test_an_engine_that_answers_and_cannot_be_used_is_no_reason_to_simulate(
+async def test_unusable_engine_does_not_fall_back_to_simulation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The default socket exists, but its listener speaks another protocol."""
+    """The default socket exists, but its listener never responds."""
     path = tmp_path / "docker.sock"
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(path))

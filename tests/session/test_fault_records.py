@@ -60,7 +60,7 @@ def build_foreign_injection() -> Injection:
     return replace(build_injection(), called=None, returned=None)
 
 
-def test_lanes_measure_from_before_the_call() -> None:
+def test_record_has_injection_time_and_per_signal_detection_times() -> None:
     tracker = FaultTracker()
     update(tracker, [build_injection()], [build_incident(10.1, docker=10.2, probe=10.5)], None)
     record = tracker.records[-1]
@@ -161,7 +161,7 @@ def test_external_fault_is_timed_from_its_onset() -> None:
     assert tracker.records[-1].injections == ()
 
 
-def test_a_newer_injection_takes_the_record() -> None:
+def test_newer_injection_becomes_latest_record() -> None:
     tracker = FaultTracker()
     update(tracker, [build_injection()], [], None)
     update(tracker, [build_injection(), build_injection(50.0, "tikv2", "x2")], [], None)
@@ -196,7 +196,7 @@ def test_a_fault_from_before_the_session_is_marked() -> None:
 
 
 @pytest.mark.parametrize("was_detected", [True, False])
-def test_an_unannounced_incident_after_the_revert_takes_the_record(was_detected: bool) -> None:
+def test_external_incident_after_revert_gets_new_record(was_detected: bool) -> None:
     tracker, first = FaultTracker(), [build_incident(10.1, over=25.0, docker=10.2)] * was_detected
     update(tracker, [build_injection()], first, None)
     tracker.take(FaultRemoved(20.0, build_injection()))
@@ -215,7 +215,7 @@ def test_an_unannounced_incident_after_the_revert_takes_the_record(was_detected:
     assert tracker.latest_injected.title == "kill tikv1"
 
 
-def test_the_snapshots_after_an_absence_get_no_record_of_their_own() -> None:
+def test_catch_up_snapshots_get_no_separate_record() -> None:
     tracker = FaultTracker()
     absence = build_incident(10.1, over=25.0, docker=10.2)
     snapshots = Finding(
@@ -235,7 +235,7 @@ def test_a_confident_diagnosis_on_another_component_is_a_separate_failure() -> N
 
 
 @pytest.mark.parametrize(("id_", "zero"), [("i1", 30.0), ("i2", 30.0)], ids=["same incident", "merged into another"])
-def test_the_record_follows_an_unannounced_incident_that_a_fact_takes_over(id_: str, zero: float) -> None:
+def test_external_fault_record_follows_revised_incident(id_: str, zero: float) -> None:
     tracker = FaultTracker()
     update(tracker, [], [build_incident(30.5, "tikv0", workload=31.0)], None)
     update(tracker, [], [build_incident(30.0, id_=id_, workload=31.0, docker=32.0)], None)
@@ -248,7 +248,7 @@ def test_the_record_follows_an_unannounced_incident_that_a_fact_takes_over(id_: 
     )
 
 
-def test_a_late_heartbeat_fills_the_lane_before_pd_has_noticed() -> None:
+def test_late_heartbeat_is_a_signal_but_not_pd_detection() -> None:
     tracker, seen = FaultTracker(), build_incident(10.1, docker=10.2)
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "text")
     called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0)
@@ -258,7 +258,7 @@ def test_a_late_heartbeat_fills_the_lane_before_pd_has_noticed() -> None:
 
 
 @pytest.mark.parametrize(("kind", "pd_sees"), [("kill", True), ("isolate-clients", False)])
-def test_the_kind_says_whether_pd_can_notice(kind: str, pd_sees: bool) -> None:
+def test_pd_visibility_depends_on_fault_type(kind: str, pd_sees: bool) -> None:
     tracker = FaultTracker()
     update(tracker, [replace(build_injection(), kind=kind)], [], None)
     assert tracker.records[-1].pd_sees is pd_sees
@@ -290,7 +290,7 @@ def build_vague(began: float, component: str | None, id_: str, **seen: float) ->
     return DiagnosedIncident(incident, build_diagnosis("unknown", component or "cluster", 0.4))
 
 
-def test_one_fault_holds_all_its_incidents_and_a_known_cause_outranks_a_vague_one() -> None:
+def test_record_merges_incidents_and_prefers_known_cause() -> None:
     tracker, run = FaultTracker(), DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 13.0)
     vague, named = build_vague(10.5, None, "i1", workload=12.6), build_incident(20.0, id_="i2", probe=23.6)
     update(tracker, [build_injection()], [vague], run, now=14.0)
@@ -382,7 +382,7 @@ def test_two_causes_have_a_record_each() -> None:
     ]
 
 
-def test_a_death_beside_an_injected_fault_has_its_own_record() -> None:
+def test_crash_during_injected_fault_gets_separate_record() -> None:
     tracker = FaultTracker()
     exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", 15.0, 15.1, "text", fault=FaultWord.CRASH)
     crashed = replace_findings(build_incident(15.0, "tikv2", id_="i2"), exited)
@@ -390,7 +390,7 @@ def test_a_death_beside_an_injected_fault_has_its_own_record() -> None:
     assert [record.title for record in tracker.records] == ["kill tikv1", "kill tikv2"]
 
 
-def test_the_timeline_and_the_record_mean_the_same_by_pd_noticed() -> None:
+def test_timeline_separates_late_heartbeat_from_disconnected() -> None:
     late = Finding(Vantage.PD, Symptom.HEARTBEAT_LATE, "tikv1", 10.0, 15.0, "no heartbeat")
     called = replace(late, symptom=Symptom.DISCONNECTED, seen=29.0, text="Disconnected")
     assert list_lines([], replace_findings(build_incident(10.1), late, called)) == [
@@ -412,7 +412,7 @@ def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
         ("the certificate has expired", "the certificate has expired"),
     ],
 )
-def test_the_timeline_says_a_failure_in_plain_words(failure: str, words: str) -> None:
+def test_timeline_describes_source_failure(failure: str, words: str) -> None:
     timeline = Timeline()
     cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
     timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
@@ -427,7 +427,7 @@ def test_a_dropped_engine_event_does_not_repeat_the_previous_one() -> None:
     assert [event.text for event in timeline.events] == ["tikv1 exited with code 137"]
 
 
-def test_the_timeline_names_pd_once() -> None:
+def test_timeline_does_not_repeat_pd_prefix() -> None:
     text = "PD reports tikv1 as Disconnected"
     called = Finding(Vantage.PD, Symptom.DISCONNECTED, "tikv1", 10.0, 29.0, text)
     late = replace(called, symptom=Symptom.HEARTBEAT_LATE, seen=15.0, text="no heartbeat")

@@ -1,4 +1,4 @@
-"""Test a session that a screen waits for: what comes after the first picture, and what counts as news."""
+"""Test which work waits for the first frame, and which observations trigger an update."""
 
 import asyncio
 
@@ -14,7 +14,7 @@ TIMEOUT_S = 120.0
 
 
 @pytest.mark.thorough
-async def test_preflight_follows_the_first_picture_and_precedes_a_fault(tmp_path, monkeypatch):
+async def test_preflight_runs_after_first_frame_and_before_injection(tmp_path, monkeypatch):
     monkeypatch.setattr(live, "FIRST_FRAME_TIMEOUT_S", TIMEOUT_S)
     session = await open_session(Options(sim=True, home=tmp_path))
     has_begun, may_end = asyncio.Event(), asyncio.Event()
@@ -39,7 +39,7 @@ async def test_preflight_follows_the_first_picture_and_precedes_a_fault(tmp_path
 
 
 @pytest.mark.thorough
-async def test_region_list_is_news_only_when_a_leader_has_moved(tmp_path):
+async def test_region_list_triggers_update_only_on_leader_change(tmp_path):
     session = await open_session(Options(sim=True, home=tmp_path))
 
     def is_news(t, leader, size_mb):

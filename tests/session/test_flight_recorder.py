@@ -1,4 +1,4 @@
-"""Test a session's flight records: they are private, and a failure never disturbs the session."""
+"""Test that session recordings are private, and that recording failures do not affect the session."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from console.session.flight_recorder import Recording
 from tests.util.secret_shapes import PASSWORD_TEXTS
 
 
-def test_two_sessions_of_one_second_have_two_records(tmp_path: Path) -> None:
+def test_simultaneous_sessions_get_separate_recordings(tmp_path: Path) -> None:
     a = Recording(tmp_path, "lab", {}, megabytes=1)
     b = Recording(tmp_path, "lab", {}, megabytes=1)
     assert a.path != b.path
@@ -20,9 +20,7 @@ def test_two_sessions_of_one_second_have_two_records(tmp_path: Path) -> None:
     b.close()
 
 
-def test_a_full_disk_ends_the_record_with_one_line_and_nothing_else(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_full_disk_is_reported_once_without_raising(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     said: list[str] = []
     recording.failed = said.append
@@ -64,7 +62,7 @@ def build_nested_list(depth: int) -> object:
     ],
     ids=["surrogate", "surrogates", "huge", "negative", "nan", "deep", "escape", "number as key"],
 )
-def test_no_observation_ends_the_recording(tmp_path: Path, data: object) -> None:
+def test_malformed_observation_does_not_stop_recording(tmp_path: Path, data: object) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     said: list[str] = []
     recording.failed = said.append
@@ -76,7 +74,7 @@ def test_no_observation_ends_the_recording(tmp_path: Path, data: object) -> None
 
 
 @pytest.mark.parametrize("name", ["../../x", "a/b", "\ud800", "x" * 500, "\x1b]52;c;eA==\x07", "漢" * 100, ""])
-def test_a_project_of_any_name_has_its_record_in_the_folder(tmp_path: Path, name: str) -> None:
+def test_project_name_is_sanitized_in_file_name(tmp_path: Path, name: str) -> None:
     recording = Recording(tmp_path / "records", name, {"cluster": {"project": name}}, megabytes=1)
     recording.write(Observation(1.0, "tikv0", "status", None))
     recording.close()

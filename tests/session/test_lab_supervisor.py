@@ -1,4 +1,4 @@
-"""Test the keeper of a session: its lease, its lab's journal and its time limits, on beats that take no time."""
+"""Test the lab supervisor's lease, journal polling and fault expiry, with no delay between ticks."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ async def find_owner(db: Database) -> str | None:
     return present.name if present else None
 
 
-async def test_one_console_has_the_lab(db: Database) -> None:
+async def test_lab_lease_is_exclusive(db: Database) -> None:
     await create_ticket_writer(db, Hands()).claim_lease()
     assert await find_owner(db) == OWN_CONSOLE
     second = create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE)))
@@ -192,7 +192,7 @@ async def test_read_only_console_reverts_nothing(db: Database) -> None:
     assert hands.refreshed == 1
 
 
-async def test_a_lost_lease_ends_the_right_to_act(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_lost_lease_is_reported_as_conflict(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     hands, kept = Hands(), Kept()
     mine = create_ticket_writer(db, hands)
     await mine.claim_lease()
@@ -217,10 +217,10 @@ async def test_a_lease_is_renewed(db: Database, monkeypatch: pytest.MonkeyPatch)
     assert kept.reported == []
 
 
-async def test_the_journal_is_read_when_somebody_else_has_written(
+async def test_journal_is_reloaded_after_external_write(
     db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Reading is costly and the question for changes is not; without changes the journal is read every five seconds."""
+    """Checking for changes is cheap and reloading is not. An unchanged journal is reloaded every 5s."""
     hands, kept, count = Hands(), Kept(), 0
     mine, other = create_ticket_writer(db, hands), await Database.open_in(tmp_path)
     refreshed = []
@@ -240,8 +240,8 @@ async def test_the_journal_is_read_when_somebody_else_has_written(
     await other.close()
 
 
-async def test_due_reverts_do_not_block_the_beat(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Expired injections are reverted by tasks of their own, for which no beat waits."""
+async def test_due_reverts_do_not_block_supervisor_loop(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each expired injection is reverted in a separate task."""
     kept = Kept()
 
     async def put_back() -> None:
@@ -253,7 +253,7 @@ async def test_due_reverts_do_not_block_the_beat(db: Database, monkeypatch: pyte
 
 
 @pytest.mark.parametrize("error", [StorageError("disk full"), EngineError("the engine is away")])
-async def test_failed_beat_is_reported_and_the_next_one_runs(
+async def test_failed_tick_is_reported_and_loop_continues(
     db: Database, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
     failures = [error]
@@ -295,7 +295,7 @@ async def test_failed_sweep_is_reported(db: Database, monkeypatch: pytest.Monkey
     assert kept.notes == [("warn", "failed to scan for leftover faults: no answer")]
 
 
-async def test_helpers_that_come_late_are_found_too(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_periodic_sweep_removes_late_helpers(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     """An abandoned engine call creates a helper after the first sweep; the second sweep fails, the third finds it."""
     looks = iter((EngineError("no answer"), [(Orphan("helper", "c2", "chx"), "")]))
     kept, mine = Kept(), create_ticket_writer(db, Hands())

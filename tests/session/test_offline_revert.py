@@ -159,7 +159,7 @@ async def test_engine_without_certificates_is_reported_unreachable(
 
 
 async def test_unreadable_settings_do_not_prevent_the_revert(world: TwoLabs, tmp_path: Path) -> None:
-    """A mistake in the settings must not prevent a revert: the defaults are used, and it is reported once."""
+    """The revert uses the default settings and reports the error once."""
     (tmp_path / "config.toml").write_text("[observe]\npoll = 'x'\n")
     done = await revert_labs(None)
     assert world.undone == ["first", "second"]
@@ -170,7 +170,7 @@ async def test_unreadable_settings_do_not_prevent_the_revert(world: TwoLabs, tmp
 
 
 async def test_failed_disarm_does_not_prevent_the_revert(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The revert comes first, so the fault is reverted all the same."""
+    """The revert runs before the disarm."""
     world.broken = "lever"
     moved = fail_for_first(world, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
     monkeypatch.setattr(offline_revert, "set_disarmed", moved)
@@ -216,8 +216,8 @@ async def test_arming_needs_a_reason_and_names_what_it_armed(world: TwoLabs) -> 
     assert await arm_labs("looked at", None) == []
 
 
-async def test_labs_of_one_name_are_distinguished(world: TwoLabs) -> None:
-    """Simulated clusters that ended with their console are reported in one line, however many there were."""
+async def test_labs_with_same_name_are_distinguished(world: TwoLabs) -> None:
+    """All stopped simulated clusters share one line."""
     for lab, url in (("e/lab", "unix:///a.sock"), ("f/lab", "unix:///b.sock"), (f"{EMBEDDED_PREFIX}1/lab", "unix:///c.sock"),
                      (f"{EMBEDDED_PREFIX}2/lab", "unix:///d.sock")):  # fmt: skip
         await remember_lab(world.db, lab, url, "lab")
@@ -255,5 +255,5 @@ async def test_unopenable_database_is_an_error(ask: Callable[[], Any]) -> None:
         await ask()
 
 
-def test_the_data_folder_is_the_test_s_own(tmp_path: Path) -> None:
+def test_data_directory_is_isolated_per_test(tmp_path: Path) -> None:
     assert get_state_dir() == tmp_path / "state"

@@ -1,4 +1,4 @@
-"""Test a session with hostile names and answers of a cluster: it goes on, and its texts and record stay harmless."""
+"""Test that a session survives hostile names and responses, and sanitizes its views and recording."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def build_answers(name: str) -> list[Observation]:
 
 
 @pytest.mark.parametrize("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
-async def test_a_cluster_of_any_name_is_watched_and_recorded(session: Session, name: str) -> None:
+async def test_hostile_names_are_sanitized_and_recorded(session: Session, name: str) -> None:
     for observation in build_answers(name):
         session.feed(observation)
     view = session.view()
@@ -73,7 +73,7 @@ async def test_a_cluster_of_any_name_is_watched_and_recorded(session: Session, n
     assert "recording stopped" not in " ".join(e.text for e in session.view().timeline)
 
 
-def test_details_of_any_container_can_be_shown() -> None:
+def test_container_details_are_sanitized() -> None:
     inspected = {
         "Name": "/half \ud800", "Id": "\udcff" * 20, "Config": {"Env": ["A=hunter"], "Cmd": ["--password", "hunter2"],
         "Labels": {"DB_PASS": "hunter3", "chaos-console.\ud800": "\x1b[2J"}}, "State": {"Status": "\ud800"},

@@ -1,4 +1,4 @@
-"""Test the reading client of a session over real sockets: where it runs, and that it is no load and writes nothing."""
+"""Test read probes over real sockets: when they run, and that they neither write nor count as workload."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def wait_for_pause(session: Session, reason: str) -> bool:
     return await session.wait_until(lambda: session.view().cluster.reads.pause_reason == reason, TIMEOUT_S)
 
 
-async def test_own_reads_run_where_faults_are_allowed_and_see_a_frozen_store(tmp_path: Path) -> None:
+async def test_read_probes_run_by_default_and_detect_paused_store(tmp_path: Path) -> None:
     with SimServer(speed=1.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
             assert await wait_for_round(session)
@@ -62,7 +62,7 @@ async def test_own_reads_run_where_faults_are_allowed_and_see_a_frozen_store(tmp
     ("options", "reason"),
     [({"read_only": True}, NOT_ALLOWED), ({"settings": Settings(observe=ObserveSettings(reads="off"))}, TURNED_OFF)],
 )
-async def test_own_reads_run_elsewhere_only_on_request(tmp_path: Path, options: dict, reason: str) -> None:
+async def test_read_probes_are_opt_in_where_faults_are_not_allowed(tmp_path: Path, options: dict, reason: str) -> None:
     with SimServer(speed=4.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path, **options)) as session:
             assert await wait_for_pause(session, reason)
@@ -73,7 +73,7 @@ async def test_own_reads_run_elsewhere_only_on_request(tmp_path: Path, options: 
             assert await wait_for_pause(session, TURNED_OFF)
 
 
-async def test_own_reads_reach_tls_pods(pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+async def test_read_probes_reach_tls_pods(pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
     with SimServer(speed=2.0, warmup=30.0, kube=True, tls=build_server_context(pki)) as server:
         monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
         async with run_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki))) as session:
@@ -81,7 +81,7 @@ async def test_own_reads_reach_tls_pods(pki: Path, tmp_path: Path, monkeypatch: 
             assert await wait_for_timestamp(session)
 
 
-async def test_timestamps_stall_until_a_frozen_pd_leader_is_replaced(tmp_path: Path) -> None:
+async def test_tso_stalls_until_paused_pd_leader_is_replaced(tmp_path: Path) -> None:
     with SimServer(speed=2.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
             assert await wait_for_timestamp(session)
@@ -100,7 +100,7 @@ def advertise_published_ports(world: World) -> None:
         meta.status_address = f"127.0.0.1:{ports[STATUS_PORT]}"
 
 
-async def test_timestamps_are_asked_for_without_a_platform(tmp_path: Path) -> None:
+async def test_tso_is_probed_in_pd_only_session(tmp_path: Path) -> None:
     settings = Settings(observe=ObserveSettings(reads="on"))
     with SimServer(speed=2.0, warmup=30.0) as server:
         server.call(advertise_published_ports)

@@ -1,4 +1,4 @@
-"""Test a post-mortem's draft: written to the data folder, never through a link, and noted in its ticket."""
+"""Test that a postmortem draft is saved in the data directory, never via a symlink, and linked from its ticket."""
 
 from __future__ import annotations
 

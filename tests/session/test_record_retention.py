@@ -1,4 +1,4 @@
-"""Test which flight records are removed: by number, age and size, and none that is open or named by a ticket or run."""
+"""Test recording retention by count, age and size. Open or referenced recordings are kept."""
 
 from __future__ import annotations
 
@@ -42,14 +42,16 @@ def list_records(folder: Path) -> list[str]:
     ],
     ids=["age", "none", "number", "size"],
 )
-def test_the_oldest_records_go_with_all_their_parts(tmp_path: Path, settings: RecordSettings, left: list[str]) -> None:
+def test_oldest_recordings_are_removed_with_all_parts(
+    tmp_path: Path, settings: RecordSettings, left: list[str]
+) -> None:
     ages = {"20260101": 60.0, "20260102": 40, "20260103": 20, "20260104": 10, "20260104.1": 9}
     write_records(tmp_path, ages, size=900_000)
     remove_old_records(tmp_path, settings, ())
     assert list_records(tmp_path) == left
 
 
-def test_a_record_that_is_open_or_needed_stays(tmp_path: Path) -> None:
+def test_open_or_referenced_recording_is_kept(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     os.utime(recording.path, (time.time() - 60 * DAY_S,) * 2)
     write_records(tmp_path, {"20260101": 60, "20260102": 60})
@@ -61,7 +63,7 @@ def test_a_record_that_is_open_or_needed_stays(tmp_path: Path) -> None:
     assert list_records(tmp_path) == []
 
 
-async def test_a_ticket_needs_its_record(tmp_path: Path) -> None:
+async def test_ticket_pins_its_recording(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     try:
         snapshot = IncidentSnapshot(
@@ -84,7 +86,7 @@ def write_record(folder: Path, name: str, count: int, age_s: float) -> Path:
     return writer.path
 
 
-def test_ended_records_are_compressed_and_open_by_their_old_names(tmp_path: Path) -> None:
+def test_finished_recordings_are_compressed_and_open_by_old_name(tmp_path: Path) -> None:
     ended, written, fresh = (write_record(tmp_path, n, 200, age) for n, age in (("a", 900), ("b", 900), ("c", 0)))
     before, lock = [list(read_record(part).observations) for part in list_parts(ended)], lock_record(written)
     (tmp_path / ".a.jsonl.part").write_bytes(b"x" * 9000)  # of a process that was killed
@@ -99,9 +101,7 @@ def test_ended_records_are_compressed_and_open_by_their_old_names(tmp_path: Path
     assert [p.name for p in record.list_records(tmp_path)] == ["a.jsonl.gz"]
 
 
-def test_a_session_compresses_its_full_parts_and_keeps_its_record_from_removal(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_open_recording_compresses_full_parts_and_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(flight_recorder, "_start_thread", lambda work, _delay_s=0: work())
     recording = flight_recorder.Recording(tmp_path, "lab", {}, megabytes=1)
     for t in range(300):

@@ -1,4 +1,4 @@
-"""Test that repository events reach every running console and an incident's evidence, and give no drill away."""
+"""Test that repository events reach every console and incident evidence, but are hidden during drills."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test with planted secrets that a session writes, prints and shows none of them."""
+"""Test that a session never writes, prints or displays planted secrets."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def logged() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("logged")
-async def test_a_session_on_pd_writes_its_password_nowhere(url: str, tmp_path: Path) -> None:
+async def test_pd_password_is_never_shown_or_written(url: str, tmp_path: Path) -> None:
     home = tmp_path / "home"
     log.start_logging(home, debug=True)
     session = await open_session(Options(pd=(url,), home=home))
@@ -106,7 +106,7 @@ def test_command_never_prints_the_password(url: str, capfd: pytest.CaptureFixtur
     assert ENCODED_PASSWORD not in out + err
 
 
-def test_values_are_redacted_in_the_forms_they_travel_in() -> None:
+def test_json_escaped_and_url_encoded_secrets_are_redacted() -> None:
     register_secret('quote"and/slash')
     assert redact_known_secrets(json.dumps({"x": 'quote"and/slash'})) == '{"x": "[redacted]"}'
     assert redact_known_secrets("http://u:quote%22and%2Fslash@h") == "http://u:[redacted]@h"

@@ -1,4 +1,4 @@
-"""Test the checks of the services around a console: up, down or not configured, and since when."""
+"""Test external service health checks: up, down or not configured, and the time of the last change."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch
 
 
 @pytest.mark.thorough
-async def test_a_pager_at_another_address_is_asked_there(tmp_path: Path) -> None:
+async def test_custom_pagerduty_url_is_checked(tmp_path: Path) -> None:
     with serve_http(LocalHttp(baseline=LocalResponse(405))) as url:
         found = await check_services(Settings(alerts=[AlertRoute("pager", f"pagerduty:key@{url}")]), tmp_path)
     assert found["PagerDuty"].standing is ServiceState.UP

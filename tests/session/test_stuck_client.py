@@ -1,4 +1,4 @@
-"""Test when a client counts as stuck: it does nothing although the fault has ended and everything is well."""
+"""Test detecting a client that stays idle after the cluster has recovered."""
 
 from __future__ import annotations
 
@@ -59,8 +59,6 @@ def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
         (ClientErrorKind.DEADLINE, 99.0, False),
     ],
 )
-def test_only_a_fresh_complaint_says_that_a_connection_is_missing(
-    kind: ClientErrorKind, at: float, lacks: bool
-) -> None:
+def test_only_recent_client_error_indicates_lost_connection(kind: ClientErrorKind, at: float, lacks: bool) -> None:
     load = Workload(complaints={("tikv0", kind): ClientErrorBurst(at, BEGAN, kind, "tikv0:20160")})
     assert lacks_connection(Cluster(t=100.0, workload=load)) is lacks

@@ -115,7 +115,7 @@ def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIn
         (build_finding(Symptom.REFUSED, is_left_over=True), build_finding(Symptom.FAR), "far"),
     ],
 )
-def test_a_ticket_is_named_by_its_fact_and_as_stored_tickets_are(first: Finding, second: Finding, symptom: str) -> None:
+def test_ticket_cause_uses_stored_symptom_names(first: Finding, second: Finding, symptom: str) -> None:
     assert identify_cause(Incident("i1", 100.0, 100.0, (first, second), ("tikv1",))) == ("tikv1", symptom)
 
 
@@ -152,7 +152,7 @@ async def test_incidents_with_an_unknown_component_never_share_a_ticket(world: T
     assert sorted(ticket.incidents for ticket in await world.update_tickets()) == [("i1",), ("i2",)]
 
 
-async def test_a_ticket_waits_for_the_component_and_takes_a_late_one(world: TicketSession) -> None:
+async def test_ticket_waits_for_component_and_accepts_it_late(world: TicketSession) -> None:
     world.seen = [build_unlocated_incident("i1", 100.0)]
     assert await world.update_tickets() == ()
     world.now = 100.0 + ticket_writer.LOCATE_S
@@ -172,7 +172,7 @@ async def test_the_same_symptom_reopens_only_the_ticket_of_the_same_fault(world:
     assert by_fault == {"kill": ("i0", "i2"), "memory": ("i1",)}
 
 
-async def test_a_ticket_dates_its_figures_and_offers_no_action_after_the_cause(world: TicketSession) -> None:
+async def test_ticket_timestamps_narrative_and_clears_action_when_over(world: TicketSession) -> None:
     world.seen = [diagnosed := build_diagnosed_incident()]
     (ticket,) = await world.update_tickets()
     assert (ticket.narrative, ticket.action) == ("it was killed (As of 02:48:30 UTC.)", "start it")
@@ -190,7 +190,7 @@ async def test_minor_incident_gets_no_ticket(world: TicketSession) -> None:
     assert await world.update_tickets() == ()
 
 
-async def test_an_incident_that_becomes_sure_without_an_event_gets_a_ticket(
+async def test_incident_confirmed_without_event_gets_ticket(
     world: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ticket_writer, "BEAT_S", 0.01)
@@ -270,7 +270,7 @@ async def test_ticket_names_the_injection_only_after_the_reveal(world: TicketSes
     assert kept.injection == "kill on tikv1 (x1)"
 
 
-async def test_answers_and_runs_are_linked_though_they_come_before_the_ticket(world: TicketSession) -> None:
+async def test_diagnosis_and_run_that_precede_ticket_are_linked(world: TicketSession) -> None:
     run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
     ended = cast(Any, SimpleNamespace(id="r1", began_wall=WALL_OFFSET, ended_wall=WALL_OFFSET + 109.0))
     world.now, world.seen = 100.5, [build_diagnosed_incident()]
@@ -319,7 +319,7 @@ async def test_database_failure_is_reported_once_and_retried(world: TicketSessio
     await again.close()
 
 
-async def test_any_failure_is_reported_and_the_next_beat_runs(
+async def test_unexpected_error_is_reported_once_and_writer_continues(
     world: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world.seen = [build_diagnosed_incident()]

@@ -1,4 +1,4 @@
-"""Test that the timeline tells a fault in one short line for each event, as it happens."""
+"""Test that the timeline reports each event of a fault promptly, in one short line."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.ui.playing import play
 
 
 @pytest.mark.thorough
-def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> None:
+def test_kill_is_one_line_followed_by_its_effects() -> None:
     view = play(4, "kill tikv1", 26)[-1]
     reported = [event.text for event in view.timeline if event.t > view.latest_record.began]
     assert view.active
@@ -22,7 +22,7 @@ def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> N
 
 
 @pytest.mark.thorough
-def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> None:
+def test_long_injection_is_listed_once_from_its_start() -> None:
     views = play(4, "crash-loop tikv1", 30)
     for view in (view for view in views if view.latest_record is not None):
         assert sum(event.text.startswith("crash-loop on tikv1") for event in view.timeline) == 1
@@ -30,7 +30,7 @@ def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> N
 
 
 @pytest.mark.thorough
-def test_a_stall_that_goes_on_after_a_short_return_is_one_stall() -> None:
+def test_brief_recovery_does_not_duplicate_stall_event() -> None:
     for view in play(4, "crash-loop tikv1", 45):
         stalls = [each for each in build_cluster_status(view).client_impact.periods if each.type == "stalled"]
         assert sum(event.text == "clients stalled" for event in view.timeline) <= len(stalls)

@@ -1,4 +1,4 @@
-"""Test that a session shows the critical alerts of which a watch could tell nobody."""
+"""Test that a session shows critical alerts that `watch` failed to deliver."""
 
 from __future__ import annotations
 

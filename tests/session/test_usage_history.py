@@ -12,7 +12,7 @@ def build_sampled_cluster(at: float, cpu: float | None) -> Cluster:
     return Cluster(t=at, instances={"tikv0": Instance("lab-tikv0-1", "tikv0", Role.STORE, stats=stats)})
 
 
-def test_samples_are_kept_in_order_and_bounded_and_begin_anew_with_the_container() -> None:
+def test_samples_are_ordered_bounded_and_reset_with_container() -> None:
     history = UsageHistory()
     for n in range(MAX_SAMPLES + 5):
         history.add_sample(build_sampled_cluster(float(n), None if n == MAX_SAMPLES + 4 else float(n)), "lab-tikv0-1")

@@ -44,7 +44,7 @@ def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
         (build_diagnosis("loss"), "kill", "type ✗ component ✓", "kill on tikv1; not diagnosed correctly"),
     ],
 )
-def test_a_score_has_marks_for_reports_and_words_for_the_screen(diagnosis, kind, marks, words) -> None:
+def test_score_formats_marks_and_description(diagnosis, kind, marks, words) -> None:
     score = score_diagnosis(diagnosis, [build_injection(kind)], 5.0)
     assert (score.format_marks(), score.describe_outcome()) == (marks, words)
 
@@ -101,7 +101,7 @@ def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
     assert score_injection(replace(stopped, kind="kill"), [found])[0].startswith("missed")
 
 
-def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
+def test_onset_may_precede_injection_but_detection_may_not() -> None:
     assert score_injection(build_injection(), [build_diagnosed_incident("pause", began=3.2)])[0].startswith(
         "detected in 1.5s"
     )
@@ -111,8 +111,8 @@ def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
 
 
 @pytest.mark.thorough
-def test_of_two_faults_the_shown_diagnosis_is_compared_with_its_own() -> None:
-    """The pane shows the pause, which is worse; the timer follows the limit, which is newer."""
+def test_overlapping_faults_score_diagnosis_against_its_own_fault() -> None:
+    """The diagnosis pane shows the more severe pause, while the timer follows the newer CPU limit."""
 
     async def reveal_pause() -> str:
         async with open_virtual_session(seed=2, limit=2) as session:

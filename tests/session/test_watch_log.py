@@ -31,7 +31,7 @@ async def test_watched_period_ends_when_monitoring_stops(tmp_path: Path) -> None
     await db.close()
 
 
-async def test_the_last_minute_of_the_clients_is_summed_up(tmp_path: Path) -> None:
+async def test_last_minute_of_client_traffic_is_aggregated(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     intervals = (
         Interval(30.0, 10.0, 9000, 900.0, 90_000.0, 0, None),  # more than a minute ago

@@ -1,4 +1,4 @@
-"""Test that a console which only watches lets a server shut down in order."""
+"""Test that monitoring does not prevent a server from shutting down gracefully."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def is_member_running(server: SimServer) -> bool:
     return server.call(lambda world: world.pd.members["pd1"].container.running)
 
 
-def test_the_simulated_pd_waits_for_a_silent_connection_as_the_real_one_does() -> None:
+def test_idle_connection_delays_simulated_pd_shutdown() -> None:
     with SimServer(speed=50.0, warmup=30.0) as server:
         port = server.call(lambda world: world.pd.members["pd1"].container.ports[CLIENT_PORT])
         with socket.create_connection(("127.0.0.1", port)):
@@ -39,7 +39,7 @@ def test_the_simulated_pd_waits_for_a_silent_connection_as_the_real_one_does() -
 
 
 @pytest.mark.thorough
-async def test_pd_ends_with_0_while_a_console_watches(tmp_path: Path) -> None:
+async def test_pd_exits_cleanly_while_monitored(tmp_path: Path) -> None:
     with SimServer(speed=5.0, warmup=30.0) as server:
         options = Options(address=server.addresses.docker_host, home=tmp_path, read_only=True)
         async with run_session(options) as session:

@@ -1,4 +1,4 @@
-"""Test that a replay which cannot continue reports it on its timeline."""
+"""Test replay playback: errors, long recordings and gaps."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def test_playback_error_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch
     await session.close("the test is over")
 
 
-async def test_a_record_longer_than_its_frames_is_shown_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_recording_beyond_frame_limit_plays_to_end(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(playback, "MAX_FRAMES", 50)
     session = ReplaySession(read_record(RECORD_PATH))
     await session._build_frames()
