@@ -1,6 +1,6 @@
-"""Test the simulated physics against the records and docs/facts: the order of events and their times.
+"""Test the simulator's event order and timing against the recordings and docs/facts.
 
-Times vary from seed to seed, so the mean of some seeds is compared.
+Times vary by seed, so the tests compare the mean of several seeds.
 """
 
 from __future__ import annotations
@@ -151,8 +151,8 @@ def fly_all_seeds(name: str, mode: str = "raw") -> list[Signals]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("flight", "signal", "tolerance"), TOLERANCES)
-def test_times_are_those_of_the_record(records: Path, flight: str, signal: str, tolerance: float) -> None:
-    """Every simulated flight shows every signal of the record, at about the same time."""
+def test_signal_times_match_recording(records: Path, flight: str, signal: str, tolerance: float) -> None:
+    """Every simulated run shows each recorded signal, and the mean time is within tolerance."""
     real = read_signals(records / f"{flight}.jsonl.gz")[signal]
     simulated = [out[signal] for out in fly_all_seeds(flight)]
     assert abs(fmean(simulated) - real) <= tolerance, f"recorded {real}, simulated {simulated}"
@@ -160,8 +160,7 @@ def test_times_are_those_of_the_record(records: Path, flight: str, signal: str, 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("flight", SIGNAL_ORDERS)
-def test_order_of_events_is_that_of_the_record(records: Path, flight: str) -> None:
-    """The vantage points notice the fault in the same order."""
+def test_signal_order_matches_recording(records: Path, flight: str) -> None:
     names = SIGNAL_ORDERS[flight]
     assert sort_signals(read_signals(records / f"{flight}.jsonl.gz"), names) == names
     for out in fly_all_seeds(flight):
@@ -198,19 +197,19 @@ def test_a_silent_store_is_noticed_by_its_client_after_fourteen_seconds() -> Non
 
 @pytest.mark.thorough
 def test_a_paused_pd_leader_is_replaced_in_eleven_to_twelve_seconds() -> None:
-    """It takes 10.9-12.0 s by docs/facts/tikv.md 0.6; a command takes effect after up to 0.12 s."""
+    """The measured time is 10.9-12.0s (docs/facts/tikv.md 0.6). A command takes up to 0.12s to apply."""
     _check_signal("pause_pd_leader", "in:PD leader new", 10.9, 12.2)
 
 
 @pytest.mark.thorough
 def test_a_killed_pd_leader_is_replaced_in_eleven_to_thirteen_seconds() -> None:
-    """It takes 10.7-12.9 s by docs/facts/tikv.md 0.6."""
+    """The measured time is 10.7-12.9s (docs/facts/tikv.md 0.6)."""
     _check_signal("kill_pd_leader", "in:PD leader new", 10.7, 13.0)
 
 
 @pytest.mark.thorough
-def test_a_stopped_pd_leader_is_replaced_at_once() -> None:
-    """It takes 0.4-0.9 s by docs/facts/tikv.md 0.6."""
+def test_stopped_pd_leader_is_replaced_in_about_a_second() -> None:
+    """The measured failover time is 0.4-0.9s (docs/facts/tikv.md 0.6)."""
     _check_signal("stop_pd_leader", "in:PD leader new", 0.3, 1.1)
 
 
@@ -246,7 +245,7 @@ def test_a_restarted_store_is_never_disconnected() -> None:
 
 
 def test_reverted_stores_are_up_again() -> None:
-    """TiKV sends a heartbeat at its start (the recordings' stand-in waited a whole period: +10.8 s, +7.4 s)."""
+    """TiKV sends a heartbeat at startup. The mock in the recordings waited a full interval (+10.8s, +7.4s)."""
     _check_signal("kill_store_leader", "back:PD up", 2.0, 5.0)
     _check_signal("pause_store_leader", "back:PD up", 0.0, 1.0)
     _check_signal("partition_store_leader", "back:PD up", 0.0, 5.0)

@@ -54,8 +54,8 @@ def _follow_events(sim: SimServer, **query: str) -> tuple[list[dict[str, Any]], 
     return found, thread
 
 
-def test_events_come_as_they_happen_in_the_engines_form(sim: SimServer) -> None:
-    """Events of containers have the old fields too, those of networks do not; labels, code and signal are there."""
+def test_events_stream_in_docker_format(sim: SimServer) -> None:
+    """Container events include the legacy fields, labels, exit code and signal. Network events do not."""
     found, _ = _follow_events(sim)
     call_engine(sim, "kill", "tikv1")
     wait_until(lambda: len(found) == 3, "three events")
@@ -70,7 +70,7 @@ def test_events_come_as_they_happen_in_the_engines_form(sim: SimServer) -> None:
     assert kill["time"] == kill["timeNano"] // 10**9
 
 
-def test_events_are_filtered_and_ended(sim: SimServer) -> None:
+def test_events_support_filters_since_and_until(sim: SimServer) -> None:
     """Filters are type, action, container and label; `since` adds past events, and `until` ends the stream."""
     wall = sim.call(lambda w: w.kernel.get_wall_time())
     call_engine(sim, "pause", "tikv1")
@@ -95,8 +95,7 @@ def test_events_are_filtered_and_ended(sim: SimServer) -> None:
 
 
 @pytest.mark.thorough
-def test_a_hundred_listeners_come_and_go(sim: SimServer) -> None:
-    """The engine forgets a listener that hung up."""
+def test_closed_event_streams_release_listeners(sim: SimServer) -> None:
     before = sim.call(lambda w: len(w.engine.bus.listeners))
     streams = [_follow_events(sim, until=f"{sim.call(lambda w: w.kernel.get_wall_time()) + 3:.3f}") for _ in range(30)]
     wait_until(lambda: not any(t.is_alive() for _, t in streams), "their end")
@@ -139,7 +138,7 @@ def test_logs_are_followed_to_the_end_of_the_container(engine: Any) -> None:
 
 
 def test_statistics_are_shaped_as_cgroup_v1(engine: Any, sim: SimServer) -> None:
-    """A sample with its predecessor, one without, and a stream; those of a dead container are empty."""
+    """Covers samples with and without a previous one, streaming, and the empty stats of a stopped container."""
     store = engine.containers.get("tikvlab-tikv0-1")
     sample = store.stats(stream=False)
     assert list(sample) == STATS_KEYS

@@ -90,8 +90,8 @@ def test_the_socket_is_for_this_user_only(sim: SimServer) -> None:
 # -- containers -----------------------------------------------------------------------------------------------------
 
 
-def test_list_and_inspect_have_the_engines_shape(sim: SimServer) -> None:
-    """The keys are in the engine's order, and the labels those of Compose and of consent."""
+def test_list_and_inspect_match_docker_format(sim: SimServer) -> None:
+    """Keys are in Docker's order, and containers have the Compose and allow labels."""
     with create_engine_client(sim) as http:
         rows = http.get("/containers/json").json()
         assert {r["Names"][0] for r in rows} == {
@@ -160,14 +160,13 @@ def test_lists_are_filtered(sim: SimServer, filters: dict[str, Any], count: int)
         ('{"label":3}', 400, "invalid filter"),
     ],
 )
-def test_bad_filters_are_refused_in_the_engines_words(sim: SimServer, filters: str, status: int, message: str) -> None:
-    """Its status codes are the engine's too."""
+def test_invalid_filter_errors_match_docker(sim: SimServer, filters: str, status: int, message: str) -> None:
     with create_engine_client(sim) as http:
         answer = http.get("/containers/json", params={"filters": filters})
     assert (answer.status_code, answer.json()["message"]) == (status, message)
 
 
-def test_errors_are_the_engines(sim: SimServer) -> None:
+def test_error_responses_match_docker(sim: SimServer) -> None:
     """Codes and messages were measured on a real engine 20.10.24."""
     name = "tikvlab-tikv1-1"
     with create_engine_client(sim) as http:
@@ -206,8 +205,7 @@ def test_errors_are_the_engines(sim: SimServer) -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"{", b"null", b"[]", b'"x"', b"\xff\xfe", b"{}" * 10])
-def test_broken_bodies_never_break_the_engine(sim: SimServer, body: bytes) -> None:
-    """The body is refused with a message, not with a traceback."""
+def test_malformed_body_returns_error_response(sim: SimServer, body: bytes) -> None:
     with create_engine_client(sim) as http:
         for path in ("/containers/tikvlab-tikv1-1/update", "/networks/tikvlab_chaos/connect", "/containers/create"):
             answer = http.post(path, content=body)
@@ -297,7 +295,7 @@ def test_helper_runs_in_the_target_namespace_and_is_removed(engine: Any) -> None
         engine.containers.get("helper-1")
 
 
-def test_a_program_that_ends_ends_its_container(engine: Any) -> None:
+def test_container_exits_with_its_command(engine: Any) -> None:
     """Output and exit code are kept; a missing program prevents the start."""
     assert engine.containers.run("busybox:1", ["echo", "hello"], remove=True) == b"hello\n"
     with pytest.raises(docker.errors.ContainerError):
@@ -310,7 +308,7 @@ def test_a_program_that_ends_ends_its_container(engine: Any) -> None:
         engine.containers.run("nope:1")
 
 
-def test_names_are_taken_once(sim: SimServer) -> None:
+def test_container_names_must_be_unique_and_valid(sim: SimServer) -> None:
     """A second use is refused with 409 and the engine's long message; invalid names are refused too."""
     body = {"Image": "busybox:1", "Cmd": ["sleep", "1"]}
     with create_engine_client(sim) as http:

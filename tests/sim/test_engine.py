@@ -10,7 +10,7 @@ from console.sim.physics.engine.engine import EngineRefusalError
 from .worlds import advance, finish_call, list_actions, record_events, simulate_world
 
 
-def test_kill_is_kill_die_and_leaving_the_network() -> None:
+def test_kill_emits_kill_die_and_disconnect() -> None:
     """The exit code is 137, and the container loses its name and address and is not restarted."""
     world = simulate_world()
     events, store = record_events(world), world.find_container("tikv1")
@@ -21,7 +21,7 @@ def test_kill_is_kill_die_and_leaving_the_network() -> None:
     assert world.fabric.resolve_name(world.find_container("pd0"), "tikv1") is None
 
 
-def test_stop_waits_for_the_leaders_and_ends_with_zero() -> None:
+def test_graceful_stop_exits_with_zero() -> None:
     """The events are SIGTERM, die 0, network, stop; there is no SIGKILL."""
     world = simulate_world()
     events = record_events(world)
@@ -30,7 +30,6 @@ def test_stop_waits_for_the_leaders_and_ends_with_zero() -> None:
 
 
 def test_stop_kills_after_the_grace_period() -> None:
-    """A process that ignores SIGTERM is killed after the grace period."""
     world = simulate_world()
     node = world.stores[4]
     world.pd.schedule.pause_scheduler(
@@ -48,7 +47,7 @@ def test_stop_kills_after_the_grace_period() -> None:
     assert 3.0 < took < 4.0
 
 
-def test_restart_is_stop_and_start_and_says_so() -> None:
+def test_restart_emits_stop_start_and_restart() -> None:
     """The container leaves its network and joins it again in between."""
     world = simulate_world()
     events, store = record_events(world), world.find_container("tikv1")
@@ -79,7 +78,7 @@ def test_restart_of_a_stopped_container_only_starts_it() -> None:
 
 
 def test_pause_and_unpause_emit_one_event_each() -> None:
-    """Each has one event; senseless calls are refused with the real codes (unpause: 500)."""
+    """Invalid state changes return Docker's status codes: 409 for pause and 500 for unpause."""
     world = simulate_world()
     store, events = world.find_container("tikv1"), record_events(world)
     finish_call(world, world.calls.pause(store))
@@ -94,7 +93,7 @@ def test_pause_and_unpause_emit_one_event_each() -> None:
     assert list_actions(events) == ["container pause", "container unpause"]
 
 
-def test_a_paused_container_is_thawed_to_be_stopped_but_not_to_be_killed() -> None:
+def test_stop_unpauses_container_but_kill_does_not() -> None:
     """Events are kill, unpause, die for a stop, and kill, die for a kill."""
     world = simulate_world()
     store = world.find_container("tikv1")
@@ -111,7 +110,7 @@ def test_a_paused_container_is_thawed_to_be_stopped_but_not_to_be_killed() -> No
 
 
 def test_disconnect_of_a_running_container_emits_two_events() -> None:
-    """A connect without aliases leaves the service without its name."""
+    """Reconnecting without aliases leaves the service name unresolvable."""
     world = simulate_world()
     network, store = world.find_network("tikvlab_chaos"), world.find_container("tikv1")
     address, events = store.address, record_events(world)
@@ -130,7 +129,7 @@ def test_disconnect_of_a_running_container_emits_two_events() -> None:
 
 
 def test_disconnect_of_a_stopped_container_emits_one_event() -> None:
-    """There is one event, and a start without a network has none for networks."""
+    """Starting a container that has no network emits no network event."""
     world = simulate_world()
     network, store = world.find_network("tikvlab_chaos"), world.find_container("tikv1")
     finish_call(world, world.calls.kill(store))
@@ -152,23 +151,22 @@ def test_disconnect_of_a_stopped_container_emits_one_event() -> None:
         ({"restart_policy": "sometimes"}, 400, "invalid restart policy"),
     ],
 )
-def test_limits_are_checked_as_the_real_engine_does(changes: dict[str, int | str], status: int, text: str) -> None:
-    """Messages and codes are those of the real engine."""
+def test_limit_validation_matches_docker(changes: dict[str, int | str], status: int, text: str) -> None:
     world = simulate_world(1)
     with pytest.raises(EngineRefusalError, match=text) as refused:
         world.calls.update(world.find_container("tikv0"), changes)
     assert refused.value.status == status
 
 
-def test_a_quota_is_refused_where_cpus_are_set() -> None:
-    """Compose's `cpus:` sets NanoCpus, beside which the engine allows no quota."""
+def test_cpu_quota_conflicts_with_nano_cpus() -> None:
+    """Compose's `cpus:` sets NanoCpus, which Docker does not allow together with a quota."""
     world = simulate_world(1, store_cores=1.5)
     with pytest.raises(EngineRefusalError, match="NanoCPUs has already been set") as refused:
         world.calls.update(world.find_container("tikv0"), {"cpu_quota": 10_000})
     assert refused.value.status == 409
 
 
-def test_restart_policy_brings_a_crashed_process_back_with_growing_waits() -> None:
+def test_restart_policy_restarts_crashed_process() -> None:
     """A container that was killed by hand is not restarted."""
     world = simulate_world()
     store = world.find_container("tikv1")
@@ -182,7 +180,7 @@ def test_restart_policy_brings_a_crashed_process_back_with_growing_waits() -> No
     assert store.status == "exited"
 
 
-def test_on_failure_gives_up_after_its_tries() -> None:
+def test_on_failure_policy_stops_at_max_retries() -> None:
     """RestartCount stays at the maximum."""
     world = simulate_world()
     store = world.find_container("tikv1")
@@ -194,7 +192,7 @@ def test_on_failure_gives_up_after_its_tries() -> None:
     assert (store.status, store.restart_count, store.exit_code) == ("exited", 2, 1)
 
 
-def test_names_ids_and_prefixes_find_a_container() -> None:
+def test_container_is_found_by_name_id_or_prefix() -> None:
     """A container that does not exist is 404 with the engine's message."""
     world = simulate_world(1)
     store = world.find_container("tikv1")
@@ -206,7 +204,7 @@ def test_names_ids_and_prefixes_find_a_container() -> None:
     assert refused.value.status == 404
 
 
-def test_signals_are_read_as_the_engine_reads_them() -> None:
+def test_parse_signal() -> None:
     """Signals are numbers, or names with or without SIG."""
     assert [parse_signal(x) for x in ("", "9", "KILL", "SIGTERM", "usr1")] == [9, 9, 9, 15, 10]
     with pytest.raises(EngineRefusalError, match="Invalid signal: FOO"):

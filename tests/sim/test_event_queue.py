@@ -12,8 +12,8 @@ from console.sim.physics.kernel.event_queue import Meter, SimOperation, SimTimel
 
 
 @given(st.lists(st.floats(0, 100), max_size=40))
-def test_events_run_in_order_of_their_moment(moments: list[float]) -> None:
-    """Events may be planned in any order; those of the same moment run in the order of planning."""
+def test_events_run_in_time_order(moments: list[float]) -> None:
+    """Events with the same time run in scheduling order."""
     timeline = SimTimeline()
     seen: list[tuple[float, int]] = []
     for i, moment in enumerate(moments):
@@ -45,7 +45,7 @@ def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
 
 
 def test_a_cancelled_event_never_happens() -> None:
-    """An advance into the past leaves the time where it is."""
+    """Advancing to a past time also has no effect."""
     timeline, seen = SimTimeline(), []
     timer = timeline.call_later(1, lambda: seen.append(1))
     timer.cancel()
@@ -54,8 +54,8 @@ def test_a_cancelled_event_never_happens() -> None:
     assert (seen, timeline.now, timeline.get_next_time()) == ([], 5, None)
 
 
-def test_an_operation_ends_once() -> None:
-    """Listeners that are added after the end are called at once."""
+def test_operation_finishes_only_once() -> None:
+    """A listener added after completion is called immediately."""
     op, seen = SimOperation(), []
     op.on_done(lambda: seen.append("early"))
     op.finish(3)
@@ -66,7 +66,7 @@ def test_an_operation_ends_once() -> None:
 
 @pytest.mark.thorough
 @given(st.lists(st.tuples(st.floats(0.1, 10), st.floats(0, 1000)), min_size=1, max_size=20))
-def test_a_meter_counts_what_its_rates_say(stretches: list[tuple[float, float]]) -> None:
+def test_meter_integrates_rate_over_time(stretches: list[tuple[float, float]]) -> None:
     """The value is the sum of rate times time, and never falls."""
     meter, now, expected, last = Meter(), 0.0, 0.0, 0.0
     for seconds, rate in stretches:

@@ -1,4 +1,4 @@
-"""Test who reaches whom in the simulated network: networks, names, and rules in namespaces."""
+"""Test simulated network connectivity: networks, DNS names and per-namespace rules."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_all_links_work_in_a_healthy_cluster() -> None:
         ("reject", ConnectionState.REFUSED, PortState.RESET, PortState.REFUSED),
     ],
 )
-def test_each_fault_looks_as_measured(
+def test_connection_states_match_measurements(
     act: str, inside: ConnectionState, published: PortState, direct: PortState
 ) -> None:
     """Results are those of docs/facts/diagnosis.md 3.2, but a killed container's own address refuses at once."""
@@ -54,7 +54,7 @@ def test_each_fault_looks_as_measured(
     assert find_port_state(world, store, 20180, published=False)[0] is direct
 
 
-def test_a_rule_can_cut_one_peer_and_one_port() -> None:
+def test_rule_can_block_one_peer_and_port() -> None:
     """The store loses PD only; its other links work."""
     world = simulate_world(1)
     store = world.find_container("tikv1")
@@ -75,7 +75,7 @@ def test_one_way_loss_breaks_both_directions() -> None:
     assert world.fabric.is_connected_both_ways(b, world.find_container("tikv2"), 20160)
 
 
-def test_removing_the_rule_heals() -> None:
+def test_removing_rule_restores_connectivity() -> None:
     """Only the rule that was added can be removed."""
     world = simulate_world(1)
     store = world.find_container("tikv1")
@@ -101,7 +101,7 @@ def test_broken_dns_affects_only_new_connections() -> None:
     assert _reach(world, "ycsb", "tikv1") is ConnectionState.OK
 
 
-def test_a_helper_lives_in_its_targets_namespace() -> None:
+def test_helper_shares_target_network_namespace() -> None:
     """Rules that the helper adds to the namespace act on the target."""
     world = simulate_world(1)
     target = world.find_container("tikv1")
@@ -111,7 +111,7 @@ def test_a_helper_lives_in_its_targets_namespace() -> None:
     assert _reach(world, "ycsb", "tikv1") is ConnectionState.LOST
 
 
-def test_paths_add_up() -> None:
+def test_rules_combine_along_path() -> None:
     """Delays add up, losses multiply, and the lowest rate counts."""
     world = simulate_world(1)
     client, store = world.find_container("ycsb"), world.find_container("tikv1")

@@ -1,4 +1,4 @@
-"""Test `chx` in helper containers: the fault helper's commands, marks and answers in the simulated kernel."""
+"""Test the commands, markers and output of the `chx` fault helper in the simulated kernel."""
 
 from __future__ import annotations
 
@@ -64,8 +64,8 @@ def test_drop_rule_is_applied_shown_and_undone() -> None:
 
 
 @pytest.mark.parametrize("how", ["time", "term", "kill"])
-def test_a_holder_undoes_itself_unless_it_is_killed(how: str) -> None:
-    """The rules go when the time is over or on SIGTERM; after SIGKILL they stay until a sweep finds them."""
+def test_helper_reverts_on_exit_unless_killed(how: str) -> None:
+    """Rules are removed on expiry or SIGTERM. After SIGKILL, they remain until a sweep."""
     world = simulate_world(5)
     holder = start_helper(world, "tikv1", "hold", "abc123", "20", "drop", "both", "all")
     assert _reach(world, "tikv0", "tikv1") is ConnectionState.LOST
@@ -94,8 +94,8 @@ def test_a_holder_undoes_itself_unless_it_is_killed(how: str) -> None:
         (("netem", "duplicate", "5%"), 0.8, 1.01),
     ],
 )
-def test_shaping_slows_the_load(words: tuple[str, ...], low: float, high: float) -> None:
-    """Each slows the load by its own measure, and no longer once it is undone."""
+def test_traffic_shaping_reduces_throughput(words: tuple[str, ...], low: float, high: float) -> None:
+    """Throughput returns to baseline after the undo."""
     world = simulate_world(30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, 10, 30)
     holder = start_helper(world, "tikv0", "hold", "abc123", "300", *words)
@@ -108,7 +108,7 @@ def test_shaping_slows_the_load(words: tuple[str, ...], low: float, high: float)
     assert run_in_helper(world, holder, "show", "abc123") == []
 
 
-def test_a_delayer_dies_with_its_process() -> None:
+def test_delay_ends_when_helper_is_killed() -> None:
     """The kernel lets packets pass if no process reads the queue; the chain stays until a sweep."""
     world = simulate_world(30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, 10, 30)
@@ -118,7 +118,7 @@ def test_a_delayer_dies_with_its_process() -> None:
     assert measure_ops(world, world.now - 5, world.now) == pytest.approx(before, rel=0.05)
 
 
-def test_flapping_cuts_and_heals_in_turns() -> None:
+def test_flapping_alternates_partition_and_recovery() -> None:
     """PD may never say Disconnected (docs/facts/tikv.md 5.1 row 15)."""
     world = simulate_world(30)
     start_helper(world, "tikv1", "hold", "abc123", "60", "flap", "5", "5")
@@ -143,8 +143,7 @@ def test_dns_fault_takes_effect_at_the_next_dial() -> None:
     assert _reach(world, "ycsb", "tikv1") is ConnectionState.NO_NAME
 
 
-def test_helper_fills_throttles_and_burns_until_it_ends() -> None:
-    """fill takes disk space, write throttles the disk, and burn shares the cores, until they end."""
+def test_disk_fill_throttle_and_cpu_burn_apply_and_revert() -> None:
     world = simulate_world(5)
     node = world.stores[4]
     free = node.disk.available
@@ -231,7 +230,7 @@ def test_helper_lifecycle_works_through_the_engine(simulator: Callable[..., SimS
 
 
 def test_helper_answers_the_queries_of_disk_faults() -> None:
-    """They ask for free space, the control group's file and its content; all who mount a volume see its files."""
+    """They query free space and the cgroup file. Files in a volume are visible to every container that mounts it."""
     world = simulate_world(5)
     asker = start_helper(world, "tikv1", "hold", "other1", "300", "burn", "1", name="asker")
     target = world.find_container("tikv1")

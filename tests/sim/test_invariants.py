@@ -1,4 +1,4 @@
-"""Test what holds whatever is done to the simulated cluster, and that the same actions give the same world."""
+"""Test the simulator's invariants and determinism under arbitrary actions."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def test_every_cluster_heals_when_all_is_reverted(
 @settings(max_examples=15)
 @given(steps, st.integers(0, 1000))
 def test_same_seed_and_actions_give_the_same_world(doings: list[tuple[str, str, float]], seed: int) -> None:
-    """Events and lines are equal, however often the world is read in between."""
+    """Events and log lines are identical, regardless of intermediate reads."""
 
     def describe_run(look: bool) -> list[str]:
         world = World(ClusterSpec(seed=seed))
@@ -175,7 +175,6 @@ def test_an_impossible_cluster_is_refused_by_name(bad: dict[str, float], named: 
 
 @pytest.mark.parametrize(("members", "stores", "regions"), [(1, 1, 1), (5, 7, 40), (3, 60, 600)])
 def test_clusters_of_other_sizes_work(members: int, stores: int, regions: int) -> None:
-    """Clusters work from one of each component to many."""
     world = World(ClusterSpec(members=members, stores=stores, regions=regions))
     world.advance(40)
     check_invariants(world)

@@ -64,10 +64,10 @@ def test_each_fault_affects_both_addresses_and_is_reverted(
 @pytest.mark.parametrize(("fault", "published", "direct"), [
     ("kill", "ended", "ended"), ("pause", "held", "held"), ("cut", "ended", "held"),
 ])  # fmt: skip
-def test_idle_connections_distinguish_a_death_from_a_partition(
+def test_idle_connections_distinguish_kill_from_partition(
     sim: SimServer, fault: str, published: str, direct: str
 ) -> None:
-    """A killed process sends FIN; a frozen or cut one stays silent, but the published port of a cut one closes."""
+    """A killed process sends FIN. A paused or partitioned one is silent, but a partition closes the published port."""
     held = [socket.create_connection(f, timeout=5) for f in _find_addresses(sim)]
     call_engine(sim, fault, "tikv1")
     seen = []
@@ -84,7 +84,7 @@ def test_idle_connections_distinguish_a_death_from_a_partition(
 
 
 @linux
-def test_the_grpc_port_accepts_and_holds(sim: SimServer) -> None:
+def test_grpc_port_accepts_connections_until_paused(sim: SimServer) -> None:
     """Port 20160 on the container's own address; `pause_grpc` closes it while the status port answers."""
     address = sim.addresses.direct["tikv1"]
     with socket.create_connection((address, 20160), timeout=5) as held:
@@ -98,7 +98,7 @@ def test_the_grpc_port_accepts_and_holds(sim: SimServer) -> None:
     assert probe_port(host, port) == "ok"
 
 
-def test_frozen_process_answers_its_requests_after_the_thaw(sim: SimServer) -> None:
+def test_paused_process_responds_after_unpause(sim: SimServer) -> None:
     """Connections wait in the kernel meanwhile."""
     face = split_url(sim.addresses.status["tikv1"])
     call_engine(sim, "pause", "tikv1")
@@ -129,7 +129,7 @@ def test_booting_store_does_not_answer_yet(sim: SimServer) -> None:
 
 
 def test_shaped_link_delays_responses(sim: SimServer) -> None:
-    """50 ms of world time are 5 ms at ten times the speed: at least that, on any machine."""
+    """At 10x speed, a simulated 50ms delay takes at least 5ms."""
     import time
 
     _set_rule(sim, Rule("out", "delay", delay_s=2.0))

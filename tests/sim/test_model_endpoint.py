@@ -60,8 +60,8 @@ async def _ask_model(server: SimServer, scenario: str, wait_s: float = 10.0) -> 
 
 
 @pytest.mark.thorough
-async def test_a_good_answer_comes_in_pieces_with_the_narrative_first(model: SimServer) -> None:
-    """The answer has the schema's form and is filled with words of the prompt."""
+async def test_response_streams_in_chunks_with_narrative_first(model: SimServer) -> None:
+    """The response follows the schema and uses values from the prompt."""
     texts, message = await _ask_model(model, "good")
     assert len(texts) > 8
     answer = json.loads("".join(texts))
@@ -79,16 +79,16 @@ async def test_thinking_comes_before_the_text(model: SimServer) -> None:
 
 
 @pytest.mark.parametrize(("scenario", "reason"), [("max-tokens", "max_tokens"), ("refusal", "refusal")])
-async def test_answers_that_stop_early_say_why(model: SimServer, scenario: str, reason: str) -> None:
-    """There is no exception; the stop reason tells why."""
+async def test_early_stop_sets_stop_reason(model: SimServer, scenario: str, reason: str) -> None:
+    """The SDK raises no exception."""
     texts, message = await _ask_model(model, scenario)
     assert message.stop_reason == reason
     with pytest.raises(json.JSONDecodeError):
         json.loads("".join(texts))
 
 
-async def test_a_body_that_just_ends_is_no_error_and_no_answer(model: SimServer) -> None:
-    """The stop reason is None."""
+async def test_truncated_stream_has_no_stop_reason(model: SimServer) -> None:
+    """The SDK raises no exception."""
     texts, message = await _ask_model(model, "cut")
     assert texts
     assert message.stop_reason is None
@@ -123,7 +123,6 @@ async def test_broken_or_silent_connection_raises(model: SimServer, scenario: st
     ],
 )
 async def test_refusal_before_the_stream_raises_its_error_type(model: SimServer, scenario: str, kind: str) -> None:
-    """The SDK raises an error of the right type."""
     import anthropic
 
     with pytest.raises(getattr(anthropic, kind)):
@@ -131,7 +130,7 @@ async def test_refusal_before_the_stream_raises_its_error_type(model: SimServer,
 
 
 @pytest.mark.thorough
-async def test_a_script_is_played_in_order(model: SimServer) -> None:
+async def test_queued_scenarios_run_in_order(model: SimServer) -> None:
     """Each request gets the next scenario, then the default; requests are kept."""
     import anthropic
 
@@ -157,8 +156,7 @@ async def test_a_cancelled_request_is_noticed(simulator: Callable[..., SimServer
     await asyncio.to_thread(wait_until, lambda: server.model.requests[-1].hung_up, "the hang-up")
 
 
-def test_whole_answers_token_counts_and_invalid_requests_are_served(model: SimServer) -> None:
-    """Whole answers, token counts, and invalid requests."""
+def test_non_streaming_token_count_and_invalid_requests(model: SimServer) -> None:
     url = model.addresses.anthropic
     with create_client(base_url=url) as http:
         whole = http.post("/v1/messages", json={**MODEL_REQUEST}).json()

@@ -34,7 +34,7 @@ def _list_followers(world: World) -> list[str]:
 
 
 @pytest.mark.parametrize(("call", "low", "high"), [("kill", 3.2, 3.7), ("pause", 3.6, 4.1)])
-def test_etcd_elects_long_before_pd(call: str, low: float, high: float) -> None:
+def test_etcd_election_precedes_pd_election(call: str, low: float, high: float) -> None:
     """The raft term changes after 3.3 s (killed) or 3.9 s (frozen); the PD leader some eight seconds later."""
     world = simulate_world()
     old, term = _get_leader(world), world.pd.elections.term
@@ -49,8 +49,8 @@ def test_etcd_elects_long_before_pd(call: str, low: float, high: float) -> None:
     assert {m.leader for m in survivors} == {_get_leader(world)} != {old}
 
 
-def test_two_members_claim_to_lead_briefly_after_a_thaw() -> None:
-    """It lasts at most 0.2 s (docs/facts/tikv.md 2.3)."""
+def test_unpaused_leader_learns_of_its_successor() -> None:
+    """Two members claim leadership for at most 0.2s (docs/facts/tikv.md 2.3)."""
     world = simulate_world()
     old = world.pd.members[_get_leader(world)]
     finish_call(world, world.calls.pause(old.container))
@@ -88,7 +88,7 @@ def test_resign_and_transfer_move_the_leader() -> None:
     assert not world.pd.elections.transfer_leadership()
 
 
-def test_without_quorum_there_is_no_leader_and_no_beat() -> None:
+def test_quorum_loss_stops_leadership_and_heartbeats() -> None:
     """The survivor forgets its leader and stores turn Disconnected, until another member returns."""
     world = simulate_world(30)
     survivor = world.pd.members[_get_leader(world)]
@@ -106,7 +106,7 @@ def test_without_quorum_there_is_no_leader_and_no_beat() -> None:
     assert {world.pd.stores.get_state_name(m) for m in world.pd.stores.metas.values()} == {"Up"}
 
 
-def test_a_leader_cut_from_its_peers_steps_down_and_others_elect() -> None:
+def test_partitioned_leader_steps_down_and_is_replaced() -> None:
     """Only port 2380 is cut: /health stays green, members name different leaders (docs/facts/tikv.md 5.2 row 37)."""
     world = simulate_world(30)
     old = world.pd.members[_get_leader(world)]
@@ -124,7 +124,7 @@ def test_a_leader_cut_from_its_peers_steps_down_and_others_elect() -> None:
 # -- stores ----------------------------------------------------------------------------------------------------------
 
 
-def test_beats_come_every_ten_seconds_each_store_in_its_own_phase() -> None:
+def test_heartbeats_are_staggered_and_ten_seconds_apart() -> None:
     """The age of a heartbeat never exceeds ten seconds."""
     world = simulate_world(60)
     beats: dict[int, set[float]] = {s: set() for s in world.stores}
@@ -170,7 +170,7 @@ def test_a_dead_store_is_down_only_after_thirty_minutes() -> None:
 # -- scheduling ------------------------------------------------------------------------------------------------------
 
 
-def test_eviction_empties_a_store_in_seconds_and_its_removal_fills_it() -> None:
+def test_eviction_moves_leaders_away_until_removed() -> None:
     """The evict-leader-scheduler does it (docs/facts/tikv.md 5.3 row 42)."""
     world = simulate_world(30)
     world.pd.schedule.evict_leaders(4)
@@ -182,7 +182,7 @@ def test_eviction_empties_a_store_in_seconds_and_its_removal_fills_it() -> None:
     assert world.raft.leaders[4] == 4
 
 
-def test_leaders_come_back_to_a_returned_store() -> None:
+def test_leaders_rebalance_to_restarted_store() -> None:
     """The balance-leader scheduler moves them."""
     world = simulate_world(30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
@@ -194,7 +194,7 @@ def test_leaders_come_back_to_a_returned_store() -> None:
 
 @pytest.mark.parametrize("how", ["limit", "ttl", "pause", "halt"])
 def test_scheduling_can_be_stopped(how: str) -> None:
-    """Limits of 0, for a time or for good, a pause, and the halt switch stop it."""
+    """Covers a permanent or temporary limit of 0, a scheduler pause and `halt-scheduling`."""
     world = simulate_world(30)
     if how == "limit":
         world.pd.config.update_values({"schedule.leader-schedule-limit": 0})
@@ -233,7 +233,7 @@ def test_a_slow_disk_is_scored_reported_and_evicted() -> None:
 
 
 @pytest.mark.thorough
-def test_four_stores_repair_a_lost_one() -> None:
+def test_lost_replicas_are_repaired_with_four_stores() -> None:
     """Once peers are down and max-store-down-time is over, every region has its three peers on other stores."""
     world = simulate_world(30, stores=4, regions=8)
     world.pd.config.update_values({"schedule.max-store-down-time": "1m"})
@@ -245,7 +245,7 @@ def test_four_stores_repair_a_lost_one() -> None:
     assert all(len(r.peers) == 3 and 4 not in r.peers for r in world.raft.regions.values())
 
 
-def test_a_store_can_be_taken_out() -> None:
+def test_offline_store_becomes_tombstone() -> None:
     """The store is Offline, and a Tombstone once it has no region left."""
     world = simulate_world(30, stores=4, regions=8)
     meta = world.pd.stores.metas[4]
@@ -260,7 +260,7 @@ def test_a_store_can_be_taken_out() -> None:
 # -- configuration ---------------------------------------------------------------------------------------------------
 
 
-def test_configuration_takes_every_way_of_writing_and_keeps_types() -> None:
+def test_config_accepts_all_key_styles_and_keeps_types() -> None:
     """Keys may be dotted, bare or nested; switches are strings, and durations are printed as Go does."""
     config = PdConfig(3)
     config.update_values({"schedule.max-store-down-time": "1m", "leader-schedule-limit": 8})
@@ -293,7 +293,7 @@ def test_bad_configuration_changes_nothing(changes: dict[str, object]) -> None:
     assert repr(config.parts) == before
 
 
-def test_only_limits_may_be_set_for_a_time() -> None:
+def test_ttl_is_rejected_for_non_limit_setting() -> None:
     """`ttlSecond` is for limits only."""
     with pytest.raises(ConfigError, match="unsupported ttl config"):
         PdConfig(3).update_temporarily({"schedule.max-store-down-time": "1m"}, 10, 0)

@@ -1,4 +1,4 @@
-"""Test the simulated PD's HTTP API against every recorded answer of a real PD v8.5.5, and its failures."""
+"""Test the simulated PD HTTP API against responses recorded from PD v8.5.5, and its failure modes."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def still() -> Any:
 
 
 @parametrize_first_quick("asked", [a for a in RECORDED_ANSWERS if a != "GET /pd/api/v1/foo"])
-def test_answers_have_the_form_of_the_real_ones(still: SimServer, asked: str) -> None:
+def test_response_shapes_match_real_pd(still: SimServer, asked: str) -> None:
     """Status, content type, keys with their order, and types of values are equal."""
     status, kind, body = RECORDED_ANSWERS[asked]
     path = asked.split(" ", 1)[1]
@@ -92,8 +92,8 @@ def test_answers_have_the_form_of_the_real_ones(still: SimServer, asked: str) ->
 
 
 @pytest.mark.parametrize("asked", ["/stores", "/store/1", "/members", "/regions/key?limit=1", "/hotspot/regions/read"])
-def test_long_answers_have_the_same_keys_in_the_same_order(still: SimServer, asked: str) -> None:
-    """The recording cuts long answers short, so their keys are compared one by one."""
+def test_long_responses_match_real_key_order(still: SimServer, asked: str) -> None:
+    """The recorded responses are truncated, so only their keys are compared."""
     import re
 
     path = f"{API_PREFIX}{asked}"
@@ -106,8 +106,8 @@ def test_long_answers_have_the_same_keys_in_the_same_order(still: SimServer, ask
     assert not missing
 
 
-def test_sizes_are_the_same_to_the_byte_where_the_content_is(still: SimServer) -> None:
-    """Indentation and line breaks are those of Go."""
+def test_response_sizes_match_real_pd(still: SimServer) -> None:
+    """Indentation and line breaks match Go's JSON encoder."""
     url = _find_url(still)
     for path, size in (("/stores/check?state=disconnected", 33), ("/regions/count", 37), ("/schedulers", 165),
                        ("/region/id/5", 182), ("/regions/check/miss-peer", 24), ("/config/replicate", 188),
@@ -115,7 +115,7 @@ def test_sizes_are_the_same_to_the_byte_where_the_content_is(still: SimServer) -
         assert len(create_client().get(f"{url}{API_PREFIX}{path}").content) == size, path
 
 
-def test_stores_come_in_another_order_each_time(still: SimServer) -> None:
+def test_store_order_varies_between_requests(still: SimServer) -> None:
     """PD iterates over a Go map."""
     url = f"{_find_url(still)}{API_PREFIX}/stores"
     with create_client() as http:
@@ -123,7 +123,7 @@ def test_stores_come_in_another_order_each_time(still: SimServer) -> None:
     assert len(orders) > 1
 
 
-def test_numbers_agree_with_each_other(still: SimServer) -> None:
+def test_store_and_region_statistics_are_consistent(still: SimServer) -> None:
     """The heartbeat is in nanoseconds, the uptime that of the last heartbeat, and the counts add up."""
     with create_client(base_url=_find_url(still) + API_PREFIX) as http:
         stores = {s["store"]["id"]: s for s in http.get("/stores").json()["stores"]}
@@ -161,7 +161,7 @@ def test_regions_are_found_by_key_and_paged(still: SimServer) -> None:
         assert {r["leader"]["store_id"] for r in of_store["regions"]} == {1}
 
 
-def test_etcd_status_is_each_members_own(still: SimServer) -> None:
+def test_every_member_serves_etcd_status(still: SimServer) -> None:
     """Numbers are text, and the leader is a member id."""
     ids = {m["member_id"] for m in create_client().get(f"{_find_url(still)}{API_PREFIX}/members").json()["members"]}
     for url in still.addresses.pd.values():
@@ -171,7 +171,7 @@ def test_etcd_status_is_each_members_own(still: SimServer) -> None:
         assert int(answer["header"]["member_id"]) in ids
 
 
-def test_metrics_have_the_names_of_the_facts(still: SimServer) -> None:
+def test_metrics_have_documented_names(still: SimServer) -> None:
     """Only the leader has the leader's series."""
     leader = create_client().get(f"{_find_url(still)}/metrics").text
     follower = create_client().get(f"{_find_url(still, _find_follower(still))}/metrics").text
@@ -208,7 +208,7 @@ def test_scheduler_and_checker_commands_work(sim: SimServer) -> None:
 
 
 def test_configuration_commands_apply_or_are_refused(sim: SimServer) -> None:
-    """Lasting edits show, edits for a time do not, and wrong ones are refused."""
+    """Permanent changes appear in the config, TTL changes do not, and invalid ones are rejected."""
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
         assert http.post("/config", json={"schedule.max-store-down-time": "1m"}).status_code == 200
         assert http.get("/config/schedule").json()["max-store-down-time"] == "1m0s"
@@ -234,7 +234,6 @@ def test_operators_are_listed_and_recorded(sim: SimServer) -> None:
 
 
 def test_leader_resigns_and_transfers(sim: SimServer) -> None:
-    """The leader resigns, and transfers to a member."""
     old, to = _find_leader(sim), _find_follower(sim)
     with create_client() as http:
         assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/resign").status_code == 200
@@ -256,7 +255,7 @@ def test_store_removal_is_refused_if_too_few_would_be_left(sim: SimServer) -> No
 
 
 @pytest.mark.parametrize("path", ["/pd/api/v1/foo", "/pd/api/v1/regions/check/nothing", "/foo", "/pd/api/v2/foo"])
-def test_unknown_paths_are_gos_own_404(still: SimServer, path: str) -> None:
+def test_unknown_path_returns_go_default_404(still: SimServer, path: str) -> None:
     """The answer is plain text."""
     answer = create_client().get(_find_url(still) + path)
     assert (answer.status_code, answer.text) == (404, "404 page not found\n")
@@ -274,7 +273,6 @@ def test_malformed_request_gets_400(still: SimServer, path: str) -> None:
 
 
 def test_wrong_method_gets_405_and_huge_body_413(still: SimServer) -> None:
-    """The statuses are 405 and 413."""
     url = _find_url(still) + API_PREFIX
     assert create_client().put(f"{url}/stores").status_code == 405
     assert create_client().post(f"{url}/config", content=b"x" * (2 << 20)).status_code == 413
@@ -284,7 +282,7 @@ def test_wrong_method_gets_405_and_huge_body_413(still: SimServer) -> None:
 
 
 def test_followers_forward_requests_to_the_leader(sim: SimServer) -> None:
-    """Every member gives the same answer; asked to handle it itself, a follower has no cluster."""
+    """Every member returns the same response. A follower told to handle the request locally has no cluster data."""
     urls = list(sim.addresses.pd.values())
     with create_client(headers={}) as http:
         assert len({json.dumps(sorted(http.get(f"{u}{API_PREFIX}/stats/region").json().items())) for u in urls}) == 1
@@ -301,7 +299,7 @@ def test_followers_forward_requests_to_the_leader(sim: SimServer) -> None:
         assert "nil pointer" in panic.text
 
 
-def test_a_killed_leader_is_500_at_once_and_then_another_leads(sim: SimServer) -> None:
+def test_killed_leader_causes_500_until_election(sim: SimServer) -> None:
     """Followers say `redirect failed`, /health names the dead member, and members keep it in their list."""
     old, follower = _find_leader(sim), _find_follower(sim)
     url = sim.addresses.pd[follower] + API_PREFIX
@@ -319,8 +317,8 @@ def test_a_killed_leader_is_500_at_once_and_then_another_leads(sim: SimServer) -
 
 
 @pytest.mark.thorough
-def test_a_frozen_leader_makes_followers_hang(sim: SimServer) -> None:
-    """The proxy has no timeout; /health takes three seconds; a follower answers local questions."""
+def test_paused_leader_makes_forwarded_requests_hang(sim: SimServer) -> None:
+    """Forwarding has no timeout and /health takes 3s. Followers still serve local requests."""
     old, follower = _find_leader(sim), _find_follower(sim)
     url = sim.addresses.pd[follower] + API_PREFIX
     call_engine(sim, "pause", old)
@@ -339,8 +337,8 @@ def test_a_frozen_leader_makes_followers_hang(sim: SimServer) -> None:
             http.get(f"{sim.addresses.pd[old]}{API_PREFIX}/ping", timeout=0.3)
 
 
-def test_without_quorum_no_leader_is_found_after_three_seconds(sim: SimServer) -> None:
-    """Questions for the leader get 503, those to local memory null, and /health still answers."""
+def test_quorum_loss_returns_503_after_three_seconds(sim: SimServer) -> None:
+    """Forwarded requests return 503, local leader lookups return null, and /health still responds."""
     survivor = _find_leader(sim)
     for name in sim.addresses.pd:
         if name != survivor:
@@ -384,7 +382,7 @@ def test_concurrent_requests_survive_member_changes(sim: SimServer) -> None:
     assert seen <= {200, 500, 503, "ReadTimeout", "ConnectError", "ReadError", "RemoteProtocolError", "ConnectTimeout"}
 
 
-def test_rules_and_labels_are_kept_as_pd_keeps_them(still: SimServer) -> None:
+def test_placement_rule_and_label_api_matches_pd(still: SimServer) -> None:
     """A rule that no store fits is refused; one that too few stores fit is accepted and shows as missing peers."""
     api = f"{_find_url(still)}/pd/api/v1"
     with httpx.Client(trust_env=False) as http:

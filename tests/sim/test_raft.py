@@ -1,4 +1,4 @@
-"""Test the simulated regions' leaders: lost, elected and transferred."""
+"""Test simulated region leadership: loss, election and transfer."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_regions_of_a_dead_store_move_one_by_one() -> None:
     assert world.raft.leaders[4] == 0
 
 
-def test_a_short_pause_costs_no_leader() -> None:
+def test_short_pause_keeps_leaders() -> None:
     """Followers wait for ten seconds."""
     world = simulate_world()
     store = world.find_container("tikv1")
@@ -40,7 +40,7 @@ def test_a_short_pause_costs_no_leader() -> None:
     assert not world.raft.unhealthy
 
 
-def test_an_idle_region_wakes_late_for_a_silent_leader() -> None:
+def test_hibernated_region_elects_later_after_pause_than_kill() -> None:
     """It hibernates: the election timeout begins only after a keepalive of 13 s, but at once if a connection closes."""
 
     def measure_first_move(call: str) -> float:
@@ -58,8 +58,8 @@ def test_an_idle_region_wakes_late_for_a_silent_leader() -> None:
     assert 9.5 < measure_first_move("kill") < 21
 
 
-def test_two_of_three_lost_is_no_leader_at_all() -> None:
-    """The survivor steps down, operations fail after 40 s, and all recovers with the stores."""
+def test_quorum_loss_leaves_all_regions_leaderless() -> None:
+    """The surviving store steps down and clients stall until the other stores restart."""
     world = simulate_world(30)
     for name in ("tikv0", "tikv2"):
         world.calls.kill(world.find_container(name))
@@ -116,7 +116,7 @@ def test_store_isolated_from_pd_keeps_its_leaders() -> None:
     assert world.pd.stores.get_state_name(world.pd.stores.metas[4]) == "Up"
 
 
-def test_transfer_goes_only_to_a_peer_that_follows() -> None:
+def test_transfer_requires_live_follower() -> None:
     """No leader is transferred to a store that is down."""
     world = simulate_world(5)
     world.pd.schedule.pause_scheduler("all", 600)

@@ -1,4 +1,4 @@
-"""Test the raw keys of the simulated stores: refusals, hidden outcomes, and followers that fall behind."""
+"""Test simulated RawKV data: rejected writes, indeterminate outcomes and stale followers."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_isolated_follower_serves_stale_data() -> None:
     assert send(advance(world, 5), FOLLOWER, is_stale=True)[0].found == {KEY: b"3"}
 
 
-def test_a_split_keeps_the_keys_and_outdates_routes() -> None:
+def test_split_keeps_keys_and_invalidates_routes() -> None:
     world = simulate_world(1)
     send(world, LEADER, b"1")
     version = advance(world, 1).raft.regions[FIRST_REGION].version

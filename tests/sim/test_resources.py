@@ -9,8 +9,8 @@ from .worlds import advance, finish_call, list_actions, list_intervals, measure_
 MIB = 1 << 20
 
 
-def test_counters_grow_at_the_rate_of_the_work() -> None:
-    """The counters start again with the process."""
+def test_cpu_counter_tracks_load() -> None:
+    """The counter resets on restart and stops during a pause."""
     world = simulate_world(30, noise=0.0)
     store = world.find_container("tikv1")
     cpu = world.usages[store.id].meters["cpu"]
@@ -40,7 +40,7 @@ def test_memory_limit_below_usage_is_an_oom_kill() -> None:
 
 
 @pytest.mark.thorough
-def test_memory_that_is_reached_later_kills_later() -> None:
+def test_memory_growth_past_limit_causes_later_oom_kill() -> None:
     """With a restart policy the container crashes again and again (docs/facts/tikv.md 5.1 row 4)."""
     world = simulate_world(10)
     store = world.find_container("tikv1")
@@ -54,14 +54,13 @@ def test_memory_that_is_reached_later_kills_later() -> None:
 
 
 @pytest.mark.thorough
-def test_enough_memory_is_never_touched() -> None:
-    """The default limit suffices."""
+def test_default_memory_limit_causes_no_oom_kill() -> None:
     world = simulate_world(1000)
     assert all(c.status == "running" for c in world.engine.containers.values())
     assert 400 * MIB < world.usages[world.find_container("tikv0").id].measure_memory() < 700 * MIB
 
 
-def test_a_full_disk_stops_writes_within_a_minute_and_spares_reads() -> None:
+def test_full_disk_stalls_workload_until_space_is_freed() -> None:
     """AlmostFull refuses writes, so the closed loop stops until space is freed (docs/facts/tikv.md 3.4)."""
     world = simulate_world(30)
     node = world.stores[4]
@@ -78,7 +77,7 @@ def test_a_full_disk_stops_writes_within_a_minute_and_spares_reads() -> None:
     assert any("disk usage Normal->AlmostFull" in x.text for x in node.container.log)
 
 
-def test_a_slow_disk_slows_writes_of_its_leaders_only_a_little_cluster_stays_up() -> None:
+def test_slow_disk_reduces_throughput_while_stores_stay_up() -> None:
     """Appends take longer (row 23), and heartbeats continue."""
     world = simulate_world(30, target=None, noise=0.0)
     before = measure_ops(world, 10, 30)
@@ -90,7 +89,7 @@ def test_a_slow_disk_slows_writes_of_its_leaders_only_a_little_cluster_stays_up(
     assert all(world.pd.stores.get_state_name(m) == "Up" for m in world.pd.stores.metas.values())
 
 
-def test_read_only_load_does_not_mind_a_full_disk() -> None:
+def test_full_disk_does_not_affect_read_only_workload() -> None:
     """Without writes no operation waits."""
     world = simulate_world(30, read_share=1.0)
     node = world.stores[4]

@@ -1,4 +1,4 @@
-"""Test the start and end of the simulator."""
+"""Test simulator startup and shutdown."""
 
 from __future__ import annotations
 
@@ -71,8 +71,8 @@ def test_wall_clock_is_real_unless_an_epoch_is_set(simulator: Callable[..., SimS
     assert "Sep 2001" in answer.headers["date"]
 
 
-def test_errors_inside_a_call_are_the_callers(sim: SimServer) -> None:
-    """The simulator goes on."""
+def test_call_propagates_exception_to_caller(sim: SimServer) -> None:
+    """The simulator keeps running."""
     with pytest.raises(ZeroDivisionError):
         sim.call(lambda _w: 1 / 0)
     assert sim.call(lambda w: w.now) > 0
@@ -94,7 +94,7 @@ def test_a_big_cluster_is_served(simulator: Callable[..., SimServer]) -> None:
         assert http.get("/pd/api/v1/stats/region").json()["count"] == 400
 
 
-def test_clients_that_hang_up_leave_nothing(sim: SimServer) -> None:
+def test_server_survives_client_disconnects(sim: SimServer) -> None:
     """Connections are opened and dropped in every state of a request."""
     faces = [
         split_url(u) for u in (*sim.addresses.pd.values(), *sim.addresses.status.values(), sim.addresses.anthropic)

@@ -1,4 +1,4 @@
-"""Test for how long the simulated PD keeps leaders away from a slow store."""
+"""Test how long the simulated PD keeps a slow store's leaders evicted."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ def _read_metrics(sim: SimServer, store: str = "tikv1") -> dict[str, float]:
 
 
 def test_metrics_page_has_the_documented_names(sim: SimServer) -> None:
-    """These are the metrics of docs/facts/tikv.md 3.2 that the physics changes."""
+    """These are the metrics in docs/facts/tikv.md 3.2 that the simulator models."""
     found = set(_read_metrics(sim))
     names = {n.split("{")[0] for n in found}
     for name in (
@@ -60,7 +60,7 @@ def test_histograms_are_cumulative_and_complete(sim: SimServer) -> None:
 
 
 @pytest.mark.thorough
-def test_counters_grow_and_start_anew_gauges_keep_their_grid(sim: SimServer) -> None:
+def test_metrics_update_and_counters_reset_on_restart(sim: SimServer) -> None:
     """region_count changes every ten seconds only; a restart resets the counters and sets a new start time."""
     count = 'tikv_grpc_msg_duration_seconds_count{type="raw_put",priority="medium"}'
     first = _read_metrics(sim)
@@ -80,8 +80,8 @@ def test_counters_grow_and_start_anew_gauges_keep_their_grid(sim: SimServer) -> 
     wait_until(is_fresh, "a fresh process")
 
 
-def test_a_link_that_is_cut_is_seen_in_the_matrix(sim: SimServer) -> None:
-    """Tests of a link are counted once they are late: none between healthy stores, a row to one that is cut off."""
+def test_partition_appears_in_network_inspection_metrics(sim: SimServer) -> None:
+    """Only late inspections are counted, so the count stays 0 between healthy stores."""
     cut = 'tikv_raftstore_inspect_network_duration_seconds_{}{{source="1",target="4"}}'
     kept = cut.replace('"4"', '"5"').format("count")
     assert _read_metrics(sim, "tikv0")[kept] == 0

@@ -24,8 +24,8 @@ SUMMARY_LINE = re.compile(
 # -- text ------------------------------------------------------------------------------------------------------------
 
 
-def test_lines_are_those_of_go_ycsb() -> None:
-    """The output is a header, properties, and each second one cumulative line an operation, sorted."""
+def test_output_matches_go_ycsb_format() -> None:
+    """After the header and properties, each second has one sorted, cumulative line per operation."""
     world = simulate_world(20.5, target=3000)
     text = read_log(world, "ycsb")
     assert text[0].startswith("Using request distribution 'uniform' a keyrange of [0 20000]")
@@ -38,7 +38,7 @@ def test_lines_are_those_of_go_ycsb() -> None:
     assert results[0].startswith("READ   - Takes(s): 1.0, Count: 1")
 
 
-def test_columns_are_cumulative_for_ever() -> None:
+def test_columns_are_cumulative() -> None:
     """Counts only grow, Max never falls, and OPS sinks slowly without operations (docs/facts/tikv.md 0.1)."""
     world = simulate_world(60)
     finish_call(world, world.calls.pause(world.find_container("tikv1")))
@@ -66,7 +66,7 @@ def test_keys_cluster_in_one_region() -> None:
 @pytest.mark.parametrize(
     ("us", "seen"), [(1726, 1726), (2205, 2205), (3718, 3719), (86600, 86655), (30031000, 30031871)]
 )
-def test_percentiles_are_hdr_steps(us: int, seen: int) -> None:
+def test_percentiles_round_up_to_hdr_buckets(us: int, seen: int) -> None:
     """The recordings' values can occur: 86655, 3719, 30031871."""
     assert round_up_to_hdr(us) == seen
 
@@ -94,7 +94,7 @@ def test_histogram_preserves_its_distribution() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_noise_is_that_of_the_recordings(seed: int) -> None:
+def test_noise_matches_recordings(seed: int) -> None:
     """The 1 s counts vary by 15-27 % at full speed and by 1-6 % with a target (docs/facts/tikv.md 7.6)."""
     full = [n for _, n in list_intervals(simulate_world(400, seed=seed, target=None))]
     aimed = [n for _, n in list_intervals(simulate_world(400, seed=seed, target=300))]
@@ -104,13 +104,12 @@ def test_noise_is_that_of_the_recordings(seed: int) -> None:
     assert statistics.mean(aimed) == pytest.approx(300, abs=1)
 
 
-def test_without_noise_every_second_is_the_same() -> None:
-    """With noise=0 the counts are equal."""
+def test_throughput_is_constant_without_noise() -> None:
     counts = [n for _, n in list_intervals(simulate_world(60, noise=0.0))]
     assert max(counts) - min(counts) <= 20  # an interval can end up to 3 ms late
 
 
-def test_more_threads_do_not_make_a_faster_cluster() -> None:
+def test_throughput_saturates_with_more_threads() -> None:
     """In an overload throughput stays flat and latency grows in proportion (docs/facts/tikv.md 5.4 row 49)."""
     calm, hot = (
         simulate_world(60, target=None, threads=8, noise=0.0),
@@ -124,7 +123,7 @@ def test_more_threads_do_not_make_a_faster_cluster() -> None:
 # -- faults ----------------------------------------------------------------------------------------------------------
 
 
-def test_one_dead_store_of_three_stops_everything() -> None:
+def test_one_dead_store_stalls_all_threads() -> None:
     """The loop is closed, so all threads end up waiting for the dead store (docs/facts/tikv.md 0.2)."""
     world = simulate_world(30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
@@ -133,7 +132,7 @@ def test_one_dead_store_of_three_stops_everything() -> None:
     assert measure_ops(world, fault + 2, fault + 8) == 0
 
 
-def test_the_backlog_is_repaid_after_a_standstill() -> None:
+def test_client_catches_up_after_stall() -> None:
     """With a target, throughput exceeds it until the missed operations are done (docs/facts/tikv.md 0.2)."""
     world = simulate_world(30, target=2000)
     began = sum(n for _, n in list_intervals(world))
@@ -145,7 +144,7 @@ def test_the_backlog_is_repaid_after_a_standstill() -> None:
     assert sum(counts) - began == pytest.approx(2000 * 70.4, rel=0.02)
 
 
-def test_a_store_that_only_follows_is_not_missed() -> None:
+def test_killing_follower_only_store_has_no_impact() -> None:
     """With one region and one leader, killing another store has no effect (docs/facts/tikv.md 0.3)."""
     world = simulate_world(30, regions=1)
     fault = world.now
@@ -154,7 +153,7 @@ def test_a_store_that_only_follows_is_not_missed() -> None:
     assert min(n for t, n in list_intervals(world) if t > fault) > 2000
 
 
-def test_read_errors_come_after_forty_seconds_and_updates_count_as_done() -> None:
+def test_reads_fail_after_forty_seconds_and_updates_count_as_done() -> None:
     """The first READ_ERROR comes after 40.3..41 s; updates that waited as long count as done (docs/facts/tikv.md 0.4,
     4.4)."""
     world = simulate_world(30)
@@ -174,8 +173,7 @@ def test_read_errors_come_after_forty_seconds_and_updates_count_as_done() -> Non
     assert maximum[-1] > 40_000_000
 
 
-def test_restarted_client_drops_its_old_complaints() -> None:
-    """After store and client were restarted, no complaint of the old client process continues."""
+def test_restarted_client_stops_logging_old_errors() -> None:
     world = simulate_world(30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))
     advance(world, 5)
@@ -188,7 +186,7 @@ def test_restarted_client_drops_its_old_complaints() -> None:
     assert not [x for x in read_log(world, "ycsb", back) if "tikv1" in x]
 
 
-def test_the_client_names_a_refused_store_at_once_and_a_silent_one_after_fourteen_seconds() -> None:
+def test_client_logs_killed_store_first_and_paused_store_after_14s() -> None:
     """It also reports the return of a store (docs/facts/tikv.md 0.5)."""
     world = simulate_world(30)
     fault = world.now
@@ -211,7 +209,7 @@ def test_the_client_names_a_refused_store_at_once_and_a_silent_one_after_fourtee
     assert any("keepalive ping failed" in x for x in text)
 
 
-def test_a_paused_client_says_nothing_and_then_catches_up() -> None:
+def test_paused_client_logs_nothing_and_then_resumes() -> None:
     """A missing line differs from one without new operations (docs/facts/tikv.md 5.4 row 50)."""
     world = simulate_world(30, target=1000)
     client = world.find_container("ycsb")
@@ -227,7 +225,7 @@ def test_a_paused_client_says_nothing_and_then_catches_up() -> None:
 
 
 def test_a_restarted_client_counts_from_zero() -> None:
-    """It prints its properties again; without PD it only complains."""
+    """Without PD, the restarted client logs connection errors until PD returns."""
     world = simulate_world(30)
     finish_call(world, world.calls.stop(world.find_container("ycsb")))
     text = read_log(world, "ycsb")
@@ -248,7 +246,7 @@ def test_a_restarted_client_counts_from_zero() -> None:
     assert float(re.findall(r"Takes\(s\): ([\d.]+)", totals[-1])[0]) < 20
 
 
-def test_a_starved_store_throttles_the_load_as_recorded() -> None:
+def test_cpu_quota_reduces_throughput_as_recorded() -> None:
     """The store that leads everything gets 10 % of a core: 7,700 to 2,850 ops/s (tests/records/cpu_quota_leader)."""
     world = simulate_world(30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, 10, 30)
@@ -275,8 +273,8 @@ def test_a_starved_store_throttles_the_load_as_recorded() -> None:
         (Rule("in", "drop", probability=0.01), 0.3, 0.9),
     ],
 )
-def test_a_bad_network_slows_the_leader_as_measured(rule: Rule, low: float, high: float) -> None:
-    """Loss, bandwidth or latency are limited at the store that leads everything; no store is down."""
+def test_network_faults_reduce_throughput_as_measured(rule: Rule, low: float, high: float) -> None:
+    """Packet loss, a bandwidth cap or latency is applied to the store with all leaders. It stays Up."""
     world = simulate_world(30, target=None, noise=0.0, regions=1)
     before = measure_ops(world, 10, 30)
     world.find_container("tikv0").netns.add(rule)
@@ -286,7 +284,7 @@ def test_a_bad_network_slows_the_leader_as_measured(rule: Rule, low: float, high
     assert world.pd.stores.get_state_name(world.pd.stores.metas[1]) == "Up"
 
 
-def test_a_hot_key_is_one_region_and_one_store() -> None:
+def test_hot_region_concentrates_load_on_one_store() -> None:
     """Weights give the distribution of requests."""
     world = simulate_world(30, target=None, noise=0.0)
     hot = next(r for r in world.raft.regions.values() if r.leader == 4)
@@ -299,7 +297,7 @@ def test_a_hot_key_is_one_region_and_one_store() -> None:
     assert served[4] > 0.9 * sum(served.values())
 
 
-def test_a_foreign_load_takes_its_share_and_leaves() -> None:
+def test_second_client_competes_for_capacity_until_stopped() -> None:
     """A second go-ycsb slows all clients, and no store is down; a hot key shows at one store."""
     world = simulate_world(30, noise=0.0)
     image = world.engine.find_image("pingcap/go-ycsb")

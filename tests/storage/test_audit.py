@@ -1,4 +1,4 @@
-"""Test that every change of the audit log by hand is detected, if the changer lacks the key."""
+"""Test that tampering with the audit log is detected unless the attacker has the key."""
 
 from __future__ import annotations
 
@@ -173,7 +173,7 @@ async def test_crash_between_row_and_head_is_not_tampering(tmp_path: Path) -> No
     assert await find_fault(tmp_path) is None
 
 
-async def test_log_from_before_the_key_continues_sealed(tmp_path: Path) -> None:
+async def test_log_written_before_key_existed_still_verifies(tmp_path: Path) -> None:
     async with open_database(tmp_path):
         pass
     with open_by_hand(tmp_path) as connection:
@@ -184,7 +184,7 @@ async def test_log_from_before_the_key_continues_sealed(tmp_path: Path) -> None:
         assert await audit.verify(db) == audit.AuditCheck(3, None, 1)
 
 
-async def test_a_copy_without_its_key_says_what_is_missing(tmp_path: Path) -> None:
+async def test_backup_without_key_reports_missing_key(tmp_path: Path) -> None:
     await write_rows(tmp_path / "home", 2)
     (tmp_path / "restored").mkdir()
     async with open_database(tmp_path / "home") as db:
@@ -228,7 +228,7 @@ async def test_rows_of_one_intent_share_a_correlation_id(tmp_path: Path) -> None
     assert said == [word, word, None]
 
 
-async def test_the_key_is_private_and_in_no_row(tmp_path: Path) -> None:
+async def test_key_is_owner_only_and_stored_nowhere_else(tmp_path: Path) -> None:
     await write_rows(tmp_path, 1)
     assert (tmp_path / KEY_FILE).stat().st_mode & 0o777 == 0o600
     secret = json.loads((tmp_path / KEY_FILE).read_text())["key"]

@@ -86,7 +86,7 @@ async def test_page_reader_gives_the_same_rows_as_sqlite(tmp_path: Path) -> None
     await db.close()
 
 
-def test_no_two_tables_look_alike() -> None:
+def test_tables_have_distinct_column_signatures() -> None:
     """A row is recognized by the number and types of its values; a column that may be missing allows both numbers."""
     forms: dict[tuple[str, ...], str] = {}
     for name, columns in read_schema().items():

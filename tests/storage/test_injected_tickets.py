@@ -1,4 +1,4 @@
-"""Test that the tickets of reverted faults are marked and ended."""
+"""Test that tickets for reverted faults are marked as injected and closed."""
 
 import pytest
 
@@ -44,7 +44,7 @@ def test_injected_load_explains_the_ticket_of_any_store():
     assert not pause.explains("lab", "tikv1", 110)
 
 
-async def test_a_drill_ends_its_own_tickets_alone(tmp_path):
+async def test_drill_resolves_only_its_own_tickets(tmp_path):
     async with open_database(tmp_path) as db:
         for store, record in (("tikv1", "drill.jsonl"), ("tikv2", "other.jsonl")):
             snapshot = tickets.IncidentSnapshot(

@@ -1,4 +1,4 @@
-"""Test the list of known labs, by which a command without a console finds them."""
+"""Test the lab registry, which lets commands find labs without a running console."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ async def test_damaged_row_needs_an_operator_and_hides_no_other(
 
 
 async def test_failed_audit_write_is_reported(db: Database) -> None:
-    """A failed row stops no revert, and is reported."""
+    """A failed audit write must not block a revert."""
     trail, said = AuditTrail(db, "tester"), list[str]()
     trail.failed = said.append
     assert await trail.append("inject", {"kind": "kill"})

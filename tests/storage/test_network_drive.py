@@ -1,4 +1,4 @@
-"""Test that a data folder on a network drive is recognised by its file system, and its database is used safely."""
+"""Test detecting a data directory on a network file system, and using its database safely."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ a line of another kind
         ("/mnt/over/x", ""),
     ],
 )
-def test_the_nearest_mount_decides(folder: str, kind: str, tmp_path: Path) -> None:
+def test_nearest_mount_determines_file_system_type(folder: str, kind: str, tmp_path: Path) -> None:
     mounts = tmp_path / "mountinfo"
     mounts.write_text(MOUNTS)
     assert find_network_type(Path(folder), mounts) == kind
@@ -83,7 +83,7 @@ async def test_wal_database_is_converted_once_it_is_unused(tmp_path: Path, monke
     await db.close()
 
 
-def test_a_journal_is_never_left_beside_a_rebuilt_database(tmp_path: Path) -> None:
+def test_rebuild_removes_stale_sqlite_journal(tmp_path: Path) -> None:
     from console.storage.database import rebuild_database
 
     path = tmp_path / DATABASE_FILE

@@ -1,4 +1,4 @@
-"""Test the search in all stored texts, after changes of the rows and with any input."""
+"""Test full-text search: indexed sources, index updates and arbitrary queries."""
 
 from __future__ import annotations
 
@@ -89,13 +89,13 @@ async def test_faults_and_scenarios_are_found_without_a_database() -> None:
         assert await TextSearch().read_result(one)
 
 
-async def test_the_audit_log_is_not_read_while_a_fault_is_a_secret(db: Database) -> None:
+async def test_audit_log_is_hidden_during_secret_fault(db: Database) -> None:
     found = await TextSearch(db, secret=True).find("disk tikv1")
     (left,) = [f for f in found if f.where is FoundIn.AUDIT]
     assert await TextSearch(db, secret=True).read_result(left) == ("hidden while a game master fault is active",)
 
 
-async def test_runs_from_before_there_was_an_index_are_found(tmp_path: Path) -> None:
+async def test_migration_indexes_existing_runs(tmp_path: Path) -> None:
     old = 4  # the last schema without an index
     (tmp_path / "old").mkdir()
     with closing(sqlite3.connect(tmp_path / "old" / DATABASE_FILE)) as connection, connection:
@@ -110,7 +110,7 @@ async def test_runs_from_before_there_was_an_index_are_found(tmp_path: Path) -> 
     await again.close()
 
 
-async def test_a_row_of_the_audit_log_is_read_whole(db: Database) -> None:
+async def test_read_result_returns_full_text(db: Database) -> None:
     found = await search_texts(db, "tikv1")
     audited = next(f for f in found if f.where is FoundIn.AUDIT)
     assert '  "reason": "the disk of tikv1 was changed"' in await TextSearch(db).read_result(audited)
@@ -118,7 +118,7 @@ async def test_a_row_of_the_audit_log_is_read_whole(db: Database) -> None:
     assert (await TextSearch(db).read_result(ticket))[0] == "it exited"
 
 
-async def test_an_event_in_a_repository_is_found_and_read(db: Database) -> None:
+async def test_repository_events_are_searchable(db: Database) -> None:
     event = RepositoryEvent(5.0, "lab/cluster", "push", "Raise the memory of tikv1", "bob", "https://example.org/1")
     await watch_news.add_event(db, "push-1", event)
     (found,) = [f for f in await search_texts(db, "memory tikv1") if f.where is FoundIn.REPOSITORY]
@@ -126,7 +126,7 @@ async def test_an_event_in_a_repository_is_found_and_read(db: Database) -> None:
     assert event.url in await TextSearch(db).read_result(found)
 
 
-async def test_lines_of_logs_are_found_newest_first_with_their_component(db: Database) -> None:
+async def test_log_lines_are_found_newest_first_per_component(db: Database) -> None:
     async def read_logs() -> dict[str, list[str]]:
         return {"tikv0": ["slow write 1", "all well"], "tikv1": ["SLOW write 2", "slow write 3"]}
 

@@ -47,7 +47,7 @@ async def db(tmp_path: Path):  # type: ignore[no-untyped-def]
     await database.close()
 
 
-async def test_every_state_is_kept_with_its_time(db: Database) -> None:
+async def test_every_transition_is_stored(db: Database) -> None:
     journal = Journal(db, "lab/1")
     i = build_injection()
     await journal.begin(i)
@@ -67,8 +67,8 @@ async def test_every_state_is_kept_with_its_time(db: Database) -> None:
     ]  # fmt: skip
 
 
-async def test_a_late_revert_does_not_reopen_what_another_has_reverted(db: Database) -> None:
-    """A process with an old view may neither begin a revert again nor call the fault stuck."""
+async def test_stale_revert_does_not_reopen_reverted_injection(db: Database) -> None:
+    """A process with stale state can neither restart the revert nor mark the fault as stuck."""
     journal, stale = Journal(db, "lab/1"), build_injection(state=InjectionState.VERIFIED)
     await journal.begin(stale)
     reverted = await journal.transition(stale, InjectionEvent.RECOVERED)
@@ -79,7 +79,7 @@ async def test_a_late_revert_does_not_reopen_what_another_has_reverted(db: Datab
     assert (await journal.transition(reverted, InjectionEvent.REVERT_BEGAN)).state.live, "who knows that may repeat it"
 
 
-async def test_a_busy_event_loop_does_not_lock_others_out(db: Database) -> None:
+async def test_blocked_event_loop_does_not_hold_database_lock(db: Database) -> None:
     writing = asyncio.create_task(db.execute("INSERT INTO labs VALUES ('lab', 'unix:///x', 'p', 1.0)"))
     await asyncio.sleep(0)  # it has been sent to its thread
     with contextlib.closing(sqlite3.connect(db.path)) as other:  # blocks this loop, for up to five seconds
@@ -88,8 +88,8 @@ async def test_a_busy_event_loop_does_not_lock_others_out(db: Database) -> None:
 
 
 @pytest.mark.parametrize("event", InjectionEvent)
-async def test_journal_allows_only_the_transitions_of_the_table(db: Database, event: InjectionEvent) -> None:
-    """It refuses an event in any other state than the table's, and then keeps the state."""
+async def test_journal_enforces_transition_table(db: Database, event: InjectionEvent) -> None:
+    """An invalid transition raises an error and leaves the state unchanged."""
     journal = Journal(db, "lab/1")
     for before in InjectionState:
         injection = build_injection(before.value, state=before)
@@ -102,18 +102,18 @@ async def test_journal_allows_only_the_transitions_of_the_table(db: Database, ev
         assert stored.state is (event.after if allowed else before)
 
 
-def test_the_table_leads_to_every_state() -> None:
+def test_every_state_is_reachable() -> None:
     assert {e.after for e in InjectionEvent} | {Injection("", "", "", ()).state} == set(InjectionState)
 
 
 @pytest.mark.parametrize("state", list(InjectionState))
-async def test_live_in_sql_is_live_in_the_model(db: Database, state: InjectionState) -> None:
+async def test_live_states_match_between_sql_and_model(db: Database, state: InjectionState) -> None:
     journal = Journal(db, "lab/1")
     await journal.begin(build_injection(state=state))
     assert bool(await journal.list_live()) is state.live
 
 
-async def test_a_damaged_state_ends_with_the_revert(db: Database) -> None:
+async def test_corrupt_state_is_cleared_by_revert(db: Database) -> None:
     """Such an injection counts as stuck, and blocks others only until it is reverted."""
     journal = Journal(db, "lab/1")
     await journal.begin(build_injection())
@@ -145,7 +145,7 @@ async def test_second_process_sees_a_write_at_once(db: Database) -> None:
     other.close()
 
 
-async def test_the_file_is_private(db: Database) -> None:
+async def test_database_has_owner_only_permissions(db: Database) -> None:
     assert stat.S_IMODE(os.stat(db.path).st_mode) == 0o600
 
 
@@ -156,7 +156,7 @@ async def test_unwritable_file_is_a_one_line_error(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("old", [3, 6])
-async def test_a_file_of_a_released_version_keeps_its_data(tmp_path: Path, old: int) -> None:
+async def test_migration_from_released_schema_keeps_data(tmp_path: Path, old: int) -> None:
     path = tmp_path / "console.db"
     with contextlib.closing(sqlite3.connect(path)) as connection, connection:
         for step in MIGRATION_STEPS[:old]:
@@ -170,7 +170,7 @@ async def test_a_file_of_a_released_version_keeps_its_data(tmp_path: Path, old: 
     await db.close()
 
 
-async def test_a_newer_schema_is_refused_not_damaged(tmp_path: Path) -> None:
+async def test_newer_schema_is_refused_and_file_is_kept(tmp_path: Path) -> None:
     path = tmp_path / "console.db"
     connection = sqlite3.connect(path)
     connection.execute("PRAGMA user_version=999")
@@ -180,7 +180,7 @@ async def test_a_newer_schema_is_refused_not_damaged(tmp_path: Path) -> None:
     assert path.exists()
 
 
-async def test_a_failed_transaction_leaves_nothing(db: Database) -> None:
+async def test_failed_transaction_is_rolled_back(db: Database) -> None:
     journal = Journal(db, "lab/1")
     await journal.begin(build_injection())
     with pytest.raises(StorageError):
@@ -198,7 +198,7 @@ async def test_arming_state_is_persisted(db: Database) -> None:
     assert not (await read_arming(db, "lab/1")).disarmed
 
 
-async def test_one_console_holds_a_lab(db: Database) -> None:
+async def test_lab_lease_is_exclusive(db: Database) -> None:
     assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "one", 5) is None
     other = await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5)
     assert other is not None
@@ -210,7 +210,7 @@ async def test_one_console_holds_a_lab(db: Database) -> None:
     assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is None
 
 
-async def test_a_lease_that_ran_out_or_whose_process_is_gone_is_free(db: Database) -> None:
+async def test_expired_or_orphaned_lease_can_be_acquired(db: Database) -> None:
     await acquire_lease(db, "lab/1", CONSOLE_LEASE, "one", -1)
     assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is None
     await db.execute("UPDATE leases SET pid=?, expires=?", (2**22 - 3, read_boot_clock() + 100))
@@ -264,7 +264,7 @@ async def test_reader_process_loses_no_write_of_another(tmp_path: Path) -> None:
     await third.close()
 
 
-async def test_a_secret_is_in_no_file_after_the_revert(tmp_path: Path) -> None:
+async def test_revert_erases_secret_from_database_files(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "own" / "console.db")
     journal = Journal(db, "lab/1")
     injection = replace(build_injection(), undo={UNTIL_REVERTED: ["--password=hunter2"]})

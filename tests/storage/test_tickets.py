@@ -1,4 +1,4 @@
-"""Test tickets: one for each cause, whoever saw it and how often, and the actions of operators."""
+"""Test ticket deduplication across consoles and recurrences, and operator actions on tickets."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def list_events(db: Database, ticket: str) -> list[str]:
     return [e.what for e in await tickets.list_entries(db, ticket)]
 
 
-async def test_two_consoles_and_a_restart_make_one_ticket_of_one_incident(tmp_path: Path) -> None:
+async def test_incident_seen_by_two_consoles_gets_one_ticket(tmp_path: Path) -> None:
     first, second = await Database.open_in(tmp_path), await Database.open_in(tmp_path)
     assert await tickets.record_incident(first, "ann", EXIT_SIGHTING) == "T1"
     assert await tickets.record_incident(second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)) == "T1"

@@ -53,7 +53,7 @@ async def open_unwritable(folder: Path, *ids: str, repair: bool = True) -> Datab
 
 
 @pytest.mark.parametrize("repair", [True, False])
-async def test_a_full_disk_is_no_damage(small_disk: SmallDisk, repair: bool) -> None:
+async def test_full_disk_is_not_treated_as_corruption(small_disk: SmallDisk, repair: bool) -> None:
     await create_journal(small_disk.folder, "a")
     await add_to_wal(small_disk.folder, "b")
     small_disk.fill()

@@ -1,4 +1,4 @@
-"""Test how an address leads to a component: by name, address and port, or not at all."""
+"""Test parsing addresses and resolving them to components."""
 
 from __future__ import annotations
 

@@ -89,8 +89,7 @@ async def test_failed_canary_read_gives_its_reason(access: Access, why: str) -> 
     assert why in said
 
 
-async def test_a_damaged_record_is_found_by_its_checksum_and_written_anew() -> None:
-    """The record's checksum reveals the damage."""
+async def test_corrupt_record_is_detected_and_can_be_rewritten() -> None:
     access, canary = Access(build_client()), Canary("r1")
     await canary.write(access)
     await canary.overwrite_record(access)

@@ -1,4 +1,4 @@
-"""Test the reading of a container's command line: program, advertised addresses, and go-ycsb's properties."""
+"""Test parsing a container's command line: binary, advertised addresses and go-ycsb properties."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_go_ycsb_properties_are_read() -> None:
     assert (found["tikv.pd"], found["tikv.type"], found["threadcount"]) == ("pd0:2379,pd1:2379", "raw", "8")
 
 
-def test_hostile_command_lines_are_only_text() -> None:
+def test_malformed_command_lines_are_parsed_safely() -> None:
     assert split_command(["sh", "-c", "echo 'open quote"]) == ["sh", "-c", "echo", "'open", "quote"]
     assert list_advertised_addresses(split_command(["x", "--advertise-addr"])) == ()
     assert len(split_command(["a b"] * 10_000)) == 400

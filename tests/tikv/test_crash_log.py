@@ -1,4 +1,4 @@
-"""Test how the reason of a crash is found in the output of a server."""
+"""Test extracting the crash reason from server output."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_survived_error_is_no_crash(output: str) -> None:
     assert summarize(output) is None
 
 
-def test_in_a_file_of_several_processes_only_the_end_counts() -> None:
+def test_crashes_of_earlier_processes_are_ignored() -> None:
     for earlier in (SNAPSHOT_PANIC + log("19:32:07", "INFO", '["Welcome to TiKV"]'), GO_PANIC + "a later warning\n"):
         assert find_final_crash(earlier.split("\n")) is None
     assert find_final_crash((GO_PANIC.replace("nil map", "old") + GO_PANIC).split("\n")).summary == GO_WORDS
@@ -106,7 +106,7 @@ def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
 
 
 @pytest.mark.thorough
-def test_output_that_is_cut_anywhere_raises_nothing() -> None:
+def test_truncated_output_does_not_raise() -> None:
     chance = random.Random(4)
     for _ in range(300):
         text = chance.choice((SNAPSHOT_PANIC, GO_PANIC))
@@ -138,11 +138,11 @@ SECOND_START = log("10:00:00", "INFO", '["Welcome to TiKV"]') + log(
     ],
     ids=["caught panic", "second start", "repeated second start", "no times", "time behind the message"],
 )
-def test_a_message_that_the_server_outlives_is_no_crash(output: str, find) -> None:
+def test_non_fatal_message_is_not_a_crash(output: str, find) -> None:
     assert find(output.split("\n")) is None
 
 
-def test_a_second_start_is_not_the_crash_of_a_server_that_has_served() -> None:
+def test_failed_duplicate_start_is_not_a_crash_of_running_server() -> None:
     assert find_crash_log(SECOND_START.split("\n")) is not None
     assert find_crash_log(SECOND_START.split("\n"), has_served=True) is None
 
@@ -152,7 +152,7 @@ def test_a_shutdown_is_found_unless_a_panic_follows_it() -> None:
     assert find_logged_end((SHUTDOWN + GO_PANIC).split("\n")).summary == GO_WORDS
 
 
-def test_a_panic_is_found_in_a_log_without_times() -> None:
+def test_panic_is_found_in_log_without_timestamps() -> None:
     lines = select_logged_since(
         [" [FATAL] [a.rs:1] [old]", ' [INFO] [a.rs:2] ["Welcome to TiKV"]', " [FATAL] [a.rs:3] [new]"], 5.0
     )
@@ -167,7 +167,7 @@ def test_a_panic_is_found_in_a_log_without_times() -> None:
         "terminate called after throwing 'x'\n  what():  first\nSIGABRT: abort\nPC=0x1 m=0\n",
     ],
 )
-def test_of_two_messages_the_first_is_quoted(output: str) -> None:
+def test_first_of_two_crash_messages_is_used(output: str) -> None:
     assert find_final_crash(output.split("\n")).message == "first"
 
 

@@ -1,4 +1,4 @@
-"""Test the headers of requests, and the error names that a flight record uses if no answer comes."""
+"""Test request headers, and the error names recorded for failed requests."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ async def read_whole(connections: HttpConnections, url: str) -> tuple[int, bytes
         return response.status_code, await http_body.read_body(response, PD_RESPONSE)
 
 
-async def test_credentials_of_the_address_are_sent_and_no_compression_is_asked_for(answering: Answering) -> None:
+async def test_request_sends_url_credentials_and_disables_compression(answering: Answering) -> None:
     connections = HttpConnections(NO_TLS)
     assert await read_whole(connections, f"http://me:p%40ss@{await answering(WHOLE_ANSWER)}/") == (200, b"{}")
     assert b"authorization: basic bwu6cebzcw==" in asked[0].lower()

@@ -1,4 +1,4 @@
-"""Test that the deadline of a request ends with its answer, and still holds between the pieces of that answer."""
+"""Test that a request deadline applies between response chunks, but not to the idle connection afterward."""
 
 import asyncio
 import contextlib
@@ -41,7 +41,7 @@ def pass_deadline(monkeypatch):
     monkeypatch.setattr(loop, "time", lambda: read_time() + DEADLINE_S + 1)
 
 
-async def test_a_connection_is_used_again_long_after_a_long_answer(monkeypatch):
+async def test_connection_is_reused_after_previous_deadline_passes(monkeypatch):
     async with serve(LONG_ANSWER) as fetch:
         first = await fetch()
         pass_deadline(monkeypatch)
@@ -49,7 +49,7 @@ async def test_a_connection_is_used_again_long_after_a_long_answer(monkeypatch):
         assert await fetch() == first
 
 
-async def test_an_answer_that_stops_times_out(monkeypatch):
+async def test_stalled_response_times_out(monkeypatch):
     async with serve(HEAD + b"1\r\nx\r\n") as fetch:
         with pytest.raises(HttpError) as raised:
             await fetch(lambda: pass_deadline(monkeypatch))

@@ -1,4 +1,4 @@
-"""Test the PD client with servers that answer well, badly, slowly or not at all: every outcome is a value."""
+"""Test the PD client with valid, invalid, slow and missing responses. Errors are returned, not raised."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def answer_always(answer: bytes | None) -> Handler:
         (b"garbage\r\n\r\n", 0, None, "RemoteProtocolError"),
     ],
 )
-async def test_every_outcome_is_a_value(raw: bytes, status: int, body: object, error: str) -> None:
+async def test_errors_are_returned_instead_of_raised(raw: bytes, status: int, body: object, error: str) -> None:
     async with serve_handler(answer_always(raw)) as url:
         client = PdClient(use_fixed_members({"pd0": url}))
         answer = await client.request_member("pd0", url, "GET", "/x")
@@ -64,7 +64,7 @@ async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str)
     assert answer.body["count"] == regions
 
 
-async def test_an_answer_without_end_is_cut_off() -> None:
+async def test_oversized_response_is_rejected() -> None:
     async def answer_endlessly(method: str, path: str) -> bytes:
         return build_http_response(200, b"[" + b"1," * (PD_RESPONSE.most_bytes // 2) + b"1]")
 
@@ -76,7 +76,7 @@ async def test_an_answer_without_end_is_cut_off() -> None:
     assert "more than 8 MB" in answer.message
 
 
-async def test_first_deciding_member_is_preferred_afterwards() -> None:
+async def test_last_successful_member_is_tried_first() -> None:
     asked: list[str] = []
 
     def build_handler(name: str, raw: bytes) -> Handler:
@@ -111,7 +111,7 @@ async def test_request_without_a_running_member_fails() -> None:
     assert "no running PD member" in answer.failure
 
 
-async def test_no_proxy_of_the_environment_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_proxy_environment_variables_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "HTTPS_PROXY"):
         monkeypatch.setenv(name, "http://127.0.0.1:9")
     async with serve_handler(answer_always(build_http_response(200, b"[]"))) as url:
@@ -120,7 +120,7 @@ async def test_no_proxy_of_the_environment_is_used(monkeypatch: pytest.MonkeyPat
         await client.close()
 
 
-async def test_members_are_found_by_the_id_they_answer_with() -> None:
+async def test_members_are_discovered_by_reported_id() -> None:
     async def answer_as_member(method: str, path: str) -> bytes:
         if path.endswith("/members"):
             rows = [{"member_id": 7, "name": "pd-a"}, {"member_id": 8, "name": "pd-b"}]
@@ -134,7 +134,7 @@ async def test_members_are_found_by_the_id_they_answer_with() -> None:
 
 
 @pytest.mark.parametrize("is_in_reach", [True, False])
-async def test_a_proxy_is_no_member_and_a_silent_url_takes_no_members_name(is_in_reach: bool) -> None:
+async def test_discovery_handles_proxy_and_unreachable_url(is_in_reach: bool) -> None:
     async def answer_ping(method: str, path: str) -> bytes:
         return build_http_response(200, b"")
 
@@ -154,7 +154,7 @@ async def test_a_proxy_is_no_member_and_a_silent_url_takes_no_members_name(is_in
     assert found == in_reach | {"127.0.0.1:7": "http://127.0.0.1:7"}
 
 
-async def test_a_late_list_is_asked_for_again_and_a_dead_member_is_known_as_localhost() -> None:
+async def test_discovery_retries_and_matches_dead_member_by_localhost() -> None:
     asked = []
 
     async def answer_late_once(method: str, path: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Test the reduction of PD's real answers (recorded from v8.5.5) to the bodies of a flight record."""
+"""Test reducing real PD v8.5.5 responses to the bodies stored in a recording."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_stores_are_reduced() -> None:
     assert (row["last_heartbeat"], row["leaders"], row["regions"]) == (1795176846871033098, 4, 12)
 
 
-def test_zero_values_that_pd_leaves_out_are_zero() -> None:
+def test_omitted_counts_default_to_zero() -> None:
     body = {"stores": [{"store": {"id": 1, "address": "a:1", "state_name": "Up"}, "status": {}}]}
     (row,) = pd.reduce_stores(body)
     assert (row["leaders"], row["regions"]) == (0, 0)
@@ -63,7 +63,7 @@ def test_region_statistics_are_reduced() -> None:
     }
 
 
-def test_store_limits_are_kept_of_the_schedule() -> None:
+def test_reduced_schedule_keeps_store_limits() -> None:
     limits = {str(n): {"add-peer": 15, "remove-peer": 15} for n in (1, 2, 3)}
     body = {
         "leader-schedule-limit": 4,
@@ -82,7 +82,7 @@ def test_etcd_numbers_are_strings() -> None:
     "reduce", [pd.reduce_stores, pd.reduce_members, pd.reduce_regions, pd.reduce_count, pd.reduce_etcd]
 )
 @pytest.mark.parametrize("body", [[], "x", 3, None])
-def test_another_shape_is_a_bad_answer_not_a_crash(reduce: Any, body: Any) -> None:
+def test_unexpected_shape_is_rejected(reduce: Any, body: Any) -> None:
     with pytest.raises((pd.ResponseError, ValueError)):
         reduce(body)
 
@@ -97,7 +97,7 @@ def test_a_replica_counts_only_while_it_keeps_up() -> None:
 
 
 def test_temporary_limits_are_read_from_etcd() -> None:
-    """As PD v8.5 keeps them: the key below `/config/ttl/`, both in Base64."""
+    """PD v8.5 stores them under `/config/ttl/`, with Base64 keys and values."""
     rows = [("/config/ttl/schedule.leader-schedule-limit", "0"), ("/config/ttl/schedule.enable-tikv-split-region", "x")]
     kvs = [{"key": b64encode(k.encode()).decode(), "value": b64encode(v.encode()).decode()} for k, v in rows]
     assert pd.reduce_temporary_limits({"kvs": kvs}) == {"leader-schedule-limit": 0.0}

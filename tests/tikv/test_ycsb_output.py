@@ -1,4 +1,4 @@
-"""Test the reading of go-ycsb's output: every style, without TOTAL, with time stamps, CRLF and torn lines."""
+"""Test parsing go-ycsb output: every style, missing TOTAL rows, timestamps, CRLF and truncated lines."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_plain_row_is_parsed() -> None:
         "[{]",
     ],
 )
-def test_other_line_is_no_summary(line: str) -> None:
+def test_non_summary_line_is_not_parsed(line: str) -> None:
     assert parse_rows(line) is None
 
 
@@ -69,7 +69,7 @@ def test_other_line_is_no_summary(line: str) -> None:
     "line",
     ["READ   - Takes(s): 1e999, Count: 5, OPS: 1, Avg(us): 1", "READ   - Takes(s): 10.0, Cou", '[{"Takes(s)": "1"'],
 )
-def test_a_torn_summary_is_no_row(line: str) -> None:
+def test_truncated_summary_has_no_rows(line: str) -> None:
     assert parse_rows(line) == ()
 
 
@@ -119,14 +119,14 @@ def test_every_output_style_gives_the_same_intervals(style: str, total: bool) ->
     assert (load.malformed, load.not_understood) == (0, 0)
 
 
-def test_failed_operations_are_in_no_total() -> None:
+def test_failed_operations_are_excluded_from_total() -> None:
     block = [build_cells("READ", 10, 100), build_cells("READ_ERROR", 10, 7), build_cells("UPDATE", 10, 50)]
     later = [build_cells("READ", 20, 160), build_cells("READ_ERROR", 20, 10), build_cells("UPDATE", 20, 90)]
     (interval,) = fold_summaries([block, later], "json").workload.intervals
     assert (interval.count, interval.errors) == (100, 3)
 
 
-def test_lines_that_are_not_understood_are_counted_until_a_summary_comes() -> None:
+def test_unparsed_lines_are_counted_until_next_summary() -> None:
     noise = [Observation(float(n), YCSB, "line", f"op {n} done in {n} ms") for n in range(30)]
     assert fold_all(noise).workload.not_understood == 30
     assert (

@@ -1,4 +1,4 @@
-"""Test that Platt's line corrects wrong confidences and leaves good ones unchanged."""
+"""Test that Platt scaling corrects miscalibrated confidences and preserves calibrated ones."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_held_out_correction_helps_only_miscalibrated_answers() -> None:
 
 
 @pytest.mark.parametrize("right", [True, False])
-def test_a_run_that_was_all_right_or_all_wrong_has_a_fit(right: bool) -> None:
+def test_fit_handles_all_correct_or_all_wrong_results(right: bool) -> None:
     line = fit_line([(p / 20, right) for p in range(1, 20)])
     assert (line(0.9) > 0.8) is right
 
@@ -45,6 +45,6 @@ CLAIMS = st.tuples(st.sampled_from([0.02, 0.5, 0.52, 0.97, 0.98, 0.99]), st.bool
 @pytest.mark.thorough
 @given(st.lists(CLAIMS, min_size=1, max_size=60))
 def test_fit_converges_for_any_confidences(claims: list[EvaluatedAnswer]) -> None:
-    """With few different confidences, nearly all right, Newton's plain steps would diverge."""
+    """Undamped Newton steps diverge with few distinct confidences and almost all answers correct."""
     line = fit_line(claims)
     assert all(0 <= line(p) <= 1 for p, _ in claims)

@@ -1,4 +1,4 @@
-"""Test the cases, scores and reports of the evaluation, with made-up results and a few simulated flights."""
+"""Test evaluation cases, scores and reports, using synthetic results and a few simulated runs."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_score_distinguishes_right_wrong_missed_and_early() -> None:
     assert (early.detected, early.false_alarms) == (None, 1)
 
 
-def test_a_planned_operation_may_be_noted_and_not_alarmed() -> None:
+def test_info_incident_for_planned_operation_is_not_false_alarm() -> None:
     case = build_case(ALL_SCENARIOS["pd-leader-moved"], "full", "target", 3)
     reported = build_incident(1.0, "leader-transfer", "pd0", 0.9, "info")
     assert score_flight(build_flight(case, reported, target="pd0"), "data-plane").false_alarms == 0
@@ -80,7 +80,7 @@ def test_missed_fault_has_infinite_detection_time_and_sums_are_right() -> None:
 
 
 @given(st.integers(0, 40), st.integers(1, 40))
-def test_a_share_lies_in_its_interval(good: int, more: int) -> None:
+def test_wilson_interval_contains_observed_proportion(good: int, more: int) -> None:
     n = good + more
     found = calculate_wilson_interval(good, n)
     assert found is not None
@@ -103,8 +103,8 @@ def test_flight_is_deterministic() -> None:
 
 
 @pytest.mark.thorough
-def test_another_name_for_the_same_seed_changes_no_physics() -> None:
-    """Harmless rules raise no incident, like a control."""
+def test_sham_fault_raises_no_incident() -> None:
+    """A sham fault installs harmless rules and serves as a control."""
     sham = run_flight(EvalCase("sham", "sham", "store", "full", "target", 4, 20.0, control=True))
     assert all(view.incidents == () for view in sham.results_by_mode.values())
 
@@ -118,14 +118,14 @@ def test_direct_probe_distinguishes_a_partition_from_a_pause(act: str, fault: st
 
 
 @pytest.mark.thorough
-def test_a_flight_that_raises_is_named() -> None:
+def test_flight_error_identifies_its_case() -> None:
     broken = EvalCase("odd", "no such act", "store", "full", "target", 1, 10.0)
     with pytest.raises(harness.FlightError, match="odd full target seed 1"):
         harness.run_flights([broken], processes=1)
 
 
 @pytest.mark.longest
-def test_result_page_is_written_and_floors_are_checked() -> None:
+def test_report_is_rendered_and_thresholds_are_checked() -> None:
     cases = [CRASH_CASE, build_case(ALL_SCENARIOS["store-paused"], "full", "full", 12), build_control(1, 1)]
     result = harness.build_result(harness.run_flights(cases, processes=1), seeds=[1])
     json.dumps(result)
@@ -138,7 +138,7 @@ def test_result_page_is_written_and_floors_are_checked() -> None:
 
 
 @pytest.mark.thorough
-def test_the_command_writes_both_forms(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_writes_json_and_markdown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["eval", "--quick", "--blind", "--scenario", "store-crash", "--json", "--processes", "1"]
     assert run([*arguments, "--out", str(tmp_path)]) == 0
     printed = json.loads(capsys.readouterr().out)

@@ -1,4 +1,4 @@
-"""Test flights with faults that look like another, or that only PD shows: the right word is said, or none."""
+"""Test the diagnosis of faults that resemble other faults or are visible only in PD."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def fly_fault(fault: FaultWord, target: str = "store", lasts_s: float = 40.0) ->
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultWord.CORRUPT, FaultWord.REORDER, FaultWord.STORE_LIMIT])
-def test_look_alike_is_diagnosed_by_its_word(fault: FaultWord) -> None:
+def test_look_alike_gets_expected_diagnosis(fault: FaultWord) -> None:
     flight = fly_fault(fault)
     for mode in MODES:
         scored = score_flight(flight, mode)

@@ -1,4 +1,4 @@
-"""Test the evaluation of diagnoses by a model: one request a flight, scored like the rules, failures counted."""
+"""Test the evaluation of model diagnoses: requests, scoring and failure counts."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_evaluation_does_not_start_without_a_key(
 
 
 @pytest.mark.thorough
-async def test_a_flight_is_explained_by_the_model(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_model_diagnoses_only_flights_with_incidents(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     crash, quiet = (
         run_flight(build_case(load_scenarios()["store-crash"], "full", "target", 21)),

@@ -1,5 +1,4 @@
-"""Hold the simulated observer against the real sources: on the same world they emit the same, and lead to the same
-diagnosis."""
+"""Test that the simulated observer and the real sources produce matching observations and diagnoses."""
 
 from __future__ import annotations
 
@@ -59,7 +58,7 @@ def evaluate(stream: Iterable[Observation]) -> tuple[Reach, set[str]]:
 
 
 @pytest.mark.parametrize(("fault", "reach"), [("kill", Reach.REFUSED), ("pause", Reach.SILENT)])
-async def test_the_copy_emits_what_the_real_sources_emit(tmp_path: Path, fault: str, reach: Reach) -> None:
+async def test_simulated_observer_matches_real_sources(tmp_path: Path, fault: str, reach: Reach) -> None:
     copied: list[Observation] = []
     with SimServer() as sim:
         sim.call(lambda world: SimObserver(world, copied.append, stalls=False))

@@ -1,4 +1,4 @@
-"""Test the scoring of flight records: the form of `expected.toml`, points won and lost, and the records in tests/."""
+"""Test recording scores: the `expected.toml` format, the scoring rules and the recordings in tests/."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_false_incident_costs_by_its_confidence() -> None:
     )
 
 
-def test_steady_record_scores_right_without_incidents() -> None:
+def test_fault_free_recording_scores_only_without_incidents() -> None:
     assert summarize_records([score_record("steady", 60.0, RecordExpectation(), [])])["score"] == 1.0
     assert (
         summarize_records([score_record("steady", 60.0, RecordExpectation(), [build_incident("kill", "tikv1")])])[
@@ -82,20 +82,20 @@ def test_steady_record_scores_right_without_incidents() -> None:
         '"a.jsonl" = 3',
     ],
 )
-def test_an_expectation_that_cannot_be_used_is_one_line_that_names_the_file(tmp_path: Path, text: str) -> None:
+def test_invalid_expectation_is_one_line_error_with_file_name(tmp_path: Path, text: str) -> None:
     (tmp_path / "expected.toml").write_text(text)
     with pytest.raises(ExpectationError, match=r"expected\.toml") as reported:
         read_expectations(tmp_path)
     assert "\n" not in str(reported.value)
 
 
-def test_one_incident_names_one_fault_only() -> None:
+def test_incident_matches_at_most_one_fault() -> None:
     twice = RecordExpectation((EXPECTED_KILL, ExpectedFault(("kill",), "tikv1", 10.2, 60.0)))
     assert summarize_records([score_record("one", 60.0, twice, [build_incident("kill", "tikv1")])])["score"] == 0.5
 
 
 @pytest.mark.parametrize("word", ["rolling-restart", "planned"])
-def test_a_rolling_restart_is_named_by_its_last_incident(word: str) -> None:
+def test_rolling_restart_is_matched_by_last_incident(word: str) -> None:
     rolling = ExpectedFault((word,), "tikv0,tikv1", 10.0, 40.0)
     first = build_incident("restart", "tikv0")
     assert (
@@ -104,7 +104,7 @@ def test_a_rolling_restart_is_named_by_its_last_incident(word: str) -> None:
     assert score_incidents(first, build_incident("restart", "tikv1", 30.0), must=rolling) < 1
 
 
-def test_a_score_says_which_injected_faults_it_left_out() -> None:
+def test_score_lists_excluded_faults() -> None:
     done = [
         RecordedInjection(*act)
         for act in (("kill", "tikv1", 10, 30), ("cpu-stress", "tikv0", 50, 70), ("loss", "pd0", 90))
@@ -142,7 +142,7 @@ LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session")
 @pytest.mark.thorough
 @parametrize_first_quick("name", RECORD_NAMES, longest=LONG_RECORDS)
 def test_record_is_diagnosed_correctly(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """No fault that clients or sources felt is missed, none is made up, and none is left out without a reason."""
+    """No observable fault is missed, no false incident is raised, and every exclusion has a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
     reported = json.loads(capsys.readouterr().out)
     assert [reported[mode]["false"] for mode in reported] == [0, 0], reported

@@ -1,4 +1,4 @@
-"""Test as a property that faults at a presenter's pace are told truly: seeded random sequences in the simulator."""
+"""Test the diagnosis of faults in quick succession, using seeded random sequences in the simulator."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
 
 @pytest.mark.thorough
 @parametrize_first_quick("seed", range(200, 212), longest=range(204, 212))
-def test_each_stated_fault_has_one_incident_and_no_incident_lacks_a_cause(seed: int) -> None:
+def test_explicit_faults_are_diagnosed_without_false_incidents(seed: int) -> None:
     result = run_sequence(seed)
     assert result.correct[FaultClass.EXPLICIT] == result.injected[FaultClass.EXPLICIT], result.mistakes
     assert (result.unexplained_count, result.revised_count) == (0, 0), result.mistakes
 
 
-def test_the_plans_have_short_gaps_pairs_repeats_and_crashes() -> None:
+def test_plans_cover_short_gaps_overlaps_repeats_and_crashes() -> None:
     plans = [plan_sequence(seed, STORES, MEMBERS, "ycsb") for seed in range(50)]
     following = [(a, b) for steps in plans for a, b in pairwise(steps)]
     assert any(0 <= b.began - a.until < 2 for a, b in following)
@@ -32,7 +32,7 @@ def test_the_plans_have_short_gaps_pairs_repeats_and_crashes() -> None:
     assert any(step.act == "crash" for steps in plans for step in steps)
 
 
-def test_the_report_says_what_it_left_out_and_a_floor_can_fail() -> None:
+def test_report_lists_exclusions_and_missed_thresholds() -> None:
     injected = Counter({FaultClass.EXPLICIT: 4, FaultClass.GRAY_WITH_IMPACT: 2, FaultClass.GRAY_WITHOUT_IMPACT: 5})
     correct = Counter({FaultClass.EXPLICIT: 3, FaultClass.GRAY_WITH_IMPACT: 2, FaultClass.GRAY_WITHOUT_IMPACT: 1})
     mistakes = ("pause tikv0 from 9 to 30s: no incident",)

@@ -1,4 +1,4 @@
-"""Test the simulated observer: its kinds, fields, pace and order, and that it does not disturb the world."""
+"""Test the simulated observer's observation types, fields, rates and order, and that it has no side effects."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def count_kinds(seen: list[Observation]) -> Counter[str]:
     return Counter(o.kind.split("/")[0] for o in seen)
 
 
-def test_a_session_sees_every_kind_at_the_sources_cadence() -> None:
+def test_observations_are_emitted_at_source_poll_rates() -> None:
     _, _, seen = observe_world(20)
     count = count_kinds(seen)
     times = [o.t for o in seen if (o.src, o.kind) == ("tikv0", "status")]
@@ -45,7 +45,7 @@ def test_a_session_sees_every_kind_at_the_sources_cadence() -> None:
     assert {"metrics", "containers", "stats", "line", "tick", "source"} <= set(count)
 
 
-def test_time_never_goes_back_and_everything_folds() -> None:
+def test_observations_are_ordered_and_build_cluster_state() -> None:
     _, _, seen = observe_world(12)
     assert all(a.t <= b.t for a, b in pairwise(seen))
     cluster = fold_all(seen)
@@ -56,7 +56,7 @@ def test_time_never_goes_back_and_everything_folds() -> None:
 
 
 @pytest.mark.thorough
-def test_the_recorder_writes_fewer_kinds_no_round_trips_and_nothing_twice() -> None:
+def test_recorder_mode_omits_extra_kinds_rtt_and_duplicates() -> None:
     _, _, seen = observe_world(20, "recorder")
     assert not {"ping", "tick", "source", "metrics", "tcp", "leader"} & set(count_kinds(seen))
     last: dict[tuple[str, str], Any] = {}
@@ -78,7 +78,7 @@ def test_observing_does_not_change_the_world() -> None:
 
 
 @pytest.mark.thorough
-def test_the_same_seed_is_the_same_flight() -> None:
+def test_same_seed_gives_same_observations() -> None:
     assert observe_world(10, seed=7)[2] == observe_world(10, seed=7)[2]
 
 
@@ -86,7 +86,7 @@ def list_outcomes(seen: list[Observation], src: str, kind: str, since: float) ->
     return {HttpResponse.parse(o.data).reach for o in seen if (o.src, o.kind) == (src, kind) and o.t > since}
 
 
-def test_each_death_shows_as_a_socket_would_show_it() -> None:
+def test_probe_results_for_kill_pause_and_disconnect() -> None:
     world, observer, seen = observe_world(8)
     world.calls.kill(world.find_container("tikv0"))
     world.calls.pause(world.find_container("tikv1"))

@@ -1,4 +1,4 @@
-"""Test the catalogue of scenarios: complete, consistent with kinds and diagnoses, and strict about mistakes."""
+"""Test the scenario catalog: completeness, consistency with fault types and diagnoses, and validation."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def write_scenario(tmp_path: Path, text: str) -> Path:
         ("number = 1", "number = ", "one.toml"),
     ],
 )
-def test_a_mistake_is_one_line_that_names_it(tmp_path: Path, before: str, after: str, said: str) -> None:
+def test_invalid_scenario_is_one_line_error(tmp_path: Path, before: str, after: str, said: str) -> None:
     assert before in EXAMPLE_TEXT
     with pytest.raises(ScenarioError) as caught:
         read_scenario(write_scenario(tmp_path, EXAMPLE_TEXT.replace(before, after, 1)))
@@ -81,7 +81,7 @@ def test_duplicate_ids_and_unknown_look_alikes_are_refused(tmp_path: Path) -> No
         load_scenarios(tmp_path)
 
 
-def test_the_command_lists_shows_and_refuses(capsys: pytest.CaptureFixture[str]) -> None:
+def test_catalogue_list_show_and_unknown_id(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["catalogue", "list"]) == 0
     listed = capsys.readouterr().out
     assert all(s.id in listed for s in ALL_SCENARIOS.values())
