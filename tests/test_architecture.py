@@ -1,4 +1,4 @@
-"""Test that the documents name existing files and all packages, and the packages in their enforced order."""
+"""Test that the architecture docs reference existing files and list all packages in layer order."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ def _list_named(text: str) -> Iterator[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("document", DOCUMENTS)
-def test_every_file_that_is_named_exists(document: str) -> None:
+def test_documented_files_exist(document: str) -> None:
     wrong = list_missing((ROOT / document).read_text(encoding="utf-8"), list_files(ROOT))
     assert not wrong, f"{document} names what is not there: {sorted(set(wrong))}"
 
 
-def test_every_package_is_in_the_table_in_its_order() -> None:
+def test_package_table_is_complete_and_in_layer_order() -> None:
     packages = {p.stem for p in (ROOT / "console").iterdir() if p.suffix == ".py" or (p / "__init__.py").is_file()}
     packages -= {"__init__", "__main__"}
     reported = [m["package"] for m in _PACKAGE.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
@@ -100,8 +100,8 @@ def test_missing_files_are_named() -> None:
 @pytest.mark.parametrize(
     "package", sorted(p.name for p in (ROOT / "console").iterdir() if (p / "__init__.py").is_file())
 )
-def test_the_first_line_of_a_module_says_what_it_is(package: str) -> None:
-    """Together these lines are the map of a package, so each is a whole sentence or noun phrase on one line."""
+def test_every_module_starts_with_summary_line(package: str) -> None:
+    """The summary lines serve as a package overview, so each must be complete on one line."""
     for path in sorted((ROOT / "console" / package).rglob("*.py")):
         first = path.read_text(encoding="utf-8").partition("\n")[0]
         assert re.match(r'"""\S.{12,}', first), f"{path.relative_to(ROOT)}: {first!r}"

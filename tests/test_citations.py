@@ -1,4 +1,4 @@
-"""What code, tests and documents cite is there: facts by section and row, records, documents."""
+"""Test that citations of fact sections, recordings and documents resolve."""
 
 from __future__ import annotations
 
@@ -125,8 +125,8 @@ def test_every_citation_resolves() -> None:
 
 
 @pytest.mark.thorough
-def test_citations_are_found_at_all() -> None:
-    """A pattern that matches nothing would resolve everything."""
+def test_citation_patterns_match_real_citations() -> None:
+    """A pattern that matched nothing would make the citation check pass vacuously."""
     texts = [_NEXT_LINE.sub(" ", text) for _, text in Repository(ROOT).read_citing_files()]
     for pattern, least in ((_FACTS, 50), (_DOCUMENT, 5), (_RECORD, 10)):
         assert sum(len(pattern.findall(text)) for text in texts) >= least, pattern.pattern

@@ -1,4 +1,4 @@
-"""Test the console's own log: it holds all that is needed for an investigation, and no secret."""
+"""Test that the console log has enough detail for debugging and contains no secrets."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_secrets_and_escapes_are_not_written(tmp_path: Path) -> None:
     assert "Traceback" in said
 
 
-def test_the_log_is_private_and_begun_once(tmp_path: Path) -> None:
+def test_log_is_owner_only_and_setup_is_idempotent(tmp_path: Path) -> None:
     log.start_logging(tmp_path / "state")
     log.start_logging(tmp_path / "state")
     TEST_LOGGER.warning("one line")
@@ -85,7 +85,7 @@ def test_one_entry_is_bounded(tmp_path: Path) -> None:
 
 
 def test_each_entry_is_a_json_line_with_its_correlation_id(tmp_path: Path) -> None:
-    """The form is that of Loki."""
+    """The format is compatible with Loki."""
     log.start_logging(tmp_path)
     with use_correlation_id("abc123"):
         TEST_LOGGER.warning('two\nlines and a "quote"')
@@ -124,7 +124,7 @@ def test_debug_entries_are_logged_only_on_request(
 
 
 async def test_a_source_that_raises_leaves_its_traceback(tmp_path: Path) -> None:
-    """The operator sees one line; the log has the traceback, once for as long as the error is the same."""
+    """The operator sees one line. The traceback is logged once until the error changes."""
     log.start_logging(tmp_path)
     failed = asyncio.Event()
 

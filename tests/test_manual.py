@@ -1,4 +1,4 @@
-"""Test that the manual can be followed: its index has every page, its links lead somewhere, and its commands work."""
+"""Test the manual's index, links and commands."""
 
 from __future__ import annotations
 
@@ -36,20 +36,20 @@ def list_commands(page: Path) -> Iterator[list[str]]:
                 yield words[1:]
 
 
-def test_the_index_leads_to_every_page() -> None:
+def test_index_links_to_every_page() -> None:
     linked = {(DOCS_FOLDER / path).resolve() for path, _ in LINK.findall((DOCS_FOLDER / "index.md").read_text())}
     assert set(DOCS_FOLDER.rglob("*.md")) - linked == {DOCS_FOLDER / "index.md"}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_link_leads_to_a_file_and_a_heading(page: Path) -> None:
+def test_links_and_anchors_resolve(page: Path) -> None:
     for path, anchor in LINK.findall(BLOCK.sub("", page.read_text())):
         target = page.parent / path if path else page
         assert target.exists(), path
         assert not anchor or anchor in list_anchors(target), f"{path}#{anchor}"
 
 
-def test_every_option_in_the_manuals_commands_exists() -> None:
+def test_documented_options_exist() -> None:
     for words in (words for page in PAGES for words in list_commands(page)):
         command = cli.get_command(click.Context(cli), words[0]) or cli.get_command(click.Context(cli), "run")
         for word in words[1:]:
@@ -66,7 +66,7 @@ def test_every_option_in_the_manuals_commands_exists() -> None:
     [words for name in FIRST_PAGES for words in list_commands(DOCS_FOLDER / name) if words != ["--sim"]],
     ids=" ".join,
 )
-def test_the_commands_of_the_first_pages_work(words: list[str]) -> None:
-    """The command that opens the screen needs a terminal, and is left to the tests of the screen."""
+def test_introductory_commands_succeed(words: list[str]) -> None:
+    """The command that opens the UI needs a terminal, so the UI tests cover it."""
     done = subprocess.run([sys.executable, "-m", "console", *words], capture_output=True, text=True, cwd=ROOT)
     assert (done.returncode, bool(done.stdout)) == (0, True), done.stderr

@@ -1,4 +1,4 @@
-"""Test that the manual's generated pages are those that the code writes."""
+"""Test that the generated manual pages are up to date."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def test_generated_page_is_current(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in COMMANDS if name not in UNLISTED_COMMANDS])
-def test_the_help_lists_a_command_by_the_first_sentence_of_its_own_help(name: str) -> None:
+def test_command_summary_matches_its_help(name: str) -> None:
     command = cli.get_command(click.Context(cli), name)
     assert command is not None
     assert COMMANDS[name][1] == command.get_short_help_str(120)

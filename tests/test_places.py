@@ -1,5 +1,7 @@
-"""Test that every fault kind, detector, symptom, clue and signature is in all its places; a failure names the file to
-edit (docs/extending.md)."""
+"""Test that every fault type, detector, symptom, clue and signature is fully registered.
+
+A failure names the file to edit. See docs/extending.md.
+"""
 
 from __future__ import annotations
 
@@ -110,7 +112,7 @@ def test_every_kind_is_in_the_manual(kind: str) -> None:
     assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.pages` writes docs/faults.md anew"
 
 
-def test_every_word_of_an_answer_is_in_the_contract() -> None:
+def test_every_diagnosis_value_is_documented() -> None:
     text = " ".join(CONTRACT.read_text(encoding="utf-8").split())
     listed = text.split("Values of `fault`: ", 1)[1].split(".", 1)[0]
     assert listed.split(", ") == list(DIAGNOSIS_WORDS), (
@@ -150,7 +152,7 @@ def test_every_kind_can_be_scored(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
-def test_silence_scores_right_only_for_invisible_faults(kind: str) -> None:
+def test_no_diagnosis_is_correct_only_for_invisible_faults(kind: str) -> None:
     unseen = kind in SAME_AS and SAME_AS[kind].unseen
     assert score_answers(kind).has_fault is not unseen
     lab = Observation(5.0, LAB, "inject", {"kind": kind, "target": "tikv1"})
@@ -176,20 +178,20 @@ def list_detectors() -> list[type[Detector]]:
 
 
 @pytest.mark.parametrize("detector", list_detectors(), ids=lambda c: c.__name__)
-def test_every_detector_is_in_the_table(detector: type[Detector]) -> None:
+def test_every_detector_is_registered(detector: type[Detector]) -> None:
     assert detector in DETECTORS, (
         f"{detector.__name__}: add a line to DETECTORS in console/detect/detectors/__init__.py"
     )
 
 
 @pytest.mark.parametrize("symptom", Symptom)
-def test_every_symptom_is_raised_and_understood(symptom: Symptom) -> None:
+def test_every_symptom_has_detector_and_table_row(symptom: Symptom) -> None:
     assert any(symptom in d.raises for d in DETECTORS), f"{symptom}: no detector of console/detect raises it"
     assert symptom in SYMPTOMS, f"{symptom}: add its row to SYMPTOMS in {SYMPTOM_TABLE}"
 
 
 @pytest.mark.parametrize("complaint", ClientErrorKind)
-def test_every_complaint_is_read_and_has_its_words(complaint: ClientErrorKind) -> None:
+def test_every_client_error_kind_has_pattern_and_template(complaint: ClientErrorKind) -> None:
     read = {kind for _, kind in client_log._ERROR_KIND_BY_TEXT} | {ClientErrorKind.PD_ERROR}
     assert complaint in read, f"{complaint}: add its text to _ERROR_KIND_BY_TEXT in console/cluster/workload.py"
     assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].template, f"{complaint}: add its words to {SYMPTOM_TABLE}"
@@ -199,7 +201,7 @@ def test_every_complaint_is_read_and_has_its_words(complaint: ClientErrorKind) -
 
 
 @pytest.mark.parametrize("clue", [*Clue, *Symptom])
-def test_every_clue_is_weighed_or_explains(clue: Clue | Symptom) -> None:
+def test_every_clue_is_weighted_or_exempt(clue: Clue | Symptom) -> None:
     is_weighed = any(clue in (*s.weights, *s.missing, *s.when) for s in load_signatures().values())
     is_fact = isinstance(clue, Symptom) and SYMPTOMS[clue].strength is EvidenceStrength.FACT
     assert is_fact or is_weighed != (clue in UNWEIGHED_CLUES), (
@@ -208,7 +210,7 @@ def test_every_clue_is_weighed_or_explains(clue: Clue | Symptom) -> None:
     )
 
 
-def test_every_signature_is_in_the_table() -> None:
+def test_every_signature_is_unique_and_loaded() -> None:
     files = (ROOT / "console/diagnose/signatures").glob("*.toml")
     written = [name for file in files for name in tomllib.loads(file.read_text(encoding="utf-8"))]
     assert len(set(written)) == len(written), "two signatures of one word: only one can be named"
@@ -220,7 +222,7 @@ def test_every_signature_is_in_the_table() -> None:
 GUIDE_PATH = ROOT / "docs" / "extending.md"
 
 
-def test_the_guide_names_places_that_exist() -> None:
+def test_paths_in_guide_exist() -> None:
     text = GUIDE_PATH.read_text(encoding="utf-8")
     paths = set(re.findall(r"`((?:console|tests|docs)/[\w./-]+|README\.md)`", text))
     assert not [p for p in sorted(paths) if not (ROOT / p).exists()]
@@ -228,7 +230,7 @@ def test_the_guide_names_places_that_exist() -> None:
 
 
 @pytest.mark.thorough
-def test_the_guide_and_the_messages_of_this_file_name_things_that_exist() -> None:
+def test_names_in_guide_and_assertion_messages_exist() -> None:
     files = [path for top in ("console", "tests") for path in (ROOT / top).rglob("*.py")]
     code = "\n".join(path.read_text(encoding="utf-8") for path in files)
     defined = set(re.findall(r"^\s*(\w+)(?::.*)? = ", code, re.MULTILINE))

@@ -1,4 +1,4 @@
-"""Test that `make test` reports what it leaves out."""
+"""Test that `make test` reports skipped tests and enforces its deadline."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_every_reason_is_counted(tmp_path: Path) -> None:
     assert dict(count_skipped(report)) == {"no docker command line on this machine": 2, "netem": 1}
 
 
-def test_a_run_without_a_report_left_nothing_out(tmp_path: Path) -> None:
+def test_missing_report_counts_no_skips(tmp_path: Path) -> None:
     assert not count_skipped(tmp_path / "none.xml")
 
 

@@ -1,4 +1,4 @@
-"""Test that the pictures of the demo in `screenshots/` are those that this console draws."""
+"""Test that the demo images in `screenshots/` are up to date."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from tests.screenshots import OUTPUT_FOLDER, draw_demo, play_store_kill
 
 
 @pytest.mark.thorough
-def test_the_pictures_are_not_stale() -> None:
-    """The id that Rich gives a picture is left out: it depends on what the process has drawn before."""
+def test_screenshots_are_current() -> None:
+    """Rich's SVG ID is ignored, because it depends on what the process rendered earlier."""
     stale = [
         name
         for name, picture in draw_demo()

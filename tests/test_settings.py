@@ -74,7 +74,7 @@ def test_folder_in_place_of_the_file_is_an_error(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 def test_session_starts_without_optional_imports() -> None:
-    """Imports take time at every start, so there is no HTTP client, and there are no reports or experiments."""
+    """To keep startup fast, the HTTP client, reports and experiments are not imported."""
     code = "import sys, console.session.live; print('\\n'.join(sys.modules))"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert not {"httpx", "anthropic", "chaoslib"} & set(loaded)

@@ -36,7 +36,7 @@ def build_experiment() -> Experiment:
 
 @pytest.mark.thorough
 async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The plan changes nothing, a rehearsal leaves nothing, and a second revert reveals one that is not idempotent."""
+    """Planning and rehearsing leave the cluster unchanged. The second revert checks idempotency."""
     relax_deadlines(monkeypatch.setattr)
     session = await open_session(Options(sim=True, seed=3, speed=4, home=tmp_path))
     db = await Database.open(tmp_path / "console.db")

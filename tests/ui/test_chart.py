@@ -1,4 +1,4 @@
-"""Test the chart: a curve with headroom in a fixed window, red losses, and marks in time order."""
+"""Test the throughput chart: scaling, scrolling, impact shading and event marks."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_a_summary_shows_the_whole_session() -> None:
     assert (axis.began, axis.ended) == (0, 603)
 
 
-def test_a_stall_is_filled_and_has_its_length_on_it() -> None:
+def test_stall_is_shaded_and_labeled_with_duration() -> None:
     _, _, *area, _ = draw_rows([3_000.0] * 50 + [0.0] * 20 + [3_000.0] * 30)
     assert area[0][AXIS_WIDTH:] == "─" * 49 + "╮" + "▒" * 20 + "╭" + "─" * 29
     assert sum("▒ stalled 20s ▒" in row for row in area) == 1
@@ -85,7 +85,7 @@ def test_a_long_fault_does_not_become_the_baseline_rate() -> None:
     assert any("slowed 5min" in row for row in area)
 
 
-def test_a_rate_that_wavers_without_an_incident_is_no_loss() -> None:
+def test_dip_without_incident_is_not_shaded() -> None:
     assert "░" not in "".join(draw_rows([3_000.0] * 30 + [1_800.0] * 5 + [3_000.0] * 5))
 
 
@@ -101,18 +101,18 @@ def test_store_counters_show_no_loss() -> None:
     assert "▒" not in "".join(draw_rows([3_000.0] * 50 + [0.0] * 20, by_stores=True))
 
 
-def test_two_operations_in_a_second_are_not_drawn_as_nothing() -> None:
+def test_tiny_nonzero_rate_is_visible() -> None:
     assert draw_rows([10_000.0] * 70 + [2.0] * 30)[-2].endswith("▁")
 
 
-def test_marks_stand_above_the_area_and_cut_no_gap_into_it() -> None:
+def test_marks_are_drawn_above_plot_area() -> None:
     words, *area, _ = draw_rows([10_000.0] * 100, marks=((60.1, "fault"), (60.3, "detected"), (90.0, "reverted")))
     assert "fault ◆▲ detected" in words
     assert "reverted" in words
     assert area == draw_rows([10_000.0] * 100)[1:-1]
 
 
-def test_a_low_chart_has_its_marks_in_the_headroom() -> None:
+def test_short_chart_draws_marks_in_headroom() -> None:
     assert "fault ◆▲ detected" in draw_rows([10_000.0] * 100, rows=4, marks=((60.1, "fault"), (60.3, "detected")))[0]
 
 
@@ -124,7 +124,7 @@ def test_a_recovery_is_marked_only_if_the_view_has_the_mark() -> None:
     assert (words.index("■ cluster recovered"), words.index("✓ recovered")) == (40, 70)
 
 
-def test_a_low_chart_shortens_the_label_of_the_cluster_recovery() -> None:
+def test_short_chart_abbreviates_cluster_recovery_label() -> None:
     marks = ((5.0, ChartMark.CLUSTER_RECOVERED), (20.0, ChartMark.RECOVERED))
     assert "■ cluster up   ✓ recovered" in draw_rows([3_000.0] * 100, rows=3, marks=marks)[0]
 
@@ -169,7 +169,7 @@ def test_marks_keep_their_order_and_labels_touch_their_glyphs(times: list[float]
                 assert column in (label.start() - 2, label.end() + 1)
 
 
-def test_a_second_line_stands_at_its_own_height_while_its_points_hold() -> None:
+def test_second_series_is_drawn_only_near_its_points() -> None:
     intervals = build_intervals([100.0] * 100)
     lines = draw_latencies(intervals, [(50.0, 4.0), (55.0, 8.0)], fit_time_axis(intervals, (), WIDTH), 12)
     shown = [get_plain_text(row) for row in lines]
@@ -186,20 +186,20 @@ def test_a_second_line_stands_at_its_own_height_while_its_points_hold() -> None:
     st.integers(0, 30),
     st.lists(st.tuples(st.floats(-10, 260), st.sampled_from(("fault", "detected", "other")))),
 )
-def test_every_line_has_the_width_asked_for(values, now, width, rows, marks) -> None:
+def test_every_line_has_requested_width(values, now, width, rows, marks) -> None:
     for row in draw_lines(build_intervals(values), now=now, width=width, rows=rows, marks=marks):
         assert measure_width(row) == AXIS_WIDTH + width
 
 
 @pytest.mark.thorough
 @given(st.lists(st.floats(1, 1e6), min_size=1, max_size=100), st.integers(1, 80))
-def test_a_column_stays_within_what_it_covers(values: list[float], columns: int) -> None:
+def test_column_average_stays_within_sample_range(values: list[float], columns: int) -> None:
     intervals = build_intervals(values)
     for value in average_by_column(intervals, fit_time_axis(intervals, (), columns)):
         assert min(values) * 0.999 <= value <= max(values) * 1.001
 
 
-def test_no_label_of_a_loss_overprints_another() -> None:
+def test_stall_labels_do_not_overlap() -> None:
     rows = draw_rows([100] * 60 + ([0] * 2 + [100] * 7) * 6 + [100] * 6)
     labels = re.findall(r"[a-z0-9][a-z0-9 ]*", "\n".join(row[AXIS_WIDTH:] for row in rows[:-1]))
     assert labels

@@ -1,4 +1,4 @@
-"""Test the card that is left of a session, and that it names nothing private."""
+"""Test the session summary, and that it contains no private data."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def build_fault(zero: float) -> FaultRecord:
     )
 
 
-def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None:
+def test_summary_lists_coverage_and_read_mode_of_each_check() -> None:
     first = CheckState("a", CheckPhase.ENDED, analysis=Analysis(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
     second = CheckState("b", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED), recorded=(105.0, 125.0))
     rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
@@ -70,7 +70,7 @@ def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None
     assert "unchecked faults 3 to 5" in rows
 
 
-def test_a_short_fault_was_reverted_before_pd_noticed_and_an_incident_is_no_fault() -> None:
+def test_summary_separates_short_fault_from_external_incident() -> None:
     rows = read_card(build_fault(10.0), FaultRecord("latency pd2", 50.0, lanes=(("probe", 50.0),), running=False))
     assert "1 fault on" in rows[0]
     assert rows[3].startswith("pause tikv1 8s 1.0s reverted before PD noticed")
@@ -78,20 +78,20 @@ def test_a_short_fault_was_reverted_before_pd_noticed_and_an_incident_is_no_faul
     assert rows[6].startswith("latency pd2")
 
 
-def test_a_stall_that_goes_on_is_not_called_its_length() -> None:
+def test_ongoing_stall_is_shown_as_lower_bound() -> None:
     during = next(view for view in play(*STEPS) if view.latest_record and view.now - view.latest_record.began > 6)
     assert "s or more" in ClosingCard(during).format_text()
 
 
 @pytest.mark.parametrize(("columns", "words"), [(80, "reverted before PD noticed"), (72, "reverted first")])
-def test_the_card_of_ten_faults_fits_a_narrow_terminal(columns: int, words: str) -> None:
+def test_summary_of_ten_faults_fits_narrow_terminal(columns: int, words: str) -> None:
     view = replace(fakes.build_view(), fault_records=tuple(map(build_fault, range(10, 210, 20))))
     text = ClosingCard(view).format_text(columns)
     assert max(map(len, text.splitlines())) <= columns
     assert text.count(words) == 10
 
 
-def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
+def test_summary_marks_detected_but_misdiagnosed_fault() -> None:
     pipeline = end_server("tikv1", 137)
     tracker = FaultTracker()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
@@ -100,15 +100,15 @@ def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
     assert "s, misdiagnosed" in row
 
 
-def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:
+def test_idle_session_has_no_summary() -> None:
     assert not ClosingCard(fakes.build_view()).has_content
 
 
-def test_without_a_check_the_card_says_nothing_of_the_data() -> None:
+def test_summary_marks_data_as_not_checked() -> None:
     assert "data        not checked" in ClosingCard(fakes.build_explained()).format_text()
 
 
-async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
+async def test_save_key_writes_svg_and_markdown(tmp_path) -> None:
     view = (await asyncio.to_thread(play, *STEPS))[-1]
     async with open_app(view=view, screenshot_dir=tmp_path / "cards") as d:
         await d.press("S")
@@ -119,7 +119,7 @@ async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
     assert 'url("http' not in picture.read_text()
 
 
-def test_hosts_paths_and_markup_of_a_crash_stay_off_the_card() -> None:
+def test_summary_omits_hosts_paths_and_markup_from_crash() -> None:
     view = fakes.build_explained()
     stores = {"db7.corp.example": replace(view.cluster.stores["tikv0"], name="db7.corp.example")}
     words = CrashLog("cannot open /home/ann/data/db/LOCK of 10.0.3.7:20160 <b>[x](y)", "server.rs:12")

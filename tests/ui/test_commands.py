@@ -1,4 +1,4 @@
-"""Test the command line: what it parses and completes, and its one-sentence errors."""
+"""Test the command prompt: parsing, completion and error messages."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_roles_are_targets() -> None:
         ("ask @revew x", "did you mean @review?"),
     ],
 )
-def test_problems_are_one_sentence(text: str, says: str) -> None:
+def test_parse_errors_are_one_line(text: str, says: str) -> None:
     found = parse_command(text, SAMPLE_VIEW)
     assert isinstance(found, Problem)
     assert says in found.reason

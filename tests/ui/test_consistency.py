@@ -1,4 +1,4 @@
-"""Test the consistency check on the screen: its preview, its bar, and its lanes."""
+"""Test the consistency check UI: preview, status bar and client lanes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def test_a_wide_bar_has_the_longest_write_gap() -> None:
         assert "longest write gap 12.0s" in d.screen_text
 
 
-async def test_the_bar_has_the_counts_and_the_keys_of_the_lanes_act() -> None:
+async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
         assert "4,812 operations checked, 7 writes unconfirmed, no violation" in d.read_text("#throughput")
         await d.press("C", "S", "x")
@@ -45,7 +45,7 @@ async def test_the_bar_has_the_counts_and_the_keys_of_the_lanes_act() -> None:
         assert d.is_screen(Dashboard)
 
 
-async def test_the_details_of_a_violation_are_its_lanes() -> None:
+async def test_violation_details_open_consistency_screen() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking(is_violated=True)) as d:
         d.app.show_details("data")
         await d.wait_until_idle()
@@ -54,7 +54,7 @@ async def test_the_details_of_a_violation_are_its_lanes() -> None:
         assert "read 41 at tikv2, 294.400 to 294.410s" in d.screen_text
 
 
-def test_the_contradiction_stays_in_the_lanes_under_its_time() -> None:
+def test_violation_stays_marked_at_its_time() -> None:
     view = fakes.build_checking(is_violated=True)
     check = view.cluster.consistency
     assert check is not None

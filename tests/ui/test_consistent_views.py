@@ -1,4 +1,4 @@
-"""Play seeded sequences of faults, and hold what the header, the panes and the regions show against each other."""
+"""Test that the header, panes and regions screen agree during seeded fault sequences."""
 
 from __future__ import annotations
 
@@ -193,7 +193,7 @@ def starve(view: View) -> View:
 
 @pytest.mark.thorough
 @parametrize_first_quick("seed", range(1, 25), longest=range(5, 25))
-async def test_no_pane_contradicts_another_and_nothing_changes_place(seed: int) -> None:
+async def test_panes_agree_and_layout_is_stable(seed: int) -> None:
     views = await asyncio.to_thread(play, *choose_steps(seed), seed=seed)
     await check_views(views[3:])
 
@@ -215,7 +215,7 @@ async def test_replay_shows_the_same_as_the_live_view(seed: int) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_replay_keeps_a_secret_as_long_as_its_session_did() -> None:
+async def test_replay_hides_secret_fault_until_revert() -> None:
     _, record = await asyncio.to_thread(play_and_record, "game-master random", 8, "revert", 20)
     during, after = await replay(record, (18, 39))
     (revealed,) = await replay(record, (18,), reveal=True)
@@ -224,7 +224,7 @@ async def test_a_replay_keeps_a_secret_as_long_as_its_session_did() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_rolling_restart_is_one_fault_with_its_progress_also_in_a_replay() -> None:
+async def test_rolling_restart_is_one_fault_live_and_in_replay() -> None:
     views, record = await asyncio.to_thread(play_and_record, "rolling-restart all", 200)
     for shown in (views, await replay(record, [view.now for view in views])):
         running = [view for view in shown if view.active]
@@ -236,14 +236,14 @@ async def test_a_rolling_restart_is_one_fault_with_its_progress_also_in_a_replay
 
 
 @pytest.mark.thorough
-async def test_a_crash_loop_counts_its_kills_and_is_marked_from_the_first() -> None:
+async def test_crash_loop_shows_kill_count_and_fault_mark() -> None:
     view = (await asyncio.to_thread(play, "crash-loop tikv0", 7))[-1]
     assert [words for _, words in list_shown_injections(view)] == ["killed 2 of 4 times"]
     assert view.marks[0][1] == "fault"
 
 
 @pytest.mark.thorough
-async def test_starved_console_blames_no_component_unless_the_platform_does() -> None:
+async def test_overloaded_console_needs_platform_evidence_of_failure() -> None:
     silent = [starve(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
     assert silent[-1].level is Level.BLIND
     await check_views(silent[10:])
@@ -251,7 +251,7 @@ async def test_starved_console_blames_no_component_unless_the_platform_does() ->
 
 
 @pytest.mark.thorough
-async def test_an_incident_that_nobody_injected_stands_apart_and_is_not_timed() -> None:
+async def test_external_incident_is_listed_without_detection_time() -> None:
     _, record = await asyncio.to_thread(play_and_record, "kill tikv0", 5, "pause pd0", 5, "revert", 40)
     kept = [obs for obs in record.observations if obs.src != "lab" or obs.data["kind"] == "kill"]
     (view,) = await replay(dataclasses.replace(record, observations=kept), (record.duration,))

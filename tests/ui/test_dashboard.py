@@ -1,4 +1,4 @@
-"""Test the keys of the dashboard: focus, accordion, zoom, filter, and the intent of every key."""
+"""Test dashboard keys: focus, accordion, zoom, filters and session actions."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_compact_shows_all_five_panes() -> None:
 
 
 @pytest.mark.parametrize("size", [(40, 10), (80, 24), (160, 48)])
-async def test_zoom_opens_the_focused_pane_over_the_whole_screen_and_esc_closes_it(size: tuple[int, int]) -> None:
+async def test_zoom_shows_pane_full_screen_until_esc(size: tuple[int, int]) -> None:
     async with open_app(size=size, view=fakes.build_diagnosed()) as d:
         diagnosis = d.app.current.query_one("#diagnosis")
         await d.press("tab", "tab", "tab", "tab")
@@ -70,7 +70,7 @@ async def test_zoom_opens_the_focused_pane_over_the_whole_screen_and_esc_closes_
 
 
 @pytest.mark.parametrize("key", ["enter", "z"])
-async def test_where_panes_are_a_line_each_they_open_over_the_whole_screen(key: str) -> None:
+async def test_collapsed_panes_open_full_screen(key: str) -> None:
     async with open_app(size=(40, 10), view=fakes.build_detected()) as d:
         for title in ("Topology", "Throughput", "Faults", "Detection", "Diagnosis"):
             assert title in d.screen_text
@@ -86,7 +86,7 @@ async def test_where_panes_are_a_line_each_they_open_over_the_whole_screen(key: 
 
 
 @pytest.mark.thorough
-async def test_h_and_l_go_sideways_where_there_are_two_columns() -> None:
+async def test_h_and_l_switch_columns() -> None:
     async with open_app() as d:
         await d.press("l")
         assert get_opened_pane(d) == 4
@@ -110,7 +110,7 @@ async def test_the_cursor_begins_at_a_store_and_moves_with_jk_and_arrows() -> No
         assert pane.cursor == "ycsb"
 
 
-async def test_members_known_before_stores_do_not_keep_the_cursor() -> None:
+async def test_default_cursor_moves_to_first_store_when_it_appears() -> None:
     whole = fakes.build_view()
     members = replace(whole.cluster, stores={}, instances={})
     async with open_app(view=replace(whole, cluster=members)) as d:
@@ -140,7 +140,7 @@ async def test_a_cursor_that_was_moved_stays_when_stores_appear() -> None:
         (("3", "x"), ("revert", ("inj-7",))),
     ],
 )
-async def test_keys_are_intents(keys: tuple[str, ...], call: tuple[str, tuple[object, ...]]) -> None:
+async def test_keys_call_session_actions(keys: tuple[str, ...], call: tuple[str, tuple[object, ...]]) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press(*keys)
         assert call in d.session.calls
@@ -216,7 +216,7 @@ async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
         assert not pane.follow
 
 
-async def test_read_only_greys_fault_keys_and_says_why() -> None:
+async def test_read_only_disables_fault_keys_with_notice() -> None:
     async with open_app(view=fakes.build_read_only()) as d:
         assert "READ-ONLY" in d.read_text("Header")
         inject = next(s for s in d.app.current.query_one("Footer").rows_shown[0] if s[0] == "f")  # type: ignore[attr-defined]
@@ -256,7 +256,7 @@ async def test_copy_takes_the_recommended_commands_to_clipboard_and_file(
         assert str(file) in d.notice
 
 
-async def test_a_copy_that_cannot_be_written_says_so_and_follows_no_link(tmp_path: Path) -> None:
+async def test_copy_refuses_symlink_and_reports_failure(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").write_text("as it was")
     (tmp_path / "copied.txt").symlink_to(tmp_path / "elsewhere")
     async with open_app(view=fakes.build_diagnosed(), copied_file=tmp_path / "copied.txt") as d:
@@ -296,7 +296,7 @@ async def test_resizing_changes_the_arrangement_and_back() -> None:
         assert "ctrl+r" in d.screen_text
 
 
-async def test_two_sizes_at_once_do_not_follow_each_other_for_ever() -> None:
+async def test_back_to_back_resizes_do_not_loop() -> None:
     async with open_app(size=(120, 40)) as d, asyncio.timeout(60):
         for size in (Size(80, 24), Size(120, 40)):
             d.app.screen.post_message(events.Resize(size, size))
@@ -306,7 +306,7 @@ async def test_two_sizes_at_once_do_not_follow_each_other_for_ever() -> None:
 
 
 async def test_resized_screen_is_repainted_once_it_has_settled(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Output for the old size that is still on its way may have wrapped into any line of the terminal."""
+    """Output rendered for the old size may still be in flight, and can wrap onto any line."""
     async with open_app() as d:
         written = asyncio.Event()
         monkeypatch.setattr(d.app, "action_redraw", written.set)
@@ -344,7 +344,7 @@ async def test_a_click_selects_and_focuses() -> None:
 
 
 async def test_drawing_stops_while_the_screens_close(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a busy machine closing the screens takes longer than the time until the next picture."""
+    """On a busy host, closing the screens can take longer than one frame."""
     ticks: list[bool] = []
     async with open_app(size=(80, 24)) as d:
         close_all = d.app._close_all
@@ -373,7 +373,7 @@ async def test_x_reverts_the_fault_from_every_pane(pane: str) -> None:
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
-async def test_of_two_faults_x_first_shows_which_one_it_reverts(size) -> None:
+async def test_x_asks_for_selection_with_two_active_faults(size) -> None:
     view = fakes.build_detected()
     second = replace(view.injections[0], id="inj-8")
     async with open_app(view=replace(view, injections=(*view.injections, second)), size=size) as d:

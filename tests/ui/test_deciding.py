@@ -1,4 +1,4 @@
-"""Test two contradicting explanations on the screen: the deciding test is shown, and `enter` runs it."""
+"""Test that conflicting hypotheses show their deciding test, and that `enter` runs it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the dialogs: injection with preview and refusal, command line, arming; no key reaches the screen below."""
+"""Test the injection, command and arming dialogs, and that they capture all keys."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ QUORUM_REFUSAL = Refusal("quorum", "tikv1 holds the only other replica: its loss
 
 
 @pytest.mark.thorough
-async def test_f_offers_the_kinds_that_fit_and_enter_twice_injects() -> None:
+async def test_f_lists_applicable_faults_and_enter_twice_injects() -> None:
     async with open_app() as d:
         await d.press("j", "f")
         assert d.is_overlay(KindPicker)
@@ -51,8 +51,8 @@ async def test_f_offers_the_kinds_that_fit_and_enter_twice_injects() -> None:
 
 
 @pytest.mark.thorough
-async def test_typing_finds_a_kind_and_esc_shows_all_again() -> None:
-    """Whoever types a name and enter gets that kind, never the first of the list."""
+async def test_typing_filters_fault_types_and_esc_clears() -> None:
+    """Enter selects the typed fault type, not the first one in the list."""
     async with open_app() as d:
         await d.press("f")
         await d.press(*"lat")  # in `isolate-pd`, too
@@ -90,7 +90,7 @@ async def test_esc_goes_back_from_preview_to_choice_to_dashboard() -> None:
         assert not d.session.list_calls("inject")
 
 
-async def test_the_last_line_has_the_keys_of_the_dialog() -> None:
+async def test_footer_shows_dialog_keys() -> None:
     async with open_app() as d:
         await d.press("f")
         assert d.read_text("Footer").strip() == "type to filter · enter preview · esc back  ctrl+q quit"
@@ -110,7 +110,7 @@ async def test_a_refusal_is_shown_and_enter_injects_nothing() -> None:
         assert "majority" in d.notice
 
 
-async def test_a_refusal_of_the_injection_itself_keeps_the_form() -> None:
+async def test_refused_injection_keeps_form_open() -> None:
     async with open_app(FakeSession(inject_refusal=QUORUM_REFUSAL)) as d:
         await d.press("f", "enter", "enter")
         assert isinstance(d.overlay, PreviewForm)
@@ -119,7 +119,7 @@ async def test_a_refusal_of_the_injection_itself_keeps_the_form() -> None:
 
 
 @pytest.mark.thorough
-async def test_kinds_that_cannot_work_say_why() -> None:
+async def test_unavailable_fault_type_shows_reason() -> None:
     async with open_app() as d:
         await d.press("f")
         assert "✖ no sch_netem in this kernel" in d.read_text("KindPicker Sheet")
@@ -152,7 +152,7 @@ async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
         assert d.session.list_calls("inject") == [("latency", "tikv2", {"delay": 250.0, "jitter": 10.0}, 120.0)]
 
 
-async def test_a_kind_that_does_not_fit_the_selected_target_asks_for_one() -> None:
+async def test_inapplicable_fault_type_opens_target_picker() -> None:
     async with open_app() as d:
         await d.press("3", "enter", *"client", "enter")
         assert isinstance(d.overlay, TargetPicker)
@@ -161,7 +161,7 @@ async def test_a_kind_that_does_not_fit_the_selected_target_asks_for_one() -> No
 
 
 @parametrize_first_quick("opener", [("f",), ("f", "enter"), ("colon",), ("slash",)])
-async def test_keys_of_the_dashboard_do_nothing_under_a_dialog(opener: tuple[str, ...]) -> None:
+async def test_dialog_blocks_dashboard_keys(opener: tuple[str, ...]) -> None:
     async with open_app() as d:
         await d.press(*opener)
         before = list(d.session.calls)
@@ -175,7 +175,7 @@ async def test_keys_of_the_dashboard_do_nothing_under_a_dialog(opener: tuple[str
 # the command line
 
 
-async def test_typing_right_after_the_colon_goes_into_the_line() -> None:
+async def test_keys_typed_right_after_colon_reach_prompt() -> None:
     from textual import events
 
     async with open_app() as d:
@@ -225,7 +225,7 @@ async def test_completion_tab_history_and_choice() -> None:
         ("cancel", ("cancel_diagnosis", ())),
     ],
 )
-async def test_commands_are_intents(line: str, call: tuple[str, tuple[object, ...]]) -> None:
+async def test_commands_call_session_actions(line: str, call: tuple[str, tuple[object, ...]]) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("colon")
         await d.type_text(line)
@@ -245,7 +245,7 @@ async def test_commands_are_intents(line: str, call: tuple[str, tuple[object, ..
         ("cancel", "no diagnosis in progress"),
     ],
 )
-async def test_mistakes_get_one_clear_line(line: str, says: str) -> None:
+async def test_invalid_command_shows_notice(line: str, says: str) -> None:
     async with open_app() as d:
         await d.press("colon")
         await d.type_text(line)
@@ -318,7 +318,7 @@ async def test_dialogs_fit_the_smallest_screen() -> None:
         assert d.overlay.size.width <= 80
 
 
-async def test_a_whole_command_in_one_burst_is_carried_out() -> None:
+async def test_command_typed_in_one_burst_is_executed() -> None:
     from textual import events
 
     async with open_app() as d:

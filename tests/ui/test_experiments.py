@@ -1,4 +1,4 @@
-"""Test the experiments screen: list, preview, a second enter to run, live course, read-only."""
+"""Test the experiments screen: list, preview, confirmation, live progress and read-only mode."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from . import fakes
 from .driving import open_app
 
 
-async def test_the_first_enter_shows_and_the_second_runs() -> None:
+async def test_running_experiment_requires_second_enter() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("e")
         text = d.read_text("#experiments")
@@ -32,7 +32,7 @@ async def test_moving_the_cursor_cancels_the_confirmation() -> None:
         assert d.session.list_calls("run_experiment") == [("domain-n-2",)]
 
 
-async def test_read_only_has_the_view_and_no_run() -> None:
+async def test_read_only_cannot_run_experiment() -> None:
     async with open_app(size=(120, 40), view=fakes.build_read_only()) as d:
         await d.press("e", "enter", "enter")
         assert not d.session.list_calls("run_experiment")
@@ -69,14 +69,14 @@ async def test_leaving_the_screen_cancels_the_confirmation() -> None:
         assert "enter again" not in d.notice
 
 
-async def test_the_cursor_is_in_sight_after_a_filter() -> None:
+async def test_cursor_stays_visible_after_filter() -> None:
     async with open_app(size=(80, 12)) as d:
         await d.press("e", "slash", *"n-2", "enter", "escape")
         assert "▸domain-n-2" in d.read_text("#experiments").replace("▸ ", "▸")
 
 
 @pytest.mark.thorough
-async def test_a_run_has_the_whole_screen_with_chart_and_time_left() -> None:
+async def test_run_is_full_screen_with_chart_and_time_left() -> None:
     async with open_app(size=(80, 24), view=fakes.build_running_experiment()) as d:
         await d.press("e")
         assert "domain-n-2" not in d.screen_text

@@ -84,7 +84,7 @@ def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int,
     st.lists(st.tuples(st.text("ab ", max_size=4), st.sampled_from("xy"))),
     st.lists(st.tuples(st.text("ab ", max_size=4), st.sampled_from("xy"))),
 )
-def test_only_cells_that_differ_are_sent_and_all_of_them(a: list[tuple[str, str]], b: list[tuple[str, str]]) -> None:
+def test_changed_range_covers_every_differing_cell(a: list[tuple[str, str]], b: list[tuple[str, str]]) -> None:
     def split_cells(row: list[tuple[str, str]]) -> list[tuple[str, str]]:
         return [(ch, style) for text, style in row for ch in text]
 

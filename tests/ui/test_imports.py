@@ -1,4 +1,4 @@
-"""Test that the screen imports only the model of the console's rooms, and nothing at start that it does not need."""
+"""Test the UI's import boundaries and lazy loading."""
 
 from __future__ import annotations
 

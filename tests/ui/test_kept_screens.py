@@ -1,4 +1,4 @@
-"""Test the screens of the audit log and the KPIs."""
+"""Test the audit log and KPI screens."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from console.ui.widgets.chart import draw_sparkline
 from .driving import open_app
 
 
-async def test_the_audit_log_is_read_row_by_row_and_esc_comes_back() -> None:
+async def test_audit_screen_shows_row_details_and_esc_closes_it() -> None:
     async with open_app() as d:
         await d.press("L")
         text = d.read_text("#audit")
@@ -23,7 +23,7 @@ async def test_the_audit_log_is_read_row_by_row_and_esc_comes_back() -> None:
         assert not d.app.screen.query("#audit")
 
 
-async def test_figures_follow_a_longer_and_a_shorter_window() -> None:
+async def test_bracket_keys_change_kpi_window() -> None:
     async with open_app() as d:
         await d.press("K")
         assert "1 target missed" in d.read_text("#kpis")
@@ -33,7 +33,7 @@ async def test_figures_follow_a_longer_and_a_shorter_window() -> None:
         assert d.session.list_calls("kpis")[-1] == (1,)
 
 
-def test_a_sparkline_shows_gaps_and_what_differs_only() -> None:
+def test_sparkline_handles_gaps_and_constant_values() -> None:
     assert draw_sparkline((0.0, None, 1.0)) == "▁ █"
     assert draw_sparkline((5.0, 5.0)) == "▄▄"
     assert draw_sparkline((None, None)) == ""

@@ -1,4 +1,4 @@
-"""Test the table of keys: every binding has an action, no key has two in one place, and help shows all of them."""
+"""Test that every key binding has an action, is unique in its context and appears in the help."""
 
 from __future__ import annotations
 
@@ -68,13 +68,13 @@ def test_every_binding_has_its_action(where: Where) -> None:
             assert any(hasattr(owner, name) for owner in OWNERS[where]), (where, key.id)
 
 
-def test_no_key_means_two_things_in_one_place() -> None:
+def test_no_duplicate_bindings_in_one_context() -> None:
     for where in Where:
         pressed = [k for key in list_keys(where) for k in key.keys.split(",") if k]
         assert [k for k, n in Counter(pressed).items() if n > 1] == [], where
 
 
-def test_the_product_keys_are_there() -> None:
+def test_required_keys_are_bound() -> None:
     known = {k: key.id for key in KEY_TABLE for k in key.keys.split(",")}
     wanted_keys = (
         "ctrl+r ctrl+c ctrl+q ctrl+p ctrl+z q question_mark colon slash tab enter space escape h j k l f y d i t s T z"
@@ -88,7 +88,7 @@ def test_every_verb_has_a_handler() -> None:
         assert key.verb in _COMMAND_HANDLERS or hasattr(Dashboard, f"action_{key.action.split('(')[0]}"), key.verb
 
 
-def test_a_keymap_renames_keys_but_never_takes_the_kill_switch_away() -> None:
+def test_keymap_cannot_unbind_kill_switch() -> None:
     kill = next(k for k in KEY_TABLE if k.id == "kill")
     assert apply_keymap(kill, {"kill": "f12"}).keys == "ctrl+r,f12"
     assert build_textual_keymap({"inject": "n", "nonsense": "x"}) == {"DASHBOARD.inject": "n"}
@@ -96,7 +96,7 @@ def test_a_keymap_renames_keys_but_never_takes_the_kill_switch_away() -> None:
     assert "note" not in list_rebindable_actions(), "it has no key that could be another one"
 
 
-async def test_the_first_page_of_the_help_fits_a_small_screen_and_names_the_second() -> None:
+async def test_first_help_page_fits_80x24_and_points_to_second() -> None:
     async with open_app(size=(80, 24)) as d:
         await d.press("question_mark")
         text = d.read_text("#help")
@@ -117,7 +117,7 @@ async def test_help_in_a_replay_leaves_out_keys_that_need_a_cluster() -> None:
             assert not set(text.split()) & {"f", "x", "C", "y", "ctrl+r"}
 
 
-async def test_help_shows_every_key_of_the_place_and_every_command() -> None:
+async def test_help_lists_all_context_keys_and_commands() -> None:
     async with open_app() as d:
         await d.press("question_mark", "tab")
         shown: list[str] = []

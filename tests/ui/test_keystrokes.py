@@ -1,4 +1,4 @@
-"""Test the parsing of keystrokes: the kill switch works anywhere, a paste is cut and ends, the rest is unchanged."""
+"""Test keystroke parsing: kill switch detection, bracketed paste and passthrough of other input."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_no_other_key_is_taken_for_the_kill_switch(key: bytes) -> None:
         max_size=20,
     )
 )
-def test_any_bytes_are_text_and_nothing_waits_for_ever(parts: list[bytes]) -> None:
+def test_parser_recovers_from_arbitrary_bytes(parts: list[bytes]) -> None:
     keys = Keystrokes(lambda: None)
     text = "".join(map(keys.read_input, parts)) + "".join(
         keys.note_idle_poll() for _ in range(MAX_PASTE_IDLE_POLLS + 1)
@@ -68,19 +68,19 @@ def test_any_bytes_are_text_and_nothing_waits_for_ever(parts: list[bytes]) -> No
 
 
 @pytest.mark.parametrize("at", range(1, 20))
-def test_a_paste_may_come_in_pieces(at: int) -> None:
+def test_paste_may_arrive_in_chunks(at: int) -> None:
     sent = b"a" + START_BYTES + b"load \x1b[2J\x07now" + END_BYTES + b"b"
     wanted = f"a{PASTE_START}load [2Jnow{PASTE_END}b"
     assert parse_keys(sent[:at], sent[at:])[1] == wanted
     assert parse_keys(*(bytes([one]) for one in sent))[1] == wanted
 
 
-def test_a_paste_is_cut() -> None:
+def test_long_paste_is_truncated() -> None:
     text = parse_keys(START_BYTES + b"x" * 1_000_000, b"y" * 1000 + END_BYTES + b"z")[1]
     assert text == PASTE_START + "x" * MAX_PASTED + PASTE_END + "z"
 
 
-def test_a_paste_whose_end_is_lost_ends_by_itself() -> None:
+def test_unterminated_paste_times_out() -> None:
     keys = Keystrokes(lambda: None)
     assert keys.read_input(START_BYTES + b"abc") == ""
     said = [keys.note_idle_poll() for _ in range(MAX_PASTE_IDLE_POLLS)]

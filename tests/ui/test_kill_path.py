@@ -1,4 +1,4 @@
-"""Test that the kill switch reaches the session past a queue, or another process if the event loop is stuck."""
+"""Test that the kill switch bypasses the input queue, and uses another process if the event loop hangs."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def test_kill_switch_bypasses_a_stuck_loop() -> None:
     assert switch.pulls == 0
 
 
-async def test_kill_switch_bypasses_a_loop_that_sticks_later() -> None:
+async def test_kill_switch_bypasses_loop_that_hangs_later() -> None:
     switch = FakeKillSwitch()
     KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=0.2).pull_switch()
     assert await wait_for(switch.pulled)

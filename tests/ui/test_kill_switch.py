@@ -46,7 +46,7 @@ async def test_kill_switch_works_everywhere(keys: tuple[str, ...]) -> None:
         assert d.overlay is None
 
 
-async def test_the_chip_is_red_only_while_something_is_injected() -> None:
+async def test_kill_switch_badge_is_red_only_during_fault() -> None:
     async with open_app() as d:
         header = d.app.current.query_one("Header")
         assert header.rows_shown[0][-1] == (" ctrl+r revert all ", "kill-idle")  # type: ignore[attr-defined]
@@ -75,7 +75,7 @@ async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> N
         (40, ("SIM",)),
     ],
 )
-async def test_the_header_keeps_what_matters_most(columns: int, words: tuple[str, ...]) -> None:
+async def test_narrow_header_keeps_essential_fields(columns: int, words: tuple[str, ...]) -> None:
     async with open_app(size=(columns, 10)) as d:
         await d.show(fakes.STATES["detected"])
         top = d.screen_text.splitlines()[0]
@@ -117,7 +117,7 @@ async def test_kill_switch_works_on_any_terminal_size(size: tuple[int, int]) -> 
 
 
 @pytest.mark.thorough
-async def test_the_finished_dialog_arms_with_the_key_that_it_names() -> None:
+async def test_finished_dialog_offers_rearm_key() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("ctrl+r")
         assert "Press A to re-arm" in d.read_text("Sheet")
@@ -160,7 +160,7 @@ async def test_kill_switch_before_the_session_is_remembered() -> None:
 
 
 @pytest.mark.parametrize("key", ["q", "ctrl+q", "ctrl+c"])
-async def test_leaving_reverts_first(key: str) -> None:
+async def test_quit_closes_session(key: str) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press(key)
         assert d.session.list_calls("close") == [("quit",)]
@@ -168,7 +168,7 @@ async def test_leaving_reverts_first(key: str) -> None:
 
 
 @parametrize_first_quick("keys", [("f",), ("colon", "x"), ("t",), ("question_mark",)])
-async def test_ctrl_q_leaves_from_anywhere(keys: tuple[str, ...]) -> None:
+async def test_ctrl_q_quits_from_anywhere(keys: tuple[str, ...]) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press(*keys)
         await d.press("ctrl+q")
@@ -176,7 +176,7 @@ async def test_ctrl_q_leaves_from_anywhere(keys: tuple[str, ...]) -> None:
 
 
 @pytest.mark.thorough
-async def test_q_in_an_input_is_a_letter_and_in_a_dialog_closes_it() -> None:
+async def test_q_types_in_input_and_closes_dialog() -> None:
     async with open_app() as d:
         await d.press("colon", "q")
         assert d.overlay.input.value == "q"
@@ -187,7 +187,7 @@ async def test_q_in_an_input_is_a_letter_and_in_a_dialog_closes_it() -> None:
         assert not d.session.list_calls("close")
 
 
-async def test_esc_does_not_stop_leaving() -> None:
+async def test_esc_does_not_cancel_quit() -> None:
     session = FakeSession(fakes.build_reverting(), hold=asyncio.Event())
     async with open_app(session) as d:
         await d.press("q")

@@ -1,4 +1,4 @@
-"""Test the arrangement of the panes: at any size they cover the screen, do not overlap, and stay where they are."""
+"""Test that panes fill the screen at any size without overlapping or moving."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def is_covered_once(places: Places, columns: int, rows: int) -> bool:
 
 
 @given(st.integers(72, 300), st.integers(20, 120), st.integers(0, 5), st.integers(0, 4))
-def test_the_panes_cover_everything_once_whichever_has_the_focus(columns, screen_rows, bars, opened) -> None:
+def test_panes_tile_screen_regardless_of_focus(columns, screen_rows, bars, opened) -> None:
     rows = screen_rows - 2 - bars
     places = choose_places((columns, screen_rows), rows, LayoutInput(opened))
     assert is_covered_once(places, columns, rows)
@@ -37,7 +37,7 @@ def test_a_small_screen_opens_one_pane(columns: int, rows: int, opened: int) -> 
 
 
 @given(st.integers(1, 300), st.integers(0, 9), st.integers(0, 4))
-def test_without_room_for_an_open_pane_each_has_a_line(columns: int, rows: int, opened: int) -> None:
+def test_tiny_screen_collapses_every_pane_to_one_line(columns: int, rows: int, opened: int) -> None:
     assert list(arrange_accordion(columns, rows, opened)[:5]) == [Region(0, y, columns, 1) for y in range(5)]
 
 
@@ -50,7 +50,7 @@ def test_single_pane_fills_the_screen(columns: int, rows: int, opened: int) -> N
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
-async def test_map_chart_and_diagnosis_stay_in_sight_whichever_pane_has_the_focus(size) -> None:
+async def test_map_chart_and_diagnosis_stay_visible_with_any_focus(size) -> None:
     view = fakes.build_explained()
     async with open_app(size=size, view=view) as d:
         for pane in "12345":
@@ -60,7 +60,7 @@ async def test_map_chart_and_diagnosis_stay_in_sight_whichever_pane_has_the_focu
             assert "tikv1 was killed" in d.read_text("#diagnosis")
 
 
-async def test_enter_opens_a_pane_of_one_line_and_escape_closes_it() -> None:
+async def test_enter_expands_collapsed_pane_and_escape_closes_it() -> None:
     async with open_app(size=(80, 24), view=fakes.build_explained()) as d:
         await d.press("4", "enter")
         assert "to detect" in d.screen_text

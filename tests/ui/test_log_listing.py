@@ -1,4 +1,4 @@
-"""Test marking and copying in logs: with keys and with the mouse, and what ctrl+c does with and without a mark."""
+"""Test selecting and copying log text with the keyboard and mouse, including ctrl+c handling."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def find_row(d: Driver, text: str) -> int:
 
 
 @pytest.mark.parametrize("key", ["ctrl+c", "c"])
-async def test_keys_mark_whole_lines_and_copy_them_as_they_were_logged(key: str, tmp_path: Path) -> None:
+async def test_keyboard_selection_copies_original_lines(key: str, tmp_path: Path) -> None:
     async with open_app(LoggingSession(), copied_file=tmp_path / "copied.txt") as d:
         await d.press("enter", "v", "up", "up")
         assert "paused" in d.read_text("#log"), "the rows hold still"
@@ -52,7 +52,7 @@ async def test_keys_mark_whole_lines_and_copy_them_as_they_were_logged(key: str,
         assert "following" in d.read_text("#log")
 
 
-async def test_the_mark_moves_back_and_further_than_the_screen() -> None:
+async def test_selection_can_shrink_and_extend_beyond_screen() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter", "v", "up", "up", "down")
         assert d.app.current.get_selected_text() == f"{LONG_LINE}\nthe last line"
@@ -64,7 +64,7 @@ async def test_the_mark_moves_back_and_further_than_the_screen() -> None:
 
 
 @pytest.mark.thorough
-async def test_the_mouse_marks_any_part() -> None:
+async def test_mouse_selects_partial_lines() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter")
         y = find_row(d, "line 37")
@@ -83,7 +83,7 @@ async def test_the_mouse_marks_any_part() -> None:
         assert LONG_LINE.startswith(text), "no break where the row was wrapped"
 
 
-async def test_marked_cells_look_different() -> None:
+async def test_selected_cells_are_highlighted() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter")
         log = d.app.current.query_one(LogTail)
@@ -99,7 +99,7 @@ async def test_marked_cells_look_different() -> None:
 
 
 @pytest.mark.thorough
-async def test_escape_unmarks_before_it_goes_back() -> None:
+async def test_escape_clears_selection_before_leaving_screen() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter", "v", "escape")
         assert not d.app.current.selections
@@ -108,7 +108,7 @@ async def test_escape_unmarks_before_it_goes_back() -> None:
         assert isinstance(d.app.screen, Dashboard)
 
 
-async def test_without_a_mark_c_says_how_to_mark_and_ctrl_c_quits() -> None:
+async def test_without_selection_c_shows_hint_and_ctrl_c_quits() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter", "c")
         assert "nothing selected" in d.notice
@@ -117,7 +117,7 @@ async def test_without_a_mark_c_says_how_to_mark_and_ctrl_c_quits() -> None:
         assert d.app.shutdown.begun
 
 
-async def test_ctrl_c_only_copies_where_other_keys_quit() -> None:
+async def test_ctrl_c_does_not_quit_if_quit_is_rebound() -> None:
     async with open_app(LoggingSession(), keymap={"quit": "ctrl+x"}) as d:
         await d.press("ctrl+c")
         assert not d.app.shutdown.begun
@@ -125,7 +125,7 @@ async def test_ctrl_c_only_copies_where_other_keys_quit() -> None:
         assert d.app.shutdown.begun
 
 
-async def test_a_mark_on_the_timeline_survives_new_events_and_not_another_filter() -> None:
+async def test_timeline_selection_survives_events_but_not_filter_change() -> None:
     view = fakes.build_detected()
     async with open_app(view=view) as d:
         await d.press("t", "v")

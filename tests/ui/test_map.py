@@ -1,4 +1,4 @@
-"""Test the map of the cluster on simulated faults: which store is unhealthy, how, and on which links."""
+"""Test how the cluster map shows stores and links during simulated faults."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word
 
 
 @pytest.mark.thorough
-async def test_leaders_are_seen_to_leave_and_to_arrive() -> None:
+async def test_map_shows_leader_loss_and_reelection() -> None:
     views = await asyncio.to_thread(play, "isolate-peers tikv1", 25)
     during = next(view for view in views if view.verdicts and view.now - view.latest_record.began > 6)
     assert "4 of 12 regions have no leader" in await read_map(during)
@@ -67,7 +67,7 @@ async def test_leaders_are_seen_to_leave_and_to_arrive() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_cut_between_two_is_marked_on_its_link_and_reverted_by_its_name() -> None:
+async def test_link_partition_is_marked_and_revertible_by_name() -> None:
     view = await play_to_end("cut-between tikv0~tikv1", 3)
     async with open_app(view=view) as d:
         assert read_inside(d.read_text("#topology")).count("◆") == 3
@@ -79,7 +79,7 @@ async def test_a_cut_between_two_is_marked_on_its_link_and_reverted_by_its_name(
 
 
 @pytest.mark.thorough
-async def test_blind_hides_the_fault_from_the_diagnosis_and_not_from_the_audience() -> None:
+async def test_blind_mode_still_marks_fault_on_map() -> None:
     assert "◆" in await read_map(await play_to_end("cut-between tikv0~tikv1", 3, blind=True))
 
 
@@ -184,12 +184,12 @@ def build_many_stores(count: int, **place) -> View:
     ("place", "title"),
     [({"zone": lambda n: f"z{n % 3}"}, "z1"), ({"host": lambda n: f"h{n // 4}"}, "h175"), ({}, "tikv700")],
 )
-async def test_the_one_dead_store_of_a_thousand_is_in_sight(place, title) -> None:
+async def test_one_dead_store_among_thousand_is_visible(place, title) -> None:
     inside = read_inside(await read_map(build_many_stores(1000, **place), (80, 24)))
     assert all(word in inside for word in (title, "tikv700", "down"))
 
 
-async def test_a_tidb_stands_between_the_stores_and_the_clients() -> None:
+async def test_tidb_is_drawn_above_clients() -> None:
     view = fakes.build_view()
     instances = {**view.cluster.instances, "tidb0": replace(parts.build_container("tidb0", "paused"), role=Role.TIDB)}
     text = await read_map(replace(view, cluster=replace(view.cluster, instances=instances)))
@@ -208,7 +208,7 @@ async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
         assert d.overlay.target == "tikv1"
 
 
-async def test_the_selected_box_has_a_pointer_and_its_hint_outlasts_a_stale_source() -> None:
+async def test_selection_pointer_and_hint_remain_with_stale_source() -> None:
     view = fakes.build_view()
     sources = {name: replace(source, ok=False, last_ok=view.now - 9) for name, source in view.cluster.sources.items()}
     async with open_app(view=replace(view, cluster=replace(view.cluster, sources=sources))) as d:

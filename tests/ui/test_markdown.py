@@ -1,4 +1,4 @@
-"""Test Markdown as lines: tables keep their columns at any width, HTML is text, and no word is lost."""
+"""Test Markdown rendering: table alignment, wrapping and literal HTML."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .screen_data import REPORT_TEXT
 
 
 @pytest.mark.parametrize("columns", [40, 76, 116, 196])
-def test_every_word_is_there_and_no_line_is_too_wide(columns: int) -> None:
+def test_rendering_keeps_all_words_within_width(columns: int) -> None:
     rows = render_markdown(REPORT_TEXT, columns)
     assert all(measure_width(r) <= columns for r in rows)
     text = "".join(get_plain_text(r) for r in rows).replace(" ", "")
@@ -19,7 +19,7 @@ def test_every_word_is_there_and_no_line_is_too_wide(columns: int) -> None:
         assert word.replace(" ", "") in text.replace("·", "")
 
 
-def test_a_table_has_its_columns_under_each_other() -> None:
+def test_table_columns_are_aligned() -> None:
     rows = [get_plain_text(r) for r in render_markdown(REPORT_TEXT, 76)]
     head = next(r for r in rows if r.startswith("Metric"))
     assert [
@@ -27,7 +27,7 @@ def test_a_table_has_its_columns_under_each_other() -> None:
     ] == [head.index("Expected")] * 2
 
 
-def test_html_links_and_pictures_are_text() -> None:
+def test_html_links_and_images_render_as_text() -> None:
     text = "<script>alert(1)</script>\n\n[b](http://x) ![plot](plot.svg) `code` &lt;b>\n\n- one\n- two\n"
     said = "\n".join(get_plain_text(r) for r in render_markdown(text, 60))
     assert "<script>alert(1)</script>" in said

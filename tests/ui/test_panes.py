@@ -1,4 +1,4 @@
-"""Test the texts of the panes in each state."""
+"""Test pane contents in each state."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def test_topology_shows_every_signal() -> None:
     assert "down 36" in text
 
 
-async def test_rows_never_jump_whatever_order_the_answers_had() -> None:
+async def test_row_order_is_independent_of_response_order() -> None:
     view = fakes.build_crowded(12)
     backwards = dict(reversed(list(view.cluster.stores.items())))
     shuffled = replace(view, seq=99, cluster=replace(view.cluster, stores=backwards))
@@ -70,7 +70,7 @@ async def test_thirty_stores_scroll_and_keep_the_cursor() -> None:
         assert pane.cursor == before  # type: ignore[attr-defined]
 
 
-async def test_stale_sources_are_named_with_age_and_error_and_their_words_fade() -> None:
+async def test_stale_source_shows_age_and_error_and_is_dimmed() -> None:
     async with open_app(view=fakes.build_blind()) as d:
         await d.press("v")
         text = d.read_text("#topology")
@@ -108,7 +108,7 @@ async def test_the_chart_title_has_one_current_latency() -> None:
         assert len(re.findall(r"\dms", title)) == title.count("mean latency") == 1
 
 
-async def test_requests_that_stop_under_a_fault_are_a_rate_of_zero() -> None:
+async def test_no_requests_during_fault_shows_zero_rate() -> None:
     def stop_requests(view: View) -> View:
         *earlier, last = view.cluster.workload.intervals
         intervals = (*earlier, replace(last, count=0, ops=0.0))
@@ -128,7 +128,7 @@ async def test_faults_show_the_time_left_and_earlier_results() -> None:
     assert "kill tikv1  detected in 0.3s · clients" in await read_pane(fakes.build_ended(), "#faults")
 
 
-async def test_a_revert_that_failed_is_not_shown_as_running_out() -> None:
+async def test_failed_revert_shows_no_countdown() -> None:
     text = await read_pane(fakes.build_stuck(), "#faults")
     assert "REVERT FAILED" in text
     assert "no such container" in text
@@ -143,7 +143,7 @@ async def test_timer_has_a_lane_for_every_signal() -> None:
 
 
 @pytest.mark.parametrize("size", [(120, 40), (160, 48)])
-async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[int, int]) -> None:
+async def test_pd_metrics_are_shown_separately_from_pd_status(size: tuple[int, int]) -> None:
     view = fakes.build_detected()
     timer = replace(
         view.latest_record, lanes=(("docker", view.latest_record.began), ("pd", view.latest_record.began + 11))
@@ -164,13 +164,13 @@ async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
     assert compare_with_pd(replace(timer, reverted=FAULT_AT + 5, ended=FAULT_AT + 5))[0] == "reverted before PD noticed"
 
 
-def test_the_large_figure_is_the_time_to_detect_and_stops_there() -> None:
+def test_detection_timer_stops_at_detection() -> None:
     timer = fakes.build_detected().latest_record
     assert format_detection_time(replace(timer, lanes=()), FAULT_AT + 7.9) == "7"
     assert format_detection_time(timer, NOW) == format_detection_time(timer, NOW + 1000) == "0.3"
 
 
-def test_lanes_are_times_since_zero() -> None:
+def test_timings_are_relative_to_injection() -> None:
     view = fakes.build_diagnosed()
     assert dict(list_timings(view.latest_record, view))["PD noticed"] == pytest.approx(17.2)
     assert compare_with_pd(view.latest_record)[0] == "16.9s before PD noticed"
@@ -185,8 +185,8 @@ def test_lanes_are_times_since_zero() -> None:
         (FAULT_AT + 20.3, False, "20.0s before PD noticed"),
     ],
 )
-def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd_sees: bool, headline: str) -> None:
-    """PD's lane is filled in every case, by a sign in its figures."""
+def test_lead_over_pd_is_shown_only_after_pd_notices(pd_noticed: float | None, pd_sees: bool, headline: str) -> None:
+    """In every case, PD metrics already show a symptom."""
     timer = fakes.build_explained().latest_record
     assert timer is not None
     timer = replace(timer, pd_noticed=pd_noticed, pd_sees=pd_sees, ended=FAULT_AT + 30)
@@ -201,7 +201,7 @@ def test_without_symptoms_in_its_metrics_pd_has_not_noticed(pd_sees: bool, headl
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
-async def test_the_time_to_which_the_lead_is_measured_is_shown(size: tuple[int, int]) -> None:
+async def test_timer_shows_when_pd_noticed(size: tuple[int, int]) -> None:
     async with open_app(view=fakes.build_explained(), size=size) as d:
         await d.press("4", "enter")
         assert re.search(r"PD noticed[ ━●]+17\.2s", d.read_text("#timer"))
@@ -262,7 +262,7 @@ async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: Diagno
 
 
 @pytest.mark.thorough
-async def test_the_pane_follows_a_model_once_it_writes() -> None:
+async def test_pane_scrolls_with_streaming_diagnosis() -> None:
     view = fakes.build_explained()
     run = happenings.build_diagnosis_run(DiagnosisStatus.STREAMING, text="")
     async with open_app(view=replace(view, diagnosis=run)) as d:
@@ -271,7 +271,7 @@ async def test_the_pane_follows_a_model_once_it_writes() -> None:
 
 
 @pytest.mark.thorough
-async def test_the_rules_answer_with_a_headline_and_without_tokens() -> None:
+async def test_rule_diagnosis_has_headline_and_no_token_timing() -> None:
     async with open_app(view=fakes.build_explained(), size=(160, 48)) as d:
         rows = d.read_text("#diagnosis").splitlines()
         assert rows[1].strip("│┃ ") == "tikv1 was killed 22s ago"
@@ -316,7 +316,7 @@ async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> N
 
 
 @pytest.mark.parametrize("is_over", [False, True])
-async def test_another_incident_has_a_line_while_its_cause_lasts(is_over: bool) -> None:
+async def test_other_incident_is_listed_while_its_cause_is_active(is_over: bool) -> None:
     view, other = fakes.build_explained(), replace(happenings.OLD_INCIDENT, ended=None)
     frozen = replace(happenings.RULES_DIAGNOSIS, narrative="pd0 has been paused for 7s. More.", is_over=is_over)
     view = replace(view, incidents=(other, happenings.INCIDENT), verdicts={**view.verdicts, other.id: frozen})
@@ -357,7 +357,7 @@ async def test_the_strip_shows_the_newest_events_last() -> None:
     assert "ops/s fell from 9,800 to 6,100" in text.splitlines()[-2]
 
 
-async def test_every_summary_says_the_essential() -> None:
+async def test_collapsed_panes_show_summaries() -> None:
     async with open_app(view=fakes.build_diagnosed(), size=(70, 24)) as d:
         await d.press("5")
         text = d.screen_text
@@ -367,7 +367,7 @@ async def test_every_summary_says_the_essential() -> None:
         assert "detected in 0.3s" in text
 
 
-async def test_a_filter_looks_at_names_and_words_and_not_at_numbers() -> None:
+async def test_filter_matches_names_and_states_but_not_metrics() -> None:
     async with open_app(view=fakes.build_crowded(20)) as d:
         pane = d.app.current.query_one("#topology")
         for wanted, shown_names in (("12", {"tikv12"}), ("leader", {"pd0"}), ("!tikv", {"pd0", "pd1", "pd2", "ycsb"})):
@@ -390,12 +390,12 @@ async def test_unobserved_component_is_shown_as_unknown() -> None:
 
 
 @pytest.mark.thorough
-async def test_the_header_never_shows_the_load_of_a_silent_client() -> None:
+async def test_header_shows_silent_or_stopped_workload() -> None:
     assert "no output" in await read_pane(fakes.build_silent_client(), "Header")
     assert "load off" in await read_pane(fakes.build_view(load_on=False), "Header")
 
 
-async def test_words_are_whole_at_odd_sizes_too() -> None:
+async def test_words_are_not_truncated_at_100x30() -> None:
     async with open_app(size=(100, 30)) as d:
         for state in ("detected", "starting", "diagnosed", "healthy"):
             await d.show(fakes.STATES[state])
@@ -404,7 +404,7 @@ async def test_words_are_whole_at_odd_sizes_too() -> None:
                 assert cut == [], (state, selector)
 
 
-def test_the_share_of_leaders_is_a_bar() -> None:
+def test_draw_share_bar() -> None:
     assert [draw_share_bar(n, 8, 4) for n in (0, 1, 4, 8)] == ["", "╸", "━━", "━━━━"]
     assert draw_share_bar(1, 10_000) == "╸"
     assert draw_share_bar(0, 0) == ""
@@ -442,7 +442,7 @@ async def test_a_new_fault_clears_the_old_diagnosis() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_revert_changes_the_tense_before_the_signs_are_gone() -> None:
+async def test_diagnosis_uses_past_tense_right_after_revert() -> None:
     views = await asyncio.to_thread(play, "crash-loop tikv2", 14, "revert", 20)
     after = next(view for view in views if view.latest_record is not None and view.latest_record.reverted is not None)
     assert after.latest_record.incidents[0].incident.cause_ended is None
@@ -461,7 +461,7 @@ async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
 
 
 @pytest.mark.thorough
-def test_only_the_cause_that_slows_the_clients_shows_their_loss() -> None:
+def test_client_impact_is_shown_only_under_its_cause() -> None:
     view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
     slow, dead = (view.verdicts[timer.incident].narrative for timer in view.fault_records)
     assert "ops/s (baseline " in slow

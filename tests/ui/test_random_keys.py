@@ -1,4 +1,4 @@
-"""Test that no sequence of keys ends or blocks the console, and that it outlives errors in its own code."""
+"""Test that the console survives random key sequences and internal errors."""
 
 from __future__ import annotations
 
@@ -160,7 +160,7 @@ def fail(*_):
 
 
 @pytest.mark.parametrize(("key", "call"), [("d", "diagnose"), ("y", "toggle_load")], ids=["handler", "worker"])
-async def test_an_error_of_a_key_is_one_line_and_a_traceback_in_the_log(key, call, caplog):
+async def test_key_handler_error_is_shown_and_logged(key, call, caplog):
     async with open_failing_app(FakeSession(fail_on=call)) as d:
         await d.press(key, key)
         assert f"RuntimeError: {call} broke" in d.notice

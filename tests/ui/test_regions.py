@@ -25,7 +25,7 @@ async def enter_command(d: Driver, text: str) -> None:
 
 
 @pytest.mark.thorough
-async def test_each_state_has_its_word_at_80_columns() -> None:
+async def test_region_states_are_labeled_at_80_columns() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as d:
         await d.press("r")
         for region, word in enumerate(("★ leader", "no leader", "tikv1 → tikv2 2s", "peer down", "lagging", "learner",
@@ -62,7 +62,7 @@ async def test_many_stores_get_a_summary_and_a_list() -> None:
         assert "tikv2 (lagging)" in read_row(d, 1004)
 
 
-async def test_a_record_without_regions_says_so_and_can_be_played() -> None:
+async def test_replay_without_regions_shows_notice_and_still_plays() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("r", "space")
         assert "The recording has no region list" in d.read_text("#regions")
@@ -89,7 +89,7 @@ async def test_chapter_opens_its_screen() -> None:
 
 
 @pytest.mark.thorough
-async def test_the_commands_lead_from_any_screen_to_the_next() -> None:
+async def test_commands_navigate_between_screens() -> None:
     async with open_app(view=fakes.build_electing()) as d:
         await enter_command(d, "logs tikv0")
         await enter_command(d, "logs tikv2")
@@ -112,7 +112,7 @@ def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
         assert command.verb == "ask"
 
 
-async def test_the_regions_name_the_fault_and_x_reverts_it() -> None:
+async def test_regions_screen_shows_fault_and_x_reverts_it() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("r")
         assert "◆ kill tikv1" in d.read_text("#regions")

@@ -1,4 +1,4 @@
-"""Test the keys of a replay, and those of a demo: space continues, and a second esc ends it."""
+"""Test the replay and demo key bindings."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ TRANSPORT_KEYS: dict[str, tuple[str, tuple[object, ...]]] = {
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("pane", ["1", "5"])
-async def test_transport_keys_belong_to_the_record_in_every_pane(pane: str) -> None:
+async def test_playback_keys_work_in_every_pane(pane: str) -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press(pane)
         for key, call in TRANSPORT_KEYS.items():
@@ -63,7 +63,7 @@ async def test_replay_refuses_injection() -> None:
         assert "READ-ONLY" not in d.read_text("Header")
 
 
-async def test_the_kill_switch_of_a_record_has_nothing_to_revert_and_says_so() -> None:
+async def test_kill_switch_in_replay_reports_nothing_to_revert() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("ctrl+r")
         assert "no active faults to revert" in d.read_text("Sheet")
@@ -71,7 +71,7 @@ async def test_the_kill_switch_of_a_record_has_nothing_to_revert_and_says_so() -
 
 
 @pytest.mark.thorough
-async def test_a_record_has_no_experiment_to_run() -> None:
+async def test_replay_offers_no_experiments() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("e", "enter", "enter")
         assert "No experiments available" in d.read_text("#experiments")
@@ -114,7 +114,7 @@ async def test_a_clicker_advances_a_demo_and_its_back_button_does_no_harm() -> N
 
 
 @pytest.mark.thorough
-async def test_clicker_keys_neither_buy_a_hint_nor_skip_a_tutorial_task() -> None:
+async def test_clicker_keys_do_not_advance_drill_or_tutorial_task() -> None:
     demo = fakes.build_demo()
     drill = replace(demo, drill=fakes.build_drilling().drill)
     for view in (drill, replace(demo, chapter=replace(demo.chapter, passes=True))):
@@ -123,7 +123,7 @@ async def test_clicker_keys_neither_buy_a_hint_nor_skip_a_tutorial_task() -> Non
             assert not d.session.list_calls("next_chapter")
 
 
-async def test_a_demo_ends_on_its_card_although_space_came_before_the_frame() -> None:
+async def test_demo_shows_summary_even_if_space_precedes_frame() -> None:
     async with open_app(view=fakes.build_demo()) as d:
         d.session.view = lambda: replace(
             fakes.build_demo(), chapter=Chapter(7, 7, "Result", "", focus=ChapterFocus.CARD)
@@ -152,7 +152,7 @@ async def test_esc_closes_overlays_first_and_ends_the_demo_when_repeated(
 
 
 @pytest.mark.thorough
-async def test_an_esc_long_ago_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_esc_confirmation_expires(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("console.ui.screens.dashboard.ONCE_MORE_S", 0.01)
     async with open_app(view=fakes.build_demo()) as d:
         for _ in range(2):
@@ -164,7 +164,7 @@ async def test_an_esc_long_ago_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.thorough
-async def test_the_command_ends_the_demo_at_once() -> None:
+async def test_abort_demo_command_needs_no_confirmation() -> None:
     async with open_app(view=fakes.build_demo()) as d:
         await d.press("colon")
         await d.type_text("abort-demo")
@@ -178,7 +178,7 @@ async def test_the_keys_of_a_demo_are_shown_on_80_columns() -> None:
             assert key in d.read_text("Footer")
 
 
-async def test_without_record_or_demo_their_keys_do_nothing() -> None:
+async def test_replay_and_demo_keys_are_ignored_in_live_session() -> None:
     async with open_app() as d:
         await d.press("space", "left_square_bracket", "shift+left", "home")
         assert not d.session.calls

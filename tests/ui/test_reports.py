@@ -1,4 +1,4 @@
-"""Test the reports screen: list, text, the comparison of two marked runs, and the ways back."""
+"""Test the reports screen: run list, report text, run comparison and navigation."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .driving import open_app
 from .fake_session import FakeSession
 
 
-async def test_the_selected_run_is_shown_and_moving_shows_another() -> None:
+async def test_report_follows_cursor() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("R")
         assert "CONFIRMED" in d.read_text("#reports")
@@ -50,7 +50,7 @@ async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> N
         assert not d.app.screen.query("#reports")
 
 
-async def test_enter_reads_and_esc_comes_back_to_the_list() -> None:
+async def test_enter_focuses_report_and_esc_returns_to_list() -> None:
     async with open_app(size=(80, 24)) as d:
         await d.press("R")
         await d.press("enter")
@@ -76,7 +76,7 @@ async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
         assert "console.db: disk I/O error" in d.read_text("#reports")
 
 
-async def test_the_kill_switch_and_the_command_word_work_here() -> None:
+async def test_reports_command_opens_screen_and_kill_switch_works() -> None:
     async with open_app(size=(80, 24)) as d:
         await d.press("colon")
         await d.type_text("reports")

@@ -1,4 +1,4 @@
-"""Test the screens of details, incidents, timeline and help: their texts, and the way back."""
+"""Test the content and navigation of the details, incidents, timeline and help screens."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def test_details_of_a_pd_member_show_every_endpoint() -> None:
 
 
 @pytest.mark.thorough
-async def test_the_log_pauses_filters_and_is_asked_for_again() -> None:
+async def test_log_can_be_paused_filtered_and_reloaded() -> None:
     async with open_app() as d:
         await d.press("enter")
         await d.press("space")
@@ -74,7 +74,7 @@ async def test_the_log_pauses_filters_and_is_asked_for_again() -> None:
         assert "following" in d.read_text("#log")
 
 
-async def test_an_error_of_the_engine_is_one_clear_line() -> None:
+async def test_engine_error_is_shown_in_log_pane() -> None:
     class Broken(FakeSession):
         async def inspect_component(self, component: str) -> ComponentDetails:
             return ComponentDetails(
@@ -86,7 +86,7 @@ async def test_an_error_of_the_engine_is_one_clear_line() -> None:
         assert "the Docker engine does not answer" in d.read_text("#log")
 
 
-async def test_the_incident_under_the_cursor_is_the_one_that_is_diagnosed() -> None:
+async def test_d_diagnoses_selected_incident() -> None:
     async with open_app(view=fakes.build_detected(), size=(120, 40)) as d:
         await d.press("i", "d", "down", "d")
         asked = [args[0] for args in d.session.list_calls("diagnose")]
@@ -114,7 +114,7 @@ async def test_incidents_are_listed_newest_first_with_their_findings() -> None:
         assert d.is_screen(Dashboard)
 
 
-async def test_incidents_on_kubernetes_are_seen_by_the_pods() -> None:
+async def test_signal_source_is_labeled_pods_on_kubernetes() -> None:
     view = fakes.build_detected()
     async with open_app(view=replace(view, cluster=replace(view.cluster, platform="kubernetes")), size=(160, 48)) as d:
         await d.press("i")
@@ -159,7 +159,7 @@ async def test_steady_state_has_no_incident() -> None:
 
 
 @pytest.mark.thorough
-async def test_the_timeline_has_everything_and_filters() -> None:
+async def test_timeline_lists_and_filters_events() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("t")
         assert isinstance(d.app.screen, TimelineScreen)
@@ -184,7 +184,7 @@ async def test_a_screen_that_is_open_is_not_opened_twice() -> None:
 
 
 @pytest.mark.thorough
-async def test_views_reach_the_screen_that_is_shown_and_the_dashboard_when_it_returns() -> None:
+async def test_updates_reach_active_screen_and_resumed_dashboard() -> None:
     async with open_app() as d:
         await d.press("t")
         await d.show(fakes.build_detected())
@@ -212,7 +212,7 @@ async def test_every_screen_draws_before_anything_is_known() -> None:
             assert "no targets yet" in d.notice
 
 
-async def test_connecting_can_be_tried_again() -> None:
+async def test_failed_connection_can_be_retried() -> None:
     from console.ui.app import ConsoleApp
 
     from .driving import Driver

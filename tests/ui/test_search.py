@@ -1,4 +1,4 @@
-"""Test the search screen: its results, and that enter opens each where it belongs."""
+"""Test the search screen, and that enter opens each result on the matching screen."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the screen of the services around the console."""
+"""Test the external services screen."""
 
 from __future__ import annotations
 

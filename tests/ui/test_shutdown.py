@@ -1,4 +1,4 @@
-"""Test every way to end on a real pty: faults are reverted, the terminal is restored, the exit code says why."""
+"""Test every exit path on a real pty: fault reverts, terminal restoration and exit codes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_signals_close_the_session_and_restore_the_terminal(number: signal.Signa
 
 
 @pytest.mark.thorough
-def test_a_signal_before_there_is_a_session_ends_at_once(tmp_path: Path) -> None:
+def test_signal_while_connecting_exits_immediately(tmp_path: Path) -> None:
     with Terminal("--connect-s", "60") as terminal:
         terminal.read_until("Topology")
         terminal.signal(signal.SIGTERM)
@@ -61,7 +61,7 @@ def test_quit_key_restores_the_terminal(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("key", "call"), [(b"d", "diagnose"), (b"y", "toggle_load")], ids=["handler", "worker"])
-def test_the_console_outlives_an_error_and_names_the_log_at_its_exit(key: bytes, call: str, tmp_path: Path) -> None:
+def test_console_survives_handler_error_and_exits_cleanly(key: bytes, call: str, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--fail-on", call, "--state", "detected", "--calls", str(calls)) as terminal:
         terminal.read_until("FAULT ACTIVE")
@@ -86,7 +86,7 @@ def test_failed_close_is_reported_with_exit_code_4(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_failing_to_connect_says_how_to_go_on_and_q_leaves() -> None:
+def test_connection_failure_is_shown_and_q_quits() -> None:
     with Terminal("--fail", "cannot connect to the Docker daemon") as terminal:
         terminal.read_until("cannot connect to the Docker daemon")
         terminal.read_until("NO SESSION")

@@ -1,4 +1,4 @@
-"""Test the state word of the header, and which sources count as stale."""
+"""Test the header status and source staleness."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from .happenings import build_injection
         ("read_only", ""),
     ],
 )
-def test_header_word_follows_the_console_state(state: str, says: str) -> None:
+def test_header_status_follows_console_state(state: str, says: str) -> None:
     assert choose_console_word(fakes.STATES[state])[0] == says
 
 
@@ -70,17 +70,17 @@ def test_violation_stays_shown_after_its_check_has_ended() -> None:
     )
 
 
-def test_a_drill_is_named() -> None:
+def test_header_shows_drill_status() -> None:
     assert choose_console_word(replace(fakes.build_view(), drill=DrillSheet("cut", "Cut", "easy", "")))[0] == "DRILL"
 
 
-def test_the_kill_switch_is_red_while_anything_may_be_in_the_system() -> None:
+def test_every_live_injection_state_counts_as_active() -> None:
     assert not has_active_faults(fakes.build_view())
     for state in InjectionState:
         assert has_active_faults(fakes.build_view(injections=(build_injection(state),))) is state.live
 
 
-def test_polled_sources_go_stale_and_listening_ones_do_not() -> None:
+def test_polled_sources_go_stale_but_event_streams_do_not() -> None:
     view = fakes.build_blind()
     found = find_stalest_source(view, ("docker",))
     assert found is not None
@@ -94,7 +94,7 @@ def test_polled_sources_go_stale_and_listening_ones_do_not() -> None:
     assert measure_staleness_s(view, hung) == pytest.approx(30)
 
 
-def test_absence_is_not_staleness_in_a_sparse_record() -> None:
+def test_sparse_recording_has_no_stale_sources() -> None:
     view = fakes.build_blind()
     record = replace(view, mode=Mode.REPLAY, cluster=replace(view.cluster, sparse=True))
     assert find_stalest_source(record, ("docker",)) is None

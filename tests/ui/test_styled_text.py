@@ -1,4 +1,4 @@
-"""Test lines of styled text: widths in cells, whole words, and no character that controls a terminal."""
+"""Test styled text: cell widths, word boundaries and control character removal."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ def test_escapes_and_controls_never_survive() -> None:
 
 @pytest.mark.thorough
 @given(TEXT_STRATEGY)
-def test_safe_text_holds_nothing_that_acts(text: str) -> None:
+def test_clean_text_has_no_control_characters(text: str) -> None:
     assert not {unicodedata.category(ch) for ch in clean_text(text)} & {"Cc", "Cf", "Cs", "Co", "Zl", "Zp"}
 
 
 @given(TEXT_STRATEGY, st.integers(-30, 30))
-def test_cut_and_pad_give_the_width_asked_for(text: str, size: int) -> None:
+def test_cut_and_pad_respect_width(text: str, size: int) -> None:
     spans = line((text, "t"), ("tail", "dim"))
     assert measure_width(cut(spans, size)) <= max(0, size)
     assert measure_width(pad(spans, size)) == max(0, size)
 
 
 @given(TEXT_STRATEGY, TEXT_STRATEGY, st.integers(-5, 40))
-def test_the_right_end_wins(left: str, right: str, size: int) -> None:
+def test_join_ends_fits_width(left: str, right: str, size: int) -> None:
     assert measure_width(join_ends(line(left), line(right), size)) <= max(0, size)
 
 
@@ -59,7 +59,7 @@ def test_wrapped_lines_fit_and_lose_no_word(text: str, size: int) -> None:
 
 
 @given(st.text(alphabet="abc ", max_size=40), st.integers(3, 30))
-def test_whole_words_are_never_cut_inside(text: str, room: int) -> None:
+def test_fit_words_truncates_at_word_boundary(text: str, room: int) -> None:
     shown = get_plain_text(fit_words(text, room))
     assert count_cells(shown) <= room
     first = text.split(" ")[0]
@@ -67,22 +67,22 @@ def test_whole_words_are_never_cut_inside(text: str, room: int) -> None:
         assert set(shown[:-2].split(" ")) <= set(text.split(" "))
 
 
-def test_a_chain_leaves_out_whole_parts() -> None:
+def test_join_parts_drops_whole_parts() -> None:
     parts = [line("first"), line("second"), line("third")]
     assert get_plain_text(join_parts(parts, 40)) == "first · second · third"
     assert get_plain_text(join_parts(parts, 18)) == "first · second"
     assert get_plain_text(join_parts(parts, 4)) == "fir…"
 
 
-def test_bars_are_as_long_as_they_say() -> None:
+def test_bar_has_requested_width() -> None:
     for part in (0.0, 0.26, 0.5, 1.0, 7.0):
         assert measure_width(draw_bar(part, 10, "act")) == 10
     assert get_plain_text(draw_bar(0.5, 10, "act")) == "━━━━━─────"
 
 
-def test_no_line_breaks_between_a_figure_and_its_unit() -> None:
+def test_wrap_keeps_number_with_its_unit() -> None:
     assert wrap("was paused for 24 s and 98% confidence", 17) == ["was paused for", "24 s and", "98% confidence"]
 
 
-def test_ascii_keeps_every_character_in_its_cells() -> None:
+def test_ascii_fallback_preserves_cell_widths() -> None:
     assert make_plain("╭─ ★ tikv0◆ ✖ 日 ░█") == "+- * tikv0@ X ?? :#"

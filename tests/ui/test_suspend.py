@@ -16,7 +16,7 @@ class TerminalShell(Terminal):
 
 
 @pytest.mark.thorough
-def test_the_shell_comes_back_from_a_console_that_make_started() -> None:
+def test_suspend_and_resume_work_under_parent_process() -> None:
     with TerminalShell(PS1="shell> ") as shell:
         shell.send(f"sh -c '{sys.executable} -m tests.ui.demo_app; true'\n".encode())
         shell.read_until("tikv1")

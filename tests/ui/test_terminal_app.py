@@ -1,4 +1,4 @@
-"""Test that rows which are written straight to the terminal give the picture that Textual itself would compose."""
+"""Test that rows written directly to the terminal match Textual's compositor output."""
 
 import asyncio
 
@@ -36,7 +36,7 @@ async def wait_until_drawn(driver):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("key", ["j", "f", "question_mark"], ids=["dashboard", "under a dialog", "another screen"])
-async def test_the_terminal_shows_the_composed_picture(terminal, key):
+async def test_terminal_output_matches_compositor(terminal, key):
     session = FakeSession(fakes.build_view())
     app = ConsoleApp(session)
     async with app.run_test(size=SIZE) as pilot:
@@ -52,7 +52,7 @@ async def test_the_terminal_shows_the_composed_picture(terminal, key):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("later_s", [1.0, 61.3, 6000.0])
-async def test_a_clock_that_moves_alone_gives_the_picture_of_a_rebuild(terminal, later_s):
+async def test_clock_only_update_matches_full_redraw(terminal, later_s):
     session = FakeSession(fakes.build_injected())
     app = ConsoleApp(session)
     async with app.run_test(size=SIZE) as pilot:

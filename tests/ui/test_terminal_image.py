@@ -1,4 +1,4 @@
-"""Test that only changed cells are written to the terminal, and that another terminal shows the whole picture."""
+"""Test that only changed cells are written, and that the result matches a full repaint."""
 
 import pyte
 import pytest

@@ -1,4 +1,4 @@
-"""Test a terminal that reads too slowly: the console goes on, and shows the newest picture once it can."""
+"""Test that a slow terminal does not block the console, and catches up to the latest frame."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def test_backlog_defers_frames() -> None:
 
 
 @pytest.mark.thorough
-def test_a_terminal_that_stops_reading_stops_nothing_and_sees_the_newest_picture() -> None:
+def test_stalled_terminal_catches_up_to_latest_frame() -> None:
     """A paused tmux or a stalled link does this; keys still work meanwhile."""
     with Terminal("--inject", COLORTERM="truecolor") as terminal:
         terminal.read_until("FAULT ACTIVE")

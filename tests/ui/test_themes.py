@@ -1,4 +1,4 @@
-"""Test the themes: the default, that each draws every state, and that states are words where colours are missing."""
+"""Test themes: default selection, rendering of every state, and readability without color."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_the_default_follows_the_terminal(environ: dict[str, str], name: str) ->
     assert choose_default_theme(environ) == name
 
 
-def test_the_default_of_the_settings_leaves_the_choice_to_the_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_default_setting_picks_theme_from_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "screen")
     for name in ("COLORTERM", "NO_COLOR"):
         monkeypatch.delenv(name, raising=False)
@@ -50,7 +50,7 @@ def test_unknown_names_fall_back() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("theme", THEMES)
-async def test_every_state_is_a_word_in_every_theme(theme: str) -> None:
+async def test_states_have_text_labels_in_every_theme(theme: str) -> None:
     words = {"detected": "FAULT ACTIVE", "disarmed": "DISARMED", "blind": "STATE UNKNOWN", "demo": "Detection"}
     async with open_app(theme=theme) as d:
         for state, word in words.items():
@@ -74,7 +74,7 @@ def test_no_color_is_obeyed_on_a_real_terminal(theme: str | None) -> None:
         assert b"ctrl+r revert all" in terminal.output
 
 
-def test_with_256_colours_dark_greys_stay_grey_and_apart() -> None:
+def test_dark_grays_stay_distinct_with_256_colors() -> None:
     def get_color_number(name: str) -> int:
         return Color.parse(colours[name]).downgrade(ColorSystem.EIGHT_BIT).number or 0
 
@@ -142,7 +142,7 @@ def calculate_contrast(a: str, b: str) -> float:
 
 
 @pytest.mark.parametrize("theme", [t for t in ALL_THEMES if not t.ansi], ids=lambda t: t.name)
-def test_every_text_can_be_read(theme: Theme) -> None:
+def test_text_meets_minimum_contrast(theme: Theme) -> None:
     """The contrast is at least 4.5 to 1 on the text's own background and under the cursor (AA)."""
     sheet = (Path(__file__).parents[2] / "styles" / "base.tcss").read_text()
     colours = {"background": theme.background or "", **theme.variables}

@@ -1,4 +1,4 @@
-"""Test tickets on the incidents screen: present and earlier ones, and the operator's actions on them."""
+"""Test open and past tickets on the incidents screen, and operator actions on them."""
 
 from __future__ import annotations
 

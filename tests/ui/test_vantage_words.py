@@ -1,4 +1,4 @@
-"""Test that the age of a heartbeat says no more than PD's last answer did."""
+"""Test that the displayed heartbeat age is consistent with PD's last response."""
 
 import pytest
 
@@ -7,6 +7,6 @@ from console.ui.vantage_words import describe_heartbeat
 
 
 @pytest.mark.parametrize(("beat_at", "shown"), [(93.0, ("<10s", "dim")), (85.0, ("23s", "warn"))])
-def test_only_an_overdue_heartbeat_ages_between_two_answers(beat_at, shown):
+def test_only_overdue_heartbeat_ages_between_polls(beat_at, shown):
     store = PdStore(1, "tikv0", "Up", None, 4, 12, 1, at=100.0, beat_at=beat_at)
     assert describe_heartbeat(store, 108.0) == shown

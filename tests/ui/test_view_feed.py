@@ -1,4 +1,4 @@
-"""Test the feed of views: a picture for each change, new ages once a second, and none without a change."""
+"""Test that the view feed emits a frame per change, updates ages every second, and is otherwise idle."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_missing_updates_are_reported_after_three_seconds() -> None:
     assert news.quiet == 0
 
 
-def test_a_paused_replay_and_a_start_stand_still() -> None:
+def test_no_frames_while_paused_or_starting() -> None:
     for view in (fakes.build_replay(playing=False), fakes.build_starting()):
         session = ManualClockSession(view)
         feed = ViewFeed(session)

@@ -1,4 +1,4 @@
-"""Test the common beats: a task that wakes early or late returns to them, and always rests in between."""
+"""Test that periodic tasks realign to shared ticks after waking early or late."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from console.util.own_process import BEAT_S, POLL_PERIOD_S, calculate_beat_delay
 
 
 @given(st.floats(0, 1e7), st.sampled_from([0.01, 0.03, 0.25, 0.5, 2.0]))
-def test_tasks_wake_on_a_beat_after_a_minimum_sleep(now: float, seconds: float) -> None:
-    """The rest lasts half a period to one and a half, so a task that is woken a little early is not woken twice."""
+def test_tasks_wake_on_tick_after_minimum_sleep(now: float, seconds: float) -> None:
+    """The sleep lasts 0.5 to 1.5 periods, so a task that wakes slightly early does not run twice."""
     with patch.object(time, "monotonic", return_value=now):
         rest = calculate_beat_delay(seconds)
     step = max(BEAT_S, seconds)
@@ -26,7 +26,7 @@ def test_tasks_wake_on_a_beat_after_a_minimum_sleep(now: float, seconds: float) 
 
 @pytest.mark.parametrize("seconds", [0.5, 2.0])
 @given(now=st.floats(0, 1e7))
-def test_rare_tasks_avoid_the_polling_beat(seconds: float, now: float) -> None:
+def test_infrequent_tasks_avoid_polling_tick(seconds: float, now: float) -> None:
     with patch.object(time, "monotonic", return_value=now):
         off = (now + calculate_beat_delay(seconds)) % POLL_PERIOD_S
     assert min(off, POLL_PERIOD_S - off) == pytest.approx(BEAT_S, abs=1e-5)

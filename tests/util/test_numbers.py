@@ -1,4 +1,4 @@
-"""Test numbers from outside: characters that only look like digits, and numbers that are too long, are refused."""
+"""Test that parsing untrusted numbers rejects digit look-alikes and overlong values."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_integer_is_parsed(given_: object, number: int | None) -> None:
 
 @pytest.mark.thorough
 @given(st.lists(st.text(alphabet="0129\u00b2\u2460\u0663ab-") | st.just("pd1\u00b2") | st.just("9" * 5000)))
-def test_any_names_have_an_order(names: list[str]) -> None:
+def test_natural_sort_accepts_any_names(names: list[str]) -> None:
     assert len(sorted(names, key=natural_sort_key)) == len(names)
     assert sorted(["tikv10", "tikv2"], key=natural_sort_key) == ["tikv2", "tikv10"]
 

@@ -1,4 +1,4 @@
-"""Test that numbers are read as people type them, and that a wrong unit is refused with the ones that would do."""
+"""Test parsing quantities with units. The error for an invalid unit lists the valid ones."""
 
 from __future__ import annotations
 

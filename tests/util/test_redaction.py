@@ -1,4 +1,4 @@
-"""Test that secrets are recognized by their form, ordinary logs stay unchanged, and no text takes long."""
+"""Test that pattern-based redaction finds secrets, preserves ordinary logs and is fast on any input."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ def test_harmless_text_is_not_redacted(text: str) -> None:
     assert redact_shapes(text) == text
 
 
-def test_a_private_key_takes_its_lines_and_no_other() -> None:
+def test_private_key_redaction_keeps_surrounding_lines() -> None:
     text = "before\n-----BEGIN EC PRIVATE KEY-----\nMHcCAQ\noAo=\n-----END EC PRIVATE KEY-----\nafter"
     assert redact_shapes(text).split("\n") == ["before", *[REDACTED_TEXT] * 4, "after"]
 
 
 @pytest.mark.thorough
 def test_ordinary_logs_stay_as_they_are() -> None:
-    """Check a line of every form in the records of a real cluster and in the load generator's raw output."""
+    """Checks one line of each format from real recordings and raw load generator output."""
     lines: dict[str, str] = {}
     for path in (*RECORDS.glob("*.gz"), *(RECORDS / "go-ycsb").glob("*.gz"), *RECORDS.glob("*.txt")):
         raw = path.read_bytes()

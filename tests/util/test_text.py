@@ -26,7 +26,7 @@ def test_terminal_escapes_are_removed_whole() -> None:
 
 
 def test_command_output_has_no_escape() -> None:
-    """Every output of a command goes through this stream, with any project, name or error in it."""
+    """All command output passes through this stream, including untrusted names and errors."""
     sink = io.StringIO()
     CleanStream(sink).write("lab\x1b]52;c;eA==\x07 \x1b[2J\x9b\u202e half \ud800\tone\r\n")
     assert sink.getvalue() == "lab  half \tone\r\n"
@@ -37,7 +37,7 @@ def test_line_is_cut_to_the_limit() -> None:
 
 
 @given(st.text(), st.text())
-def test_pieces_may_be_cleaned_one_by_one(a: str, b: str) -> None:
+def test_lines_can_be_cleaned_independently(a: str, b: str) -> None:
     assert "\n" not in clean_line(a + b)
     assert clean_block(a + "\n" + b) == clean_block(a) + "\n" + clean_block(b)
 
@@ -65,7 +65,7 @@ def test_secrets_are_redacted() -> None:
         ({"Env": ["PWD=/", "DB_PASS=abc"]}, {"Env": ["PWD=/", "DB_PASS=[redacted]"]}),
     ],
 )
-def test_a_structure_keeps_its_form(data: object, said: object) -> None:
+def test_clean_structure_preserves_shape(data: object, said: object) -> None:
     assert clean_structure(data) == said
 
 
@@ -74,14 +74,14 @@ def test_ordinary_text_is_left_alone() -> None:
     assert redact_secrets(text) == text
 
 
-def test_a_password_that_is_a_word_hides_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_registered_secret_does_not_break_pattern_redaction(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", set())
     register_secret("secret", "two words")
     assert redact_secrets("client-secret: hunter2") == "client-[redacted]: [redacted]"
     assert redact_secrets("password=two words") == "password=[redacted]"
 
 
-def test_a_secret_of_digits_takes_no_number_out_of_what_becomes_json(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_numeric_secret_is_redacted_only_in_strings(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", {"20261"})
     data = {"pin": "is 20261", "list": ["20261", 20261, None], "20261": 1.5}
     assert redact_known_secrets_in(data) == {
@@ -91,8 +91,8 @@ def test_a_secret_of_digits_takes_no_number_out_of_what_becomes_json(monkeypatch
     }
 
 
-def test_a_secret_of_digits_leaves_json_whole(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stream may write JSON: a number in a field stays, but a text that contains the secret is redacted."""
+def test_numeric_secret_redaction_keeps_json_valid(monkeypatch: pytest.MonkeyPatch) -> None:
+    """JSON numbers are kept, and strings that contain the secret are redacted."""
     monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", set())
     register_secret("5432")
     line = '{"t": 5432, "n": 95432.5, "m":5432, "said": "pin 5432 was given, port: 5432"}'

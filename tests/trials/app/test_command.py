@@ -1,4 +1,4 @@
-"""Test the options that name an application, and `app test` with a real program on the simulated cluster."""
+"""Test the application options, and `app test` with a real program on the simulated cluster."""
 
 from __future__ import annotations
 
@@ -78,13 +78,13 @@ def run_console(*words: str) -> subprocess.CompletedProcess[str]:
         (f"demo --record a.cast --url {URL}", "does not support a real app"),
     ],
 )
-def test_a_wrong_command_line_gets_one_line(capsys: pytest.CaptureFixture[str], words: str, message: str) -> None:
+def test_invalid_arguments_give_one_line_error(capsys: pytest.CaptureFixture[str], words: str, message: str) -> None:
     assert run(words.split()) == 2
     (line,) = capsys.readouterr().err.splitlines()
     assert message in line
 
 
-def test_options_go_before_the_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_options_override_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\ncommand = ["shop"]\nwithin = "1m"\n')
     options = add_application(build_options(), ApplicationArgs())
     assert (options.application, options.is_application_default) == (ApplicationSettings(URL, "", ["shop"], 60), True)
@@ -96,7 +96,7 @@ def test_options_go_before_the_settings(tmp_path: Path, monkeypatch: pytest.Monk
     ).application == ApplicationSettings(URL, "", ["a"], 5)
 
 
-def test_another_probe_inherits_neither_credentials_nor_the_verify_command(
+def test_url_option_drops_configured_headers_and_verify_command(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     table = 'headers = ["X-Tenant: a"]\ndata = "x"\nverify = "audit"\nstartup_timeout = "5m"\nverify_timeout = "2m"'
@@ -107,7 +107,7 @@ def test_another_probe_inherits_neither_credentials_nor_the_verify_command(
     assert other == ApplicationSettings(URL, data="a=1&b=2", startup_timeout=300, verify_timeout=120)
 
 
-def test_an_app_that_the_session_may_ignore_needs_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_default_app_does_not_require_its_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\nheaders = ["Authorization: env:NO_SUCH_KEY"]\n')
     assert add_application(build_options(), ApplicationArgs()).is_application_default
 
@@ -123,7 +123,7 @@ def test_the_rerun_command_has_every_option_and_no_secret() -> None:
     )
 
 
-def test_wrong_settings_are_refused_by_name(
+def test_invalid_setting_is_reported_by_key(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     write_settings(tmp_path, monkeypatch, '[app]\nurl = "ftp://shop"\n')
@@ -131,13 +131,13 @@ def test_wrong_settings_are_refused_by_name(
     assert "app.url: it must begin with http://" in capsys.readouterr().err
 
 
-def test_the_words_of_the_program_are_no_options_of_the_console() -> None:
+def test_app_arguments_are_not_parsed_as_console_options() -> None:
     words = ["run", "--web", "--url", URL, "--", "shop", "--port", "1"]
     assert remove_web_options(words) == ["--url", URL, "--", "shop", "--port", "1"]
 
 
 @pytest.mark.thorough
-def test_a_program_that_never_becomes_ready_is_quoted_and_nothing_is_injected() -> None:
+def test_app_startup_failure_shows_output_and_injects_nothing() -> None:
     result = run_console(
         "app", "test", "--sim", "--url", URL, "--", "sh", "-c", "echo why; seq 30; echo no database; exit 4"
     )
@@ -148,7 +148,7 @@ def test_a_program_that_never_becomes_ready_is_quoted_and_nothing_is_injected() 
 
 
 @pytest.mark.thorough
-def test_a_crash_is_found_with_its_output_and_a_control(tmp_path: Path) -> None:
+def test_app_crash_is_reported_with_output_and_restart_result(tmp_path: Path) -> None:
     options = ["--sim", "--only", "pd-leader-transfer", "--json", "--junit", str(tmp_path / "junit.xml")]
     with reserve_port() as port:
         shop = ["--url", f"http://127.0.0.1:{port}/", "--", sys.executable, "-c", SHOP, str(port)]

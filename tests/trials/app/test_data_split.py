@@ -30,12 +30,12 @@ def test_the_encoding_matches_the_examples_in_the_tikv_source() -> None:
 
 
 @given(st.binary(max_size=30))
-def test_a_stored_key_loses_exactly_its_timestamp(key: bytes) -> None:
+def test_encoded_prefix_strips_only_timestamp(key: bytes) -> None:
     assert find_encoded_prefix(encode_key(key) + TIMESTAMP) == encode_key(key)
 
 
 @given(KEYS, KEYS)
-def test_boundaries_are_safe_for_every_possible_client_and_leave_no_region_empty(transactional, raw) -> None:
+def test_boundaries_are_encoded_keys_and_leave_no_region_empty(transactional, raw) -> None:
     sample = KeySample([encode_key(key) for key in transactional], raw)
     boundaries = choose_split_keys(sample)
     assert [find_encoded_prefix(boundary) for boundary in boundaries] == boundaries
@@ -43,7 +43,7 @@ def test_boundaries_are_safe_for_every_possible_client_and_leave_no_region_empty
     assert not boundaries or used_regions == set(range(len(boundaries) + 1))
 
 
-def test_hot_keys_are_separated_and_raw_keys_only_by_their_first_eight_bytes() -> None:
+def test_split_separates_hot_keys_and_uses_raw_key_prefix() -> None:
     accounts = [encode_key(b"bank/account/%d" % number) for number in range(16)]
     ledger = [encode_key(b"bank/ledger/%d" % number) for number in range(80)]
     boundaries = choose_split_keys(KeySample(accounts * 10 + ledger, []))
@@ -54,7 +54,7 @@ def test_hot_keys_are_separated_and_raw_keys_only_by_their_first_eight_bytes() -
     assert not choose_split_keys(raw)
 
 
-async def test_the_sample_tells_raw_keys_from_large_transactional_values() -> None:
+async def test_sample_distinguishes_raw_from_transactional_keys() -> None:
     stored = encode_key(b"a") + TIMESTAMP
 
     class Client:
@@ -66,7 +66,7 @@ async def test_the_sample_tells_raw_keys_from_large_transactional_values() -> No
     assert await sample_keys(Client()) == KeySample([encode_key(b"a")] * 2, [b"raw"])
 
 
-def test_no_other_cluster_is_scanned_or_split(tmp_path: Path) -> None:
+def test_non_scratch_cluster_is_not_scanned_or_split(tmp_path: Path) -> None:
     async def split() -> tuple[int | None, bool]:
         async with open_virtual_session(1) as session:
             session.reading.create_client = None

@@ -43,7 +43,7 @@ def run_flaky_app(
 @pytest.mark.thorough
 @pytest.mark.parametrize(("before", "after"), [(0, 0.1), (0, 0.15), (0, 0.3), (0.05, 0.4)])
 @pytest.mark.parametrize("seed", range(2))
-def test_errors_that_stay_above_the_baseline_are_no_recovery(tmp_path, monkeypatch, seed, before, after) -> None:
+def test_errors_above_baseline_mean_app_never_recovered(tmp_path, monkeypatch, seed, before, after) -> None:
     trial = run_flaky_app(tmp_path, monkeypatch, seed, lambda is_damaged, _: after if is_damaged else before)
     assert trial.verdict is Survival.NEVER, trial
     assert "was stable" in trial.control

@@ -1,4 +1,4 @@
-"""Test an application in a session on the simulator: the test of `app test`, the screen, and the demo."""
+"""Test a simulated application in `app test`, the UI and the demo."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from .simulated_runs import play_faults
 pytestmark = pytest.mark.thorough
 
 
-def test_a_sound_application_survives_and_its_store_is_hit(tmp_path: Path) -> None:
+def test_healthy_app_stalls_but_survives_faults(tmp_path: Path) -> None:
     names = ("store-partition", "pd-leader-pause", "cluster-restart")
     restart, store, leader = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
     assert [trial.verdict for trial in (store, leader, restart)] == ["survived", "survived", "not played"]
@@ -34,15 +34,13 @@ def test_a_sound_application_survives_and_its_store_is_hit(tmp_path: Path) -> No
     assert (restart.reason, restart.exit_code) == ("requires a scratch lab", 0)
 
 
-def test_a_stuck_application_serves_only_after_the_revert(tmp_path: Path) -> None:
+def test_stuck_app_recovers_only_after_revert(tmp_path: Path) -> None:
     (trial,) = run_in_virtual_time(play_faults(tmp_path, "sim:stuck", "pd-leader-pause"))
     assert (trial.verdict, trial.error, trial.error_kind) == (Survival.AFTER_REVERT, "timed out after 10s", "timeout")
     assert trial.cluster_back_s + 20 < trial.reverted_s < trial.application_back_s
 
 
-def test_a_new_process_is_the_control_and_the_next_fault_begins_clean(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_broken_app_is_restarted_before_next_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     probe = SimulatedApplication.probe
 
     async def fail_for_good(self: SimulatedApplication, probe_id: str) -> ProbeResult:
@@ -57,7 +55,7 @@ def test_a_new_process_is_the_control_and_the_next_fault_begins_clean(
     assert second.stalls[0].began < 2 < second.cluster_back_s
 
 
-def test_nothing_is_injected_while_the_application_was_never_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_injection_is_refused_until_app_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object) -> ProbeResult:
         return ProbeResult(error="HTTP 503")
 
@@ -71,7 +69,7 @@ def test_nothing_is_injected_while_the_application_was_never_ready(monkeypatch: 
     assert run_in_virtual_time(inject()) == "APP_NOT_READY"
 
 
-def test_the_demo_shows_the_application_on_the_map_in_the_state_and_on_the_card() -> None:
+def test_demo_shows_app_in_map_status_and_summary() -> None:
     played = play_demo(find_script("app"), 1)
     assert played.code == 0
     sentence = "the cluster has recovered, but the app is still down after "

@@ -1,4 +1,4 @@
-"""Test the verdicts and advice of `app test` for SQL apps, with made-up seconds."""
+"""Test `app test` verdicts and advice for SQL apps, using synthetic samples."""
 
 from __future__ import annotations
 

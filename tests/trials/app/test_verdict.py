@@ -1,4 +1,4 @@
-"""Test the verdicts of `app test`, and the fold that they rest on, with made-up seconds."""
+"""Test `app test` verdicts and the state they are based on, using synthetic samples."""
 
 from __future__ import annotations
 
@@ -107,25 +107,25 @@ def test_verdict(seconds: dict, verdict: Survival, cluster_back_s: float, applic
     assert bool(list_advice([trial])) == verdict.is_failure
 
 
-def test_a_cluster_that_did_not_recover_blames_nobody() -> None:
+def test_unrecovered_cluster_is_inconclusive() -> None:
     cluster = fold_seconds(no_timestamps=range(21, 111), silent=range(21, 111))
     trial = evaluate_trial(PAUSE, cluster, INJECTED, "the cluster itself did not fail over")
     assert (trial.verdict, trial.cluster_back_s, trial.exit_code) == (Survival.NOT_JUDGED, None, 6)
     assert not list_advice([trial])
 
 
-def test_the_return_of_a_restarted_cluster_lies_after_the_revert() -> None:
+def test_cluster_restart_may_recover_after_revert() -> None:
     trial = evaluate_trial(RESTART, fold_seconds(no_timestamps=range(21, 81), silent=range(21, 84)), INJECTED)
     assert (trial.verdict, trial.cluster_back_s, trial.longest_stall_s) == (Survival.SURVIVED, 60, 64)
 
 
-def test_a_panic_is_quoted_although_the_application_lives_on() -> None:
+def test_panic_is_reported_even_if_app_survives() -> None:
     trial = evaluate_trial(PAUSE, fold_seconds(panics=["panic: a", "panic: a"]), INJECTED)
     assert (trial.verdict, trial.panics, trial.exit_code) == (Survival.SURVIVED, ("panic: a",), 0)
     assert "the app panicked" in list_advice([trial])[0]
 
 
-def test_the_gravest_exit_code_wins_and_a_test_of_nothing_does_not_pass() -> None:
+def test_worst_exit_code_wins_and_all_skipped_does_not_pass() -> None:
     survived, left_out, unjudged, late = (
         FaultTrial("a", verdict)
         for verdict in (Survival.SURVIVED, Survival.NOT_PLAYED, Survival.NOT_JUDGED, Survival.LATE)
@@ -135,7 +135,7 @@ def test_the_gravest_exit_code_wins_and_a_test_of_nothing_does_not_pass() -> Non
     assert [choose_exit_code(trials) for trials in tests] == [0, 6, 6, 1, 4]
 
 
-def test_the_application_is_called_late_only_while_the_cluster_is_known_to_serve() -> None:
+def test_app_lag_is_reported_only_if_cluster_is_known_available() -> None:
     silent = range(21, 51)
     late = describe_lag(fold_seconds(50, no_timestamps=range(21, 35), silent=silent))
     assert late == "the cluster has recovered, but the app is still down after 30s"
@@ -144,7 +144,7 @@ def test_the_application_is_called_late_only_while_the_cluster_is_known_to_serve
     assert summarize(fold_seconds(50, failing=silent), 20).errors
 
 
-def test_the_application_is_the_source_on_clients_beside_a_load_generator() -> None:
+def test_app_takes_precedence_over_load_generator_for_impact() -> None:
     line = "TOTAL  - Takes(s): 10.0, Count: 1000, OPS: 100.0, Avg(us): 500, Min(us): 1, Max(us): 9, 99th(us): 8"
     cluster = fold_seconds(50, silent=range(21, 33))
     assert fold(cluster, Observation(50, YCSB, "line", line)).workload == cluster.workload
@@ -155,11 +155,11 @@ def test_the_application_is_the_source_on_clients_beside_a_load_generator() -> N
 @pytest.mark.parametrize(
     "fields", [{"seconds": 0}, {"passed": [math.nan]}, {"failed": [-1]}, {"passed": [0] * 5000}, {"phase": "other"}]
 )
-def test_an_impossible_report_is_left_out(fields: dict) -> None:
+def test_invalid_report_is_dropped(fields: dict) -> None:
     assert fold(Cluster(), build_report(1, **fields)).application is None
 
 
-def test_a_pause_for_verification_starts_no_stall_and_ends_none() -> None:
+def test_verification_pause_neither_starts_nor_ends_stall() -> None:
     paused = fold_seconds(60, paused=range(30, 45))
     assert not evaluate_trial(PAUSE, paused, INJECTED).stalls
     assert not summarize(paused, 20, None).stalled_s
@@ -175,7 +175,7 @@ def test_a_pause_for_verification_starts_no_stall_and_ends_none() -> None:
         (range(21, 69), False, Survival.NOT_JUDGED),
     ],
 )
-def test_a_probe_that_passes_while_the_whole_cluster_is_down_proves_nothing(silent, uses_cluster, verdict) -> None:
+def test_probe_that_passes_during_full_outage_is_inconclusive(silent, uses_cluster, verdict) -> None:
     cluster = fold_seconds(no_timestamps=range(21, 81), silent=silent)
     trial = evaluate_trial(RESTART, cluster, INJECTED, cluster_down=Period(65, 70))
     assert trial.probe_uses_cluster is uses_cluster
@@ -185,7 +185,7 @@ def test_a_probe_that_passes_while_the_whole_cluster_is_down_proves_nothing(sile
 @pytest.mark.parametrize(
     ("uses_cluster", "are_stores_idle", "code"), [(None, True, 6), (True, True, 0), (None, False, 0)]
 )
-def test_idle_stores_withhold_a_pass_until_an_outage_reaches_the_probe(uses_cluster, are_stores_idle, code) -> None:
+def test_idle_stores_prevent_pass_unless_probe_uses_cluster(uses_cluster, are_stores_idle, code) -> None:
     trial = FaultTrial("a", Survival.SURVIVED)
     assert judge(trial, uses_cluster=uses_cluster, are_stores_idle=are_stores_idle).exit_code == code
 
@@ -200,7 +200,7 @@ def test_idle_stores_withhold_a_pass_until_an_outage_reaches_the_probe(uses_clus
         ("other", 1.4, Survival.NEVER, "still down"),
     ],
 )
-def test_an_outage_that_the_probes_may_have_caused_is_not_blamed(kind, latency_s, verdict, reason) -> None:
+def test_possible_probe_overload_is_not_blamed_on_app(kind, latency_s, verdict, reason) -> None:
     cluster = fold_seconds(silent=range(21, 111), failing=range(21, 111), error="x", error_kind=kind)
     trial = evaluate_trial(PAUSE, cluster, INJECTED, baseline=ProbeBaseline(latency_s=latency_s))
     assert trial.verdict is verdict

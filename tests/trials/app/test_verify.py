@@ -54,7 +54,7 @@ async def test_the_command_gets_the_outcome_of_every_probe_in_a_temporary_file()
     assert not await asyncio.to_thread(Path(path).exists)
 
 
-async def test_a_failure_a_timeout_and_a_missing_command_are_told_apart() -> None:
+async def test_failure_timeout_and_missing_command_are_distinguished() -> None:
     logs = ApplicationLogs()
     assert await run_command("sh -c 'echo lost; exit 3'", logs) == VerifyAttempt("exit code 3", ("lost",))
     assert await run_command("sleep 600", logs, 0.05) == VerifyAttempt("timed out after 0.05s", has_timed_out=True)

@@ -76,7 +76,7 @@ def labs(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
         (["app", "test", "--url", "http://127.0.0.1:1/"], ["--", "true"]),
     ],
 )
-def test_config_files_and_settings_reach_the_first_lab_and_a_refusal_ends_the_command(
+def test_first_lab_gets_config_and_its_refusal_aborts_command(
     labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str], command: list, program: list
 ) -> None:
     (tmp_path / "tikv.toml").write_text("[raftstore]\napply-pool-size = 3\n")

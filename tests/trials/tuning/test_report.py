@@ -50,7 +50,7 @@ def build_side(tmp_path: Path) -> SideBuilder:
     return build
 
 
-async def test_an_improvement_has_its_factor_cost_snippet_and_rollout(build_side: SideBuilder) -> None:
+async def test_improvement_reports_speedup_cost_snippet_and_rollout(build_side: SideBuilder) -> None:
     baseline = await build_side("baseline", [10.4, 10.5, 17.6], stores=(RaftSettings(),))
     report = build_report(baseline, await build_side("candidate", [2.6, 3.5, 3.7]))
     assert (report.verdict, report.speedup, report.exit_code) == ("improved", 3.0, 0)
@@ -77,7 +77,7 @@ async def test_an_improvement_has_its_factor_cost_snippet_and_rollout(build_side
         ([3.0, 3.5], {}, "inconclusive", 6),
     ],
 )
-async def test_anything_else_gets_no_snippet(
+async def test_other_verdicts_get_no_snippet(
     build_side: SideBuilder, outages: list[float], changes: dict, verdict: str, code: int
 ) -> None:
     baseline = await build_side("baseline", [10.4, 12.5, 14.6])

@@ -52,7 +52,7 @@ def simulate_tuning(random: Random, speedup: float) -> tuple[TuningVerdict, int]
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("speedup", "lowest", "highest"), [(1, 0.0, 0.05), (2, 0.8, 1.0), (3, 0.95, 1.0)])
-def test_the_rate_of_improved_verdicts(speedup: float, lowest: float, highest: float) -> None:
+def test_improved_verdict_rate_is_within_bounds(speedup: float, lowest: float, highest: float) -> None:
     random = Random(speedup)
     results = [simulate_tuning(random, speedup) for _ in range(TRIALS)]
     verdicts = Counter(verdict for verdict, _ in results)
@@ -70,7 +70,7 @@ def test_the_t_distribution_matches_its_table(t: float, degrees_of_freedom: int,
 
 
 @pytest.mark.thorough
-def test_more_runs_make_a_gain_easier_to_detect_and_noise_no_more_likely() -> None:
+def test_more_runs_raise_power_without_more_false_positives() -> None:
     random = Random(1)
 
     def measure_rate(runs: int, low: float, high: float) -> float:
@@ -91,7 +91,7 @@ def test_an_outage_that_was_too_short_to_measure_does_not_hide_a_gain() -> None:
 @pytest.mark.parametrize(
     ("write_stalls", "verdict"), [([40, 41, 42], "worse"), ([16, 45, 90], "inconclusive"), ([14, 15, 17], "improved")]
 )
-def test_a_shorter_outage_is_no_improvement_beside_a_longer_write_stall(write_stalls: list, verdict: str) -> None:
+def test_longer_write_stall_prevents_improved_verdict(write_stalls: list, verdict: str) -> None:
     baseline = build_side("b", [14, 15, 16], [14, 15, 16])
     evaluation = evaluate_candidate(baseline, build_side("c", [3, 3.1, 3.2], write_stalls))
     assert (evaluation.verdict, evaluation.is_unclear) == (verdict, verdict == "inconclusive")
