@@ -17,7 +17,6 @@ from .explanation import REPLAY_STEP, diagnose_delay, explain_pass
 from .results import VERDICT_BY_STATUS, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
 from .scenarios import Scope
 
-TARGET_CHECK = "target-in-use"
 _STATUS_STEP = "Run `chaos-console status`, and read the server logs."
 _WORKLOAD_STEP = "Keep the workload running: remove its time limit, and make it ignore errors."
 
@@ -191,17 +190,18 @@ def _check_rejoin(evidence: ScenarioEvidence) -> CheckResult:
 
 def _check_target_use(evidence: ScenarioEvidence) -> CheckResult:
     """Check that the workload sent requests to the target. Otherwise, surviving its loss proves nothing."""
+    name = "target-in-use"
     if evidence.is_tool_external:
         has_stalled = evidence.measurement is not None and evidence.measurement.outage.at_least_s > 0
         is_used = has_stalled or evidence.scenario.scope is Scope.EVERY_SERVER
     elif evidence.target_requests_per_s is None:
         explanation = f"The workload's requests were not counted: {evidence.requests_error or 'the run ended early'}."
-        return CheckResult(TARGET_CHECK, CheckStatus.UNKNOWN, explanation, "Run `chaos-console doctor`.")
+        return CheckResult(name, CheckStatus.UNKNOWN, explanation, "Run `chaos-console doctor`.")
     else:
         is_used = evidence.target_requests_per_s >= MIN_CLIENT_OPS
     if is_used:
-        return CheckResult(TARGET_CHECK, CheckStatus.PASS)
+        return CheckResult(name, CheckStatus.PASS)
     target = join_words(evidence.sql_targets) if evidence.sql_targets else evidence.target
     explanation = f"The workload did not depend on {target}: it sent almost no requests there."
     next_step = "Use a workload that writes to regions on every store, and connects to every TiDB server."
-    return CheckResult(TARGET_CHECK, CheckStatus.UNKNOWN, explanation, next_step)
+    return CheckResult(name, CheckStatus.UNKNOWN, explanation, next_step)

@@ -143,11 +143,11 @@ def _count_leaders(name: str, cluster: Cluster) -> int:
     return store.pd.leaders or 0
 
 
-def _rank_domain(domain: Domain, cluster: Cluster, rates: Mapping[str, float]) -> tuple[bool, bool, bool, float]:
+def _rank_domain(domain: Domain, cluster: Cluster, rates: Mapping[str, float]) -> tuple[float, ...]:
     """Return a sort key that ranks highest the zone or host whose failure would be the most disruptive.
 
-    Domains are compared by whether they contain region leaders, a TiDB server with clients and, in a cluster with
-    TiDB, the PD leader, and then by request rate.
+    Domains are compared by whether they contain region leaders, a TiDB server (preferably with clients) and, in a
+    cluster with TiDB, the PD leader, and then by request rate.
     """
     stores = domain.servers & cluster.stores.keys()
     has_pd_leader = has_tidb(cluster) and cluster.leader in domain.servers
@@ -156,7 +156,7 @@ def _rank_domain(domain: Domain, cluster: Cluster, rates: Mapping[str, float]) -
     # A store that PD has evicted as slow, for example after an earlier scenario, serves no requests.
     has_leaders = any(_count_leaders(name, cluster) for name in stores)
     requests_per_s = sum(rates.get(name, 0.0) for name in stores)
-    return has_leaders, has_sql_clients, has_pd_leader, requests_per_s
+    return has_leaders, has_sql_clients, bool(sql_servers), has_pd_leader, requests_per_s
 
 
 def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float) -> list[InjectionRequest]:

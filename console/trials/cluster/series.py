@@ -6,13 +6,11 @@ import asyncio
 from collections.abc import Sequence
 
 from console.experiments.runs.harness import RunHarness
-from console.model.checks import CheckStatus
-from console.model.session_api import RefusedError
 from console.observe.supervised_source import run_meanwhile
 from console.trials.progress import Phase, Progress, ProgressListener
 from console.util.structs import replace
 
-from .checks import TARGET_CHECK, judge_run
+from .checks import judge_run
 from .plan import PlannedScenario
 from .results import ClusterReport, ScenarioResult, ScenarioVerdict
 from .scenarios import Scenario
@@ -83,23 +81,7 @@ async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scena
             break
         progress.report("repeating", result.explanation)
         repeated_for += (result.explanation,)
-        if any(check.name == TARGET_CHECK and check.status is CheckStatus.UNKNOWN for check in result.checks):
-            report.stop_reason = await _reconnect_tool(harness)
-            if report.stop_reason:
-                break
     progress.report(result.verdict.value, result.explanation)
-
-
-async def _reconnect_tool(harness: RunHarness) -> str:
-    """Restart the load tool, whose connections stay where the last failover moved them. Return any error."""
-    tool = harness.session.load_tool
-    if tool is not None:
-        await tool.stop()
-        try:
-            await tool.start()
-        except RefusedError as error:
-            return f"failed to restart the workload: {error}"
-    return ""
 
 
 def _complete_report(report: ClusterReport, plan: Sequence[PlannedScenario]) -> None:

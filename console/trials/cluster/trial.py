@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from console.experiments.runs.harness import RunHarness
+from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.application import Period
 from console.model.component import Role
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.fault import Injection, InjectionRequest, Outcome
+from console.model.health.membership import list_components
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.observe.supervised_source import run_meanwhile
@@ -91,6 +93,9 @@ class ScenarioTrial(Trial):
         await self._hangs.prepare()
         await self._require_steady_state()
         workload_rates = await self._measure_rates()  # Before the check adds its own requests.
+        if self._has_idle_sql_server(workload_rates):
+            await self._reconnect_tool()
+            workload_rates = await self._measure_rates()
 
         await data_check.start_check(self.harness, self._watch.baseline_ops or 0.0)
         self._has_check = True
@@ -107,6 +112,26 @@ class ScenarioTrial(Trial):
         if not evidence.requests_error:
             evidence.target_requests_per_s = sum(rates.get(name, 0) for name in evidence.sql_targets or target.servers)
         return target
+
+    def _has_idle_sql_server(self, rates: Mapping[str, float]) -> bool:
+        """Return whether the scenario could target a TiDB server that the workload does not use."""
+        if self._scenario.scope not in (Scope.TIDB, Scope.HOST, Scope.ZONE):
+            return False
+        return any(rates.get(name, 0.0) < MIN_CLIENT_OPS for name in list_components(self.session.cluster, Role.TIDB))
+
+    async def _reconnect_tool(self) -> None:
+        """Restart the load tool, whose connections stay where the last failover moved them."""
+        tool = self.session.load_tool
+        if tool is None:
+            return
+        self.progress.report("workload", f"restarting {tool.command.name} to spread its connections")
+        await tool.stop()
+        try:
+            await tool.start()
+        except RefusedError as error:
+            self._blocker = f"failed to restart the workload: {error}"
+            raise InconclusiveError(self._blocker) from error
+        await self._require_steady_state()
 
     async def _require_steady_state(self) -> None:
         if problem := await self._watch.wait_for_steady_state():

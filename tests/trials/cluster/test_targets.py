@@ -1,0 +1,30 @@
+"""Choosing the zone that clients depend on most."""
+
+import pytest
+
+from console.model.cluster import Cluster, Instance, PdStore, Store
+from console.model.component import Role
+from console.trials.cluster.scenarios import SCENARIOS, list_targets
+
+ZONE_PARTITION = next(each for each in SCENARIOS if each.name == "zone-partition")
+
+
+def build_cluster(evicted_zone: str) -> Cluster:
+    """Return three zones with one store each. Zone c has no TiDB server."""
+    instances = {}
+    stores = {}
+    for number, zone in enumerate("abc"):
+        name = f"tikv{number}"
+        leaders = 0 if zone == evicted_zone else 5
+        pd = PdStore(number, name, "Up", last_heartbeat_ns=None, leaders=leaders, regions=15, slow_score=1, zone=zone)
+        stores[name] = Store(name, pd)
+        instances[name] = Instance(name, name, Role.STORE, "running", zone=zone)
+    for name, zone in (("tidb0", "a"), ("tidb1", "b")):
+        instances[name] = Instance(name, name, Role.TIDB, "running", zone=zone)
+    return Cluster(instances=instances, stores=stores)
+
+
+@pytest.mark.parametrize(("evicted_zone", "target"), [("", "zone b"), ("b", "zone a")])
+def test_zone_with_tidb_is_preferred_to_the_busiest_store(evicted_zone, target) -> None:
+    rates = {"tidb1": 20, "tikv2": 40}
+    assert list_targets(ZONE_PARTITION, build_cluster(evicted_zone), rates)[0].title == target
