@@ -20,6 +20,7 @@ import psutil
 
 NETLINK_TIMEOUT_S = 2.0
 MAX_ACK_DELAY_MS = 1000  # A later ACK without data is the response to a keepalive.
+MAX_BUSY_SILENCE_MS = 2000  # A connection that is silent for longer on a healthy cluster is idle.
 _BUFFER_BYTES = 1 << 16
 
 # See sock_diag(7) and linux/tcp.h. Fields that are not needed are skipped.
@@ -59,26 +60,39 @@ class PendingRequests:
 
     def __init__(self, ports: Collection[int]) -> None:
         self._ports = ports
+        self._is_always_busy = False
         # By inode and received bytes. Retransmissions and keepalives overwrite the kernel's own times.
         self._sent_at: dict[tuple[int, int], float] = {}
+
+    def measure_baseline(self, pid: int) -> None:
+        """Record whether the tool keeps all its connections busy on a healthy cluster. Blocks, and raises OSError.
+
+        If a request and a response fall within one tick of the kernel's clock, their order can be unknown. Such a
+        connection counts as waiting only for a tool that has no idle connections.
+        """
+        silences_ms = [connection.received_ms_ago for connection in self._list_own(pid)]
+        self._is_always_busy = bool(silences_ms) and max(silences_ms) < MAX_BUSY_SILENCE_MS
 
     def list_waits(self, pid: int, now: float) -> list[float]:
         """Return the seconds that each connection has been waiting, or 0 if it is idle. Call this every second.
 
         Connections in a container or on another host are not visible. Blocks, and raises OSError.
         """
-        inodes = _list_socket_inodes(pid)
         sent_at = {}
         waits = []
-        for connection in (*_list_connections(socket.AF_INET), *_list_connections(socket.AF_INET6)):
-            if connection.inode not in inodes or connection.remote_port not in self._ports:
-                continue
+        for connection in self._list_own(pid):
             key = (connection.inode, connection.received_bytes)
-            if key in self._sent_at or connection.is_waiting:
+            is_order_unknown = connection.sent_ms_ago == connection.received_ms_ago
+            if key in self._sent_at or connection.is_waiting or (is_order_unknown and self._is_always_busy):
                 sent_at[key] = self._sent_at.get(key, now - connection.sent_ms_ago / 1000)
             waits.append(now - sent_at.get(key, now))
         self._sent_at = sent_at
         return waits
+
+    def _list_own(self, pid: int) -> list[_Connection]:
+        inodes = _list_socket_inodes(pid)
+        connections = (*_list_connections(socket.AF_INET), *_list_connections(socket.AF_INET6))
+        return [each for each in connections if each.inode in inodes and each.remote_port in self._ports]
 
 
 def _list_socket_inodes(pid: int) -> set[int]:

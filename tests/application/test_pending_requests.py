@@ -58,6 +58,18 @@ def test_request_that_directly_follows_a_response_is_waiting(connection) -> None
     assert PendingRequests({client.getpeername()[1]}).list_waits(os.getpid(), now=0)[0] > 0
 
 
+def test_request_of_a_busy_tool_is_waiting_although_it_was_acknowledged_immediately(connection) -> None:
+    client, server = connection
+    pending = PendingRequests({client.getpeername()[1]})
+    exchange(client, server)
+    pending.measure_baseline(os.getpid())
+    exchange(client, server)
+    server.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+    client.send(b"query")
+    pending.list_waits(os.getpid(), now=0)
+    assert pending.list_waits(os.getpid(), now=40)[0] >= 40
+
+
 def test_connection_without_a_greeting_is_waiting(connection) -> None:
     client, _ = connection
     pending = PendingRequests({client.getpeername()[1]})

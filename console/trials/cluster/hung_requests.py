@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import signal
 
 from msgspec import Struct
@@ -43,7 +44,10 @@ class HangWatch:
         self.waits = RequestWaits()
 
     async def prepare(self) -> None:
-        """Look up the SQL ports, which distinguish the tool's SQL connections from its others. Raises PlatformError."""
+        """Find the load tool's SQL connections by port, during the steady state. Raises PlatformError."""
+        tool = self._session.load_tool
+        if tool is None:
+            return
         lab = self._harness.actor.lab
         ports = {Role.TIDB.traits.client_port}
         if address := await find_sql_address(lab, self._harness.settings.sql):
@@ -52,6 +56,9 @@ class HangWatch:
             if instance.role is Role.TIDB:
                 ports.add(find_bound_port(instance.command, "-P") or 0)
         self._pending = PendingRequests({port for port in ports if port})
+        if tool.pid is not None:
+            with contextlib.suppress(OSError):  # See `_list_waits`.
+                await asyncio.to_thread(self._pending.measure_baseline, tool.pid)
 
     async def run(self, fault_began: float) -> None:
         """Take a sample every second, until canceled. Each call starts a new measurement."""

@@ -90,7 +90,6 @@ class ScenarioTrial(Trial):
     async def _prepare_target(self) -> ScenarioTarget:
         evidence = self.evidence
         evidence.is_scratch = await self.harness.find_scratch() is not None
-        await self._hangs.prepare()
         await self._require_steady_state()
         workload_rates = await self._measure_rates()  # Before the check adds its own requests.
         if self._has_idle_sql_server(workload_rates):
@@ -106,6 +105,7 @@ class ScenarioTrial(Trial):
                 rates[name] = rate
         await data_check.wait_for_check(self.harness, () if self._is_restart else self._choose_target(rates).servers)
         await self._require_steady_state()
+        await self._hangs.prepare()
 
         target = self._choose_target(rates)  # The PD leader may have changed during the wait.
         self._record_target(target)
