@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 
 from console.experiments.runs.harness import RunHarness
+from console.model.refusal_code import RefusalCode
 from console.observe.supervised_source import run_meanwhile
 from console.trials.progress import Phase, Progress, ProgressListener
 from console.util.structs import replace
@@ -19,6 +20,7 @@ from .trial import ScenarioTrial
 from .watch import ClusterWatch
 
 MAX_ATTEMPTS = 3
+_TRANSIENT_REFUSALS = (RefusalCode.QUORUM, RefusalCode.STALE_MONITORING)  # One late response can cause these.
 
 
 async def run_scenarios(
@@ -77,7 +79,9 @@ async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scena
         report.stop_reason = trial.find_stop_reason()
 
         lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not result.is_untestable
-        if report.stop_reason or attempt == MAX_ATTEMPTS or not (lacks_evidence and trial.evidence.is_complete):
+        refusal = trial.evidence.refusal
+        is_repeatable = trial.evidence.is_complete or (refusal is not None and refusal.code in _TRANSIENT_REFUSALS)
+        if report.stop_reason or attempt == MAX_ATTEMPTS or not (lacks_evidence and is_repeatable):
             break
         progress.report("repeating", result.explanation)
         repeated_for += (result.explanation,)

@@ -16,8 +16,9 @@ from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
 from console.model.consistency import CheckRequest
 from console.model.election_settings import RaftSettings
-from console.model.fault import InjectionRequest, Outcome
+from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.platform import PlatformError
+from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.session.check_controller import CheckController
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
@@ -169,6 +170,19 @@ def test_scenario_is_repeated_if_the_checked_keys_missed_the_target(monkeypatch,
     monkeypatch.setattr(FaultCoverage, "finish", finish)
     (result,) = run_test("store-kill").runs
     assert (result.verdict, len(result.repeated_for)) == (verdict, repeats)
+
+
+@pytest.mark.parametrize(("code", "verdict"), [(RefusalCode.QUORUM, "PASS"), (RefusalCode.READ_ONLY, "INCONCLUSIVE")])
+def test_only_a_transient_refusal_is_repeated(monkeypatch, code, verdict) -> None:
+    refusals = [Refusal(code, "refused")]
+    inject = RunHarness.inject_tracked
+
+    async def refuse_once(*arguments):
+        return refusals.pop() if refusals else await inject(*arguments)
+
+    monkeypatch.setattr(RunHarness, "inject_tracked", refuse_once)
+    (result,) = run_test("store-kill").runs
+    assert result.verdict == verdict
 
 
 def test_nothing_is_injected_if_the_data_check_cannot_start(monkeypatch: pytest.MonkeyPatch) -> None:
