@@ -28,6 +28,7 @@ from console.model.health.health_problems import list_notes
 from console.model.listed_rows import ServiceState
 from console.model.observation import Reach, name_engine_source
 from console.model.view import View
+from console.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks
 
 from .common import Seconds, build_options, cluster_options, emit_json, print_table, run_async, run_session
@@ -94,17 +95,24 @@ async def _observe_cluster(options: Options, least_s: float, timeout_s: float, w
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_evaluated(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
-        await session.wait_until(lambda: _have_all_engines_reported(session), ENGINE_WAIT_S)
+        await _wait_for_engines(session)
         if workload:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), _WORKLOAD_WAIT_S)
         return session.view(), complete
 
 
-def _have_all_engines_reported(session: Session) -> bool:
-    """Return whether every engine in a multi-host cluster has responded or failed."""
+async def _wait_for_engines(session: Session) -> None:
+    """Wait until every engine in a multi-host cluster has responded or failed, and report the rest as failed."""
+    await session.wait_until(lambda: not _list_pending_engines(session), ENGINE_WAIT_S)
+    for host in _list_pending_engines(session):
+        health = HealthReporter(name_engine_source(host), session.feed, session.resources.clock, ENGINE_WAIT_S)
+        health.report_failure(f"the engine on {host} did not respond within {ENGINE_WAIT_S:g}s")
+
+
+def _list_pending_engines(session: Session) -> list[str]:
     actor = session.operations.actor
-    sources = session.view().cluster.sources
-    return actor is None or all(name_engine_source(host) in sources for host in actor.lab.hosts if host)
+    hosts = () if actor is None else actor.lab.hosts
+    return [host for host in hosts if host and name_engine_source(host) not in session.cluster.sources]
 
 
 def to_data(view: View) -> dict[str, Any]:

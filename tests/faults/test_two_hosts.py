@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
+from console.cli import status
+from console.cli.observation import list_source_errors
 from console.faults.kind import InjectionSpec
 from console.model.cluster import Cluster
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -178,3 +180,13 @@ async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
     hosts.door.let_go()
     assert "the engine on b did not respond" in output
     assert "None" not in output
+
+
+async def test_status_names_an_engine_whose_request_outlasts_the_wait(hosts: TwoHosts, monkeypatch) -> None:
+    monkeypatch.setattr(status, "ENGINE_WAIT_S", 0.01)
+    session = await open_session(Options(address=hosts.address, home=hosts.home, read_only=True, record=False))
+    try:
+        await status._wait_for_engines(session)  # The session has not started, so no engine reports.
+        assert "the engine on b did not respond within 0.01s" in list_source_errors(session.view().cluster)
+    finally:
+        await session.close("test finished")
