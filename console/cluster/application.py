@@ -9,6 +9,7 @@ import msgspec
 
 from console.impact.thresholds import (
     MAX_APP_SILENCE_S,
+    MAX_INTERVALS,
 )
 from console.model.application import (
     ApplicationReport,
@@ -22,8 +23,6 @@ from console.model.application import (
 from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
 from console.model.observation import Observation
 from console.util.structs import replace
-
-from .workload import MAX_INTERVALS
 
 MAX_PROBES_PER_REPORT = 1000
 MAX_STALLS = 200

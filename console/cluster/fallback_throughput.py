@@ -18,6 +18,7 @@ import math
 from statistics import fmean
 
 from console.impact.sources import is_steady_traffic
+from console.impact.thresholds import MAX_INTERVALS
 from console.model.cluster import (
     MAX_UNREAD_LINES,
     Cluster,
@@ -32,7 +33,7 @@ from console.model.traffic_source import has_tidb
 from console.util.structs import replace
 
 from . import sql_traffic
-from .workload import MAX_INTERVALS, ThroughputSource, switch_source
+from .workload import ThroughputSource, switch_source
 
 MIN_INTERVAL_S = 4.5  # stores are scraped every 5s, at staggered times
 CLIENT_SILENT_S = 30.0  # clients report at least every 10s, and an interval needs two reports

@@ -10,6 +10,7 @@ import math
 import msgspec
 
 from console.impact.sources import is_steady_traffic
+from console.impact.thresholds import MAX_INTERVALS
 from console.model.cluster import Cluster, Instance, Interval, SummaryCounters, Workload
 from console.model.component import Role
 from console.model.error_codes import read_error_codes
@@ -18,7 +19,7 @@ from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadS
 from console.model.traffic_source import find_traffic_source
 from console.util.structs import replace
 
-from .workload import MAX_INTERVALS, ThroughputSource, switch_source
+from .workload import ThroughputSource, switch_source
 
 MAX_FIGURE = 2**63
 

@@ -6,13 +6,12 @@ import math
 
 import msgspec
 
+from console.impact.thresholds import MAX_INTERVALS
 from console.model.cluster import Cluster
 from console.model.election_settings import find_slowest, read_raft_settings
 from console.model.observation import Observation
 from console.model.reads import MAX_SAMPLED_REGIONS, OwnReads, ReadRound
 from console.util.structs import replace
-
-from .workload import MAX_INTERVALS
 
 MAX_ROUND_S = 600.0
 MAX_SHORT_ELECTION_ROUNDS = 5  # elections shorter than this many rounds need sub-round timing

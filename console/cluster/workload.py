@@ -19,7 +19,7 @@ from statistics import median
 
 from console.boundary.shapes import read_mapping
 from console.impact.reference_rates import measure_baseline_before
-from console.impact.thresholds import MIN_BASELINE_INTERVALS
+from console.impact.thresholds import MAX_INTERVALS, MIN_BASELINE_INTERVALS
 from console.model.cluster import ClientErrorBurst, Cluster, Instance, Interval, Workload
 from console.model.component import Role
 from console.model.error_codes import ErrorCodes, read_error_codes, sum_error_codes
@@ -42,7 +42,6 @@ from console.util.structs import replace
 
 from .summary_reader import SummaryReader
 
-MAX_INTERVALS = 900  # 1s intervals; covers the longest fault plus its baseline and recovery
 # Window sizes for detection and diagnosis, in intervals.
 RECENT_INTERVALS = 3
 MAX_REPORT_DELAY_S = 2.0

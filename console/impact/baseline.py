@@ -6,6 +6,7 @@ import math
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
+from itertools import islice
 from statistics import median
 
 from msgspec import Struct
@@ -16,6 +17,7 @@ from console.model.error_codes import ErrorCodes, count_errors
 from console.model.impact_periods import Source
 
 from .thresholds import (
+    BASELINE_INTERVALS,
     BASELINE_S,
     CATCH_UP_S,
     DEGRADED_SHARE,
@@ -76,6 +78,23 @@ class _BaselineLearner:
         self._updated_at = -math.inf
         self._fault_ended = -math.inf
         self._is_recovering = False
+
+    def resume_history(self, samples: Sequence[Interval], faults: Sequence[Period]) -> None:
+        """Restore the baseline if the samples from before a fault have been discarded.
+
+        The oldest remaining samples then show the fault or the catch-up burst after it. The median of a longer
+        fault-free period ignores both.
+        """
+        start = samples[0].t
+        earlier = [fault for fault in faults if fault.began < start + BASELINE_S and fault.ended > start - CATCH_UP_S]
+        if not earlier or self._source.is_server_side:
+            return
+        fault_free = (each for each in samples if not any(fault.began < each.t <= fault.ended for fault in faults))
+        normal = list(islice(fault_free, BASELINE_INTERVALS))
+        if len(normal) >= MIN_BASELINE_SAMPLES:
+            self.baseline = Baseline(ops=median(sample.ops for sample in normal) or None)
+            self._fault_ended = start
+            self._is_recovering = True
 
     def add_sample(self, sample: RatedSample) -> None:
         if self._is_abnormal(sample):
@@ -140,6 +159,8 @@ def rate_samples(
     faults: Sequence[Period],
     fixed_baseline: Baseline | None = None,
     restarts: Sequence[float] = (),
+    *,
+    is_truncated: bool = False,
 ) -> list[list[RatedSample]]:
     """Pair each sample with its baseline, and group the results into runs of consecutive samples.
 
@@ -150,9 +171,12 @@ def rate_samples(
         fixed_baseline: A baseline to use instead of computing one, for samples that show only availability.
         restarts: The times at which the load tool failed. A new run starts at each of them, but the baseline is kept,
             because the tool is restarted with the same command.
+        is_truncated: Whether older samples have been discarded.
     """
     runs = list[list[RatedSample]]()
     learner = _BaselineLearner(source)
+    if is_truncated and samples:
+        learner.resume_history(samples, faults)
     pending_faults = deque(faults)
     previous: RatedSample | None = None
     for sample in samples:

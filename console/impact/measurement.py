@@ -28,6 +28,7 @@ from .thresholds import (
     GAP_SHARE,
     HOLD_S,
     MAX_DETECTION_LAG_S,
+    MAX_INTERVALS,
     MAX_MISSING_SAMPLES,
     MAX_RETURN_S,
     MIN_MISSED_S,
@@ -280,7 +281,7 @@ def _measure_intervals(
 ) -> Measurement | None:
     convert = sources.convert_store_counters if source is Source.STORES else sources.convert_reports
     samples = convert(intervals)
-    runs = rate_samples(samples, source, faults, restarts=restarts)
+    runs = rate_samples(samples, source, faults, restarts=restarts, is_truncated=len(intervals) >= MAX_INTERVALS)
     if not runs:
         return None
 

@@ -16,7 +16,7 @@ from msgspec import Struct
 from console.model.application import Period
 from console.model.cluster import Interval
 from console.model.error_codes import ErrorCodes, count_errors, sum_error_codes
-from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
 
 from .measurement import ClientImpact
 from .thresholds import (
@@ -85,7 +85,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
         if math.isinf(self.recovery.at_most_s):
             return None
         latest_start = self.window.began + max(self.recovery.at_least_s, IMMEDIATE_ONSET_S)
-        spans = _join_periods([*self.disruptions, *self.unmeasured], MIN_MISSED_S)
+        spans = merge_periods([*self.disruptions, *self.unmeasured], MIN_MISSED_S)
         return self._find_end_s(span for span in spans if span.began <= latest_start)
 
     def _find_end_s(self, spans: Iterable[Period]) -> float:
@@ -112,7 +112,7 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
 
     unmeasured = list_unmeasured(samples, window)
     doubtful = [gap for gap in unmeasured if not _is_quick_rerun(gap, periods, disruptions)]
-    chains = _join_periods([*doubtful, *(each.span for each in errors)], MAX_RECURRENCE_GAP_S)
+    chains = merge_periods([*doubtful, *(each.span for each in errors)], MAX_RECURRENCE_GAP_S)
     possible_disruptions = [chain for chain in chains if any(measure_overlap(chain, gap) for gap in doubtful)]
     error_count = sum(each.total for each in errors)
     return ServiceRecord(
@@ -164,18 +164,8 @@ def _is_quick_rerun(gap: Period, periods: Sequence[ImpactPeriod], disruptions: S
 
 
 def _find_longest(measured: Sequence[Period], possible: Sequence[Period], max_gap_s: float) -> Bounds:
-    at_least_s = find_longest_s(_join_periods(measured, max_gap_s))
-    return Bounds(at_least_s, find_longest_s(_join_periods([*measured, *possible], max_gap_s)))
-
-
-def _join_periods(spans: Iterable[Period], max_gap_s: float) -> list[Period]:
-    joined = list[Period]()
-    for span in sorted(spans):
-        if joined and span.began - joined[-1].ended <= max_gap_s:
-            joined[-1] = Period(joined[-1].began, max(joined[-1].ended, span.ended))
-        else:
-            joined.append(span)
-    return joined
+    at_least_s = find_longest_s(merge_periods(measured, max_gap_s))
+    return Bounds(at_least_s, find_longest_s(merge_periods([*measured, *possible], max_gap_s)))
 
 
 def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
@@ -222,7 +212,7 @@ def _list_error_bursts(errors: Sequence[_Errors], baseline_ops: float) -> list[P
 def _list_error_series(errors: Sequence[_Errors]) -> list[Period]:
     """Return the periods in which errors kept recurring, at any rate."""
     series = []
-    for span in _join_periods((each.span for each in errors), MAX_RECURRENCE_GAP_S):
+    for span in merge_periods((each.span for each in errors), MAX_RECURRENCE_GAP_S):
         total = sum(each.total for each in errors if measure_overlap(each.span, span))
         if span.seconds >= MIN_RECURRENCE_S and total >= MIN_UNEXPLAINED_ERRORS:
             series.append(span)

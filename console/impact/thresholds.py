@@ -4,6 +4,8 @@ A share is a fraction of the baseline throughput. Missed work is the time that t
 at the baseline rate.
 """
 
+MAX_INTERVALS = 900  # samples kept; at one per second, this covers the longest fault plus its baseline and recovery
+
 # Baseline
 BASELINE_S = 30.0  # window of the median, which follows a load change within half this time
 MIN_BASELINE_SAMPLES = 3  # the minimum for a median to ignore one outlier

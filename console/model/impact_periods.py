@@ -133,11 +133,11 @@ def clip_periods(periods: Iterable[Period], limits: Period) -> list[Period]:
     return [part for part in parts if part.seconds > 0]
 
 
-def merge_periods(periods: Iterable[Period]) -> list[Period]:
-    """Merge overlapping and adjacent periods, and return the result oldest first."""
+def merge_periods(periods: Iterable[Period], max_gap_s: float = 0.0) -> list[Period]:
+    """Merge periods that overlap or are at most `max_gap_s` apart, and return the result oldest first."""
     merged = list[Period]()
     for period in sorted(periods):
-        if merged and period.began <= merged[-1].ended:
+        if merged and period.began <= merged[-1].ended + max_gap_s:
             merged[-1] = Period(merged[-1].began, max(merged[-1].ended, period.ended))
         else:
             merged.append(period)

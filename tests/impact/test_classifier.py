@@ -8,6 +8,7 @@ import pytest
 
 from console.impact.cluster_status import build_cluster_status
 from console.impact.measurement import measure_impact
+from console.impact.thresholds import MAX_INTERVALS
 from console.impact.words import describe_impact, summarize_impact
 from console.model.application import Period
 from console.model.cluster import SqlServer
@@ -55,6 +56,20 @@ def test_probes_locate_a_stall_that_is_shorter_than_two_samples() -> None:
     assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("degraded", 5, 10)]
     cluster = fold_rounds({t: {} for t in range(1, 56)} | build_stall(38, 44), cluster)
     assert list_periods(measure_impact(cluster, DURING_FAULT)) == [("stalled", 7, 6)]
+
+
+@pytest.mark.parametrize("discarded", range(0, 110, 3))
+def test_baseline_survives_discarded_samples(discarded: int) -> None:
+    slowdown, catch_up, normal = [40] * 25, [200] * 15, [100] * 30
+    cluster = build_cluster((slowdown + catch_up + normal) * 15)
+    faults = tuple(Period(FAULT_AT + 70 * run, FAULT_AT + 70 * run + 25) for run in range(15))
+    kept = cluster.workload.intervals[discarded : discarded + MAX_INTERVALS]
+    cluster = replace(cluster, t=kept[-1].t, workload=replace(cluster.workload, intervals=kept))
+
+    impact = measure_impact(cluster, faults)
+
+    assert impact.traffic.baseline_ops == 100
+    assert ("degraded", 770, 25) in list_periods(impact)
 
 
 def test_brief_recovery_does_not_end_stall() -> None:
