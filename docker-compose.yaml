@@ -55,7 +55,7 @@ x-tikv: &tikv
   labels: *labels
   restart: "no"
   stop_grace_period: 30s
-  # An official release uses about 1.9 GB when idle: docs/live-labs.md#memory.
+  # An official release uses about 1.9 GB when idle: docs/reference/docker.md#memory.
   mem_limit: "${TIKV_MEMORY:-4g}"
   cpus: "${TIKV_CPUS:-1.5}"  # set to 0 without a CPU cgroup controller (common with rootless Docker)
   # Enough for max-open-files above. Set NOFILE=1000000 if the Docker engine allows it.
@@ -176,7 +176,7 @@ services:
         --store=tikv --path=sql-pds:2379 --advertise-address=tidb0 --config=/tmp/tidb.toml
     ports: ["127.0.0.1:${TIDB_PORT:-4000}:4000", "127.0.0.1:${TIDB_STATUS_PORT:-10080}:10080"]
 
-  # `--profile observability` (see docs/alerts.md). Each build adds config files to a pinned image.
+  # `--profile observability` (see docs/reference/alerts.md). Each build adds config files to a pinned image.
   prometheus:
     <<: *observability
     build: { context: "${OBSERVABILITY:-./console/extras/watch/observability}", target: prometheus }

@@ -254,7 +254,7 @@ class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
     unacknowledged: float = 0  # report an incident only if it is still unacknowledged after this many minutes
 
 
-NO_APPLICATION = "No Discord application is configured. See docs/alerts.md to add one."
+NO_APPLICATION = "No Discord application is configured. See docs/reference/alerts.md to add one."
 
 
 class DiscordSettings(msgspec.Struct, forbid_unknown_fields=True):

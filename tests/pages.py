@@ -7,10 +7,6 @@ from collections.abc import Callable, Iterator
 from itertools import groupby
 from pathlib import Path
 
-import click
-
-from console.cli.common import cluster_options
-from console.cli.main import COMMANDS_BY_SECTION, cli
 from console.faults.apply import MAX_LANDING_S
 from console.faults.revert_procedure import END_PERIOD_S
 from console.faults.watchdog import CHECK_INTERVAL_S
@@ -29,7 +25,7 @@ command.
 
 ## Remap a key
 
-Set the action's name to the new key under [`[screen.keys]`](settings.md). `ctrl+r` is always the kill switch.
+Set the action's name to the new key under [`[screen.keys]`](configuration.md). `ctrl+r` is always the kill switch.
 """
 
 
@@ -143,8 +139,8 @@ def _replace_sections(name: str, sections: dict[str, list[str]]) -> str:
     return page
 
 
-def build_safety_page() -> str:
-    """Return the safety page with the current injection state transitions."""
+def build_reverts_page() -> str:
+    """Return the reverts page with the current injection state transitions."""
     lines = [INJECTION_STATES_INTRODUCTION]
     for by, events in groupby(InjectionEvent, key=lambda e: e.by):
         lines += [f"Triggered by {by}:", ""]
@@ -152,25 +148,13 @@ def build_safety_page() -> str:
             before = f"`{event.before.value}` to " if event.before is not None else "any state to "
             lines.append(f"- {before}`{event.after.value}`: {event.meaning}")
         lines.append("")
-    return _replace_sections("safety.md", {"Injection states": lines})
-
-
-def build_commands_page() -> str:
-    """Return the commands page with the current cluster options and command list."""
-    context = click.Context(cli)
-    options = [o.get_help_record(context) for o in click.command("any")(cluster_options(lambda: None)).params]
-    tables = {
-        "Cluster options": [f"- `{name}`: {text.partition('  [')[0]}" for name, text in options],
-        "Command list": [f"- {title}: `{'`, `'.join(names)}`" for title, names in COMMANDS_BY_SECTION.items()],
-    }
-    return _replace_sections("commands.md", tables)
+    return _replace_sections("internals/reverts.md", {"Injection states": lines})
 
 
 PAGES: dict[str, Callable[[], str]] = {
-    "keys.md": build_keys_page,
-    "commands.md": build_commands_page,
-    "faults.md": build_faults_page,
-    "safety.md": build_safety_page,
+    "reference/keybindings.md": build_keys_page,
+    "reference/faults.md": build_faults_page,
+    "internals/reverts.md": build_reverts_page,
 }
 
 if __name__ == "__main__":

@@ -13,6 +13,8 @@ ROOT = Path(__file__).parent.parent
 ARCHITECTURE = "docs/architecture.md"
 DOCUMENTS = [
     *sorted(p.relative_to(ROOT).as_posix() for p in (ROOT / "docs").glob("*.md")),
+    *sorted(p.relative_to(ROOT).as_posix() for p in (ROOT / "docs/reference").glob("*.md")),
+    *sorted(p.relative_to(ROOT).as_posix() for p in (ROOT / "docs/internals").glob("*.md")),
     "README.md",
     "CONTRIBUTING.md",
 ]

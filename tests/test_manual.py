@@ -17,7 +17,7 @@ from tests.pages import DOCS_FOLDER
 
 ROOT = DOCS_FOLDER.parent
 PAGES = sorted([*DOCS_FOLDER.rglob("*.md"), *ROOT.glob("*.md")])
-FIRST_PAGES = ("install.md", "first-fault.md")
+FIRST_PAGES = ("getting-started.md",)
 LINK = re.compile(r"\]\((?!\w+://)([^)#\s]*)(?:#([^)]*))?\)")
 BLOCK = re.compile(r"```\w*\n(.*?)```", re.DOTALL)
 

@@ -1,6 +1,6 @@
 """Test that every fault type, detector, symptom, clue and signature is fully registered.
 
-A failure names the file to edit. See docs/extending.md.
+A failure names the file to edit. See docs/internals/extending.md.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from console.sim.evaluate.score import FlightScore, score_flight
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 ROOT = Path(__file__).parent.parent
-CONTRACT = ROOT / "docs/flight-record.md"
+CONTRACT = ROOT / "docs/reference/recording-format.md"
 VOCABULARY = "console/model/vocabulary.py"
 SYMPTOM_TABLE = "console/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
@@ -108,15 +108,15 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_is_in_the_manual(kind: str) -> None:
-    manual = (ROOT / "docs/faults.md").read_text(encoding="utf-8")
-    assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.pages` writes docs/faults.md anew"
+    manual = (ROOT / "docs/reference/faults.md").read_text(encoding="utf-8")
+    assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.pages` writes docs/reference/faults.md anew"
 
 
 def test_every_diagnosis_value_is_documented() -> None:
     text = " ".join(CONTRACT.read_text(encoding="utf-8").split())
     listed = text.split("Values of `fault`: ", 1)[1].split(".", 1)[0]
     assert listed.split(", ") == list(DIAGNOSIS_WORDS), (
-        "the words of docs/flight-record.md are those of DIAGNOSIS_WORDS, in their order"
+        "the words of docs/reference/recording-format.md are those of DIAGNOSIS_WORDS, in their order"
     )
 
 
@@ -219,7 +219,7 @@ def test_every_signature_is_unique_and_loaded() -> None:
 
 # -- the guide -------------------------------------------------------------------------------------------------------
 
-GUIDE_PATH = ROOT / "docs" / "extending.md"
+GUIDE_PATH = ROOT / "docs/internals/extending.md"
 
 
 def test_paths_in_guide_exist() -> None:

@@ -10,7 +10,7 @@ from console.model.cluster import (
 from console.model.observation import HttpResponse, Observation, Reach
 from console.util.structs import replace
 
-# Assumed duration of a timed-out request if the recording has none (docs/flight-record.md).
+# Assumed duration of a timed-out request if the recording has none (docs/reference/recording-format.md).
 SILENCE_S = 2.0
 NEW_RTT_WEIGHT = 0.05  # weight of a new sample in the round-trip time moving average
 MAX_DETAIL_LENGTH = 200

@@ -39,7 +39,7 @@ MAX_PROBABILITY = 0.99
 SURE_CONFIDENCE = 0.9  # a diagnosis with this confidence is not replaced by a weaker one
 MAX_UNSETTLED = 0.85
 MAX_UNSURE_CONFIDENCE = 0.5  # cap for a brief symptom seen by one source
-# Confidence caps by the number of sources with a strong finding (docs/evaluation.md, "Confidence").
+# Confidence caps by the number of sources with a strong finding (docs/internals/evaluation.md, "Confidence").
 _CAP_BY_SOURCE_COUNT = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # a hypothesis must score higher to beat `unknown`
 SILENT_CRASH_SCORE = -1.0  # relative to 0 for a kill; most crashes leave a crash log, but kills never do
@@ -83,7 +83,8 @@ def calculate_log_odds(p: float) -> float:
     return math.log(p / (1 - p))
 
 
-# Fitted on simulated runs with idle and busy hosts, and on cluster recordings (docs/evaluation.md, "Confidence").
+# Fitted on simulated runs with idle and busy hosts, and on cluster recordings
+# (docs/internals/evaluation.md, "Confidence").
 FITTED_LINE = Platt(1.21, -0.40)
 
 

@@ -1,4 +1,4 @@
-"""Application outages, and how much longer they last than cluster outages (docs/applications.md).
+"""Application outages, and how much longer they last than cluster outages (docs/internals/test-methods.md).
 
 The cluster counts as available while read probes succeed and PD issues timestamps. For a SQL app, the TiDB servers must
 also work, the endpoint must have failed over, and no rows may still be locked by a failed server. The *lag* of an app

@@ -28,7 +28,7 @@ class RoleTraits(NamedTuple):
 class Role(StrEnum):
     """The role of a service in the cluster. The value is the name used in recordings and settings.
 
-    To support a new server type, add a member with its `RoleTraits` (see docs/extending.md).
+    To support a new server type, add a member with its `RoleTraits` (see docs/internals/extending.md).
     """
 
     traits: RoleTraits

@@ -245,7 +245,7 @@ class Injection(Struct, frozen=True):
     """One use of a fault kind, as recorded in the journal.
 
     The planner creates it in state `INTENT`. It normally advances to `VERIFIED` while the fault is active and ends as
-    `REVERTED`; docs/safety.md lists all transitions. Each transition produces a new value with the same `id`.
+    `REVERTED`; `InjectionEvent` lists all transitions. Each transition produces a new value with the same `id`.
     `undo` holds everything a revert needs, so any process can revert it.
     """
 

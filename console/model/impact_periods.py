@@ -95,7 +95,7 @@ class ImpactPeriod(Struct, frozen=True):
         return max(0.0, (self.baseline_ops or 0.0) - self.mean_ops) * self.seconds
 
     def to_data(self, zero: float = 0.0) -> dict[str, object]:
-        """Return the JSON representation (docs/clients.md), with times relative to `zero`."""
+        """Return the JSON representation (docs/reference/workloads.md), with times relative to `zero`."""
         baseline_ops = None
         mean_ops = None
         if self.source not in (Source.PROBES, Source.APPLICATION) and self.baseline_ops is not None:

@@ -1,4 +1,7 @@
-"""Defines observations, the timestamped facts from which all cluster state is derived (docs/flight-record.md)."""
+"""Defines observations, the timestamped facts from which all cluster state is derived.
+
+See docs/reference/recording-format.md.
+"""
 
 from __future__ import annotations
 

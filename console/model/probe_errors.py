@@ -1,4 +1,4 @@
-"""Compares the error rate of app probes with the rate before any fault (docs/applications.md)."""
+"""Compares the error rate of app probes with the rate before any fault (docs/internals/test-methods.md)."""
 
 from __future__ import annotations
 

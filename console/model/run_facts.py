@@ -63,7 +63,7 @@ class RunFacts(TypedDict, total=False):
     outage: str  # description of the longest outage
     outage_s: float | None
     tso_stall_s: float | None  # the longest time in which transactions were blocked
-    periods: list[dict[str, object]]  # client impact periods (docs/clients.md); added in version 0.7.0
+    periods: list[dict[str, object]]  # client impact periods (docs/reference/workloads.md); added in version 0.7.0
     criteria: list[CriterionFacts]
     gates: list[GateFacts]
     behaviour: list[BehaviourFacts]

@@ -1,6 +1,6 @@
 """The symptoms that detection reports, and the fault names that diagnoses use.
 
-The enum values are stored in recordings, reports and the database. To add one, see docs/extending.md.
+The enum values are stored in recordings, reports and the database. To add one, see docs/internals/extending.md.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ from console.util.safe_output import clean_structure
 
 
 class RecordLine(msgspec.Struct):
-    """One line of a recording (docs/flight-record.md)."""
+    """One line of a recording (docs/reference/recording-format.md)."""
 
     t: float
     src: str

@@ -37,7 +37,7 @@ _SETUP_HINTS = {
     **dict.fromkeys(("Discord", "PagerDuty", "Slack", "e-mail"), "add a route under [[alerts]]"),
     "GitHub": "set repository under [github]",
     "Anthropic": "export ANTHROPIC_API_KEY",
-    "local model": "see docs/advisor.md",
+    "local model": "see docs/reference/advisor.md",
 }
 
 

@@ -1,4 +1,4 @@
-"""Finds the cause of a crash in a server's output (docs/detection.md, "Crashes").
+"""Finds the cause of a crash in a server's output (docs/internals/detection.md, "Crashes").
 
 TiKV logs a panic as a single FATAL line that includes the backtrace. PD and TiDB also log FATAL lines, but the Go
 runtime writes panics to stderr, as the Rust and C++ runtimes do when they abort. A *fatal line* is either

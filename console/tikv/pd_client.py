@@ -43,7 +43,7 @@ class PdResponse(Struct, frozen=True):
     """The outcome of one request."""
 
     member: str
-    # 0 if there was no response. `error` then holds one of the error names in docs/flight-record.md.
+    # 0 if there was no response. `error` then holds one of the error names in docs/reference/recording-format.md.
     status: int = 0
     body: Any = None  # the decoded JSON, or the text of an error response
     text: str = ""

@@ -1,4 +1,7 @@
-"""Test the diagnosed fault, component and times for recordings of a real cluster (docs/flight-record.md)."""
+"""Test the diagnosed fault, component and times for recordings of a real cluster.
+
+See docs/reference/recording-format.md.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Regression tests for cases found in evaluation runs (docs/evaluation.md), each reduced to a short sparse stream."""
+"""Regression tests for cases found in evaluation runs, each reduced to a short sparse stream.
+
+See docs/internals/evaluation.md.
+"""
 
 from __future__ import annotations
 

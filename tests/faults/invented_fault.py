@@ -1,4 +1,7 @@
-"""Tests the example fault from docs/extending.md. `test_recipe.py` runs this on a source copy with the fault added."""
+"""Tests the example fault from docs/internals/extending.md.
+
+`test_recipe.py` runs this on a source copy with the fault added.
+"""
 
 from __future__ import annotations
 

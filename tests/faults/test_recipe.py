@@ -1,4 +1,4 @@
-"""Test that the steps in docs/extending.md are enough to add a fault type."""
+"""Test that the steps in docs/internals/extending.md are enough to add a fault type."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.source_copy import ROOT, copy_source, run_tests_in
 
 def read_snippets() -> list[str]:
     """Return the blocks of code in the section about a fault, in their order."""
-    page = (ROOT / "docs/extending.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/internals/extending.md").read_text(encoding="utf-8")
     section = page.partition("## Add a fault type")[2].partition("\n## ")[0]
     return [textwrap.dedent(code) for code in re.findall(r"```python\n(.*?) *```", section, re.DOTALL)]
 

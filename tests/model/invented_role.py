@@ -1,4 +1,7 @@
-"""Tests the example cache role from docs/extending.md. `test_roles.py` runs this on a source copy with that role."""
+"""Tests the example cache role from docs/internals/extending.md.
+
+`test_roles.py` runs this on a source copy with that role.
+"""
 
 from __future__ import annotations
 

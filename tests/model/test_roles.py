@@ -1,4 +1,4 @@
-"""Test the role table, and that the example row in docs/extending.md is enough to add a role."""
+"""Test the role table, and that the example row in docs/internals/extending.md is enough to add a role."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_role_is_detected_by_name_image_and_binary(role: Role) -> None:
 @pytest.mark.thorough
 def test_documented_example_role_works_end_to_end(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the row goes into a copy of the source, on which `invented_role.py` runs."""
-    row = re.search(r"^CACHE = .*$", (ROOT / "docs/extending.md").read_text(encoding="utf-8"), re.MULTILINE)
+    row = re.search(r"^CACHE = .*$", (ROOT / "docs/internals/extending.md").read_text(encoding="utf-8"), re.MULTILINE)
     assert row is not None
     table = copy_source(tmp_path) / "model/component.py"
     table.write_text(table.read_text().replace("    LOAD = ", f"    {row[0]}\n    LOAD = "))

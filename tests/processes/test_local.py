@@ -122,7 +122,7 @@ async def test_faults_that_would_end_playground_are_refused(servers: StandIns) -
 
 @pytest.mark.thorough
 def test_documented_quick_start_is_repeatable(servers: StandIns) -> None:
-    page = (Path(__file__).parents[2] / "docs/processes.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/connect.md").read_text().partition("## TiUP and bare processes")[2]
     lines = [shlex.split(line, comments=True) for line in page.split("```")[1].strip().splitlines()]
     allow, kill, status, revert_all = (words[1:] for words in lines if words[0] == "chaos-console")
     servers.start_playground("tiup-playground")

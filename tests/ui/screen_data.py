@@ -123,7 +123,7 @@ ADVICE = Advice(
     text="**pause on tikv1** (98% confidence). tikv1 has been paused for 9s: container tikv1 is"
     " paused; tikv1 accepts connections but does not respond. Clients are stalled.\n\nAction: Resume"
     " tikv1. Its data is intact, so do not restart it.\n\n    docker unpause tikvlab-tikv1-1",
-    sources=("live state: i1, rule-based", "docs/faults.md: pause"),
+    sources=("live state: i1, rule-based", "docs/reference/faults.md: pause"),
     proposals=(
         SuggestedAction("details tikv1", "shows its details and log"),
         SuggestedAction("inject pause tikv1 60", "again"),

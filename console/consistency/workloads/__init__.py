@@ -1,4 +1,4 @@
-"""The workloads of the consistency check. To add one, see "Add a consistency workload" in `docs/extending.md`."""
+"""The workloads of the consistency check. See "Add a consistency workload" in `docs/internals/extending.md`."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ KINDS_FILE = Path(__file__).parent / "change_kinds.toml"
 CLUSTER_KIND = "cluster"
 MIN_KIND_SCORE = 0.5  # minimum combined similarity of the nearest examples
 ARCHITECTURE_PAGE = "docs/architecture.md"
-EXTENDING_PAGE = "docs/extending.md"
+EXTENDING_PAGE = "docs/internals/extending.md"
 DESIGN_PAGES = (EXTENDING_PAGE, ARCHITECTURE_PAGE)
 CLUSTER_DESIGN = (
     "This concerns cluster design. PD and each region require a quorum: three replicas or members tolerate one "

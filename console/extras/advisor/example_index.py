@@ -20,15 +20,13 @@ from msgspec import Struct
 
 from console.boundary import caps, toml_text
 
-from .manual_pages import read_whole_sections
 from .wording import STOP_WORDS, load_word_groups
 
 _Neighbor = tuple[float, int]  # (similarity, example index); a plain tuple, because ranking creates thousands
 UNSEEN_COUNT = 0.02  # additive smoothing, so that a missing feature does not rule out a label
 LIKELIHOOD_POWER = 0.3  # weight of the naive Bayes term; 0 uses only the nearest examples
 EXAMPLE_FOLDER = Path(__file__).parent / "examples"
-QUESTIONS_PAGE = "docs/questions.md"
-MANUAL_TOPIC = "manual"  # its examples are the headings in QUESTIONS_PAGE
+MANUAL_TOPIC = "manual"  # questions that the manual search answers
 MAX_NEIGHBOURS = 5  # nearest examples per topic that contribute to its score
 MIN_SPELLING_SIMILARITY = 0.88  # threshold for treating an unknown word as a misspelling
 MIN_SPELLED_LENGTH = 4  # shorter words are not spell-corrected
@@ -114,9 +112,9 @@ class Example(Struct, frozen=True):
     def topic_label(self) -> Label:
         """The label for ranking topics.
 
-        The subtopic is omitted, except for the manual, whose sections are each ranked as a separate topic.
+        The subtopic is omitted, except for the manual, whose examples are each ranked as a separate topic.
         """
-        return Label(self.topic, self.detail if self.topic == MANUAL_TOPIC else "")
+        return Label(self.topic, self.text if self.topic == MANUAL_TOPIC else "")
 
     @property
     def detail_label(self) -> Label:
@@ -330,13 +328,12 @@ def load_index() -> ExampleIndex:
 
 
 def _read_examples() -> Iterable[Example]:
-    """Yield the examples from all files, and the headings in `QUESTIONS_PAGE`."""
+    """Yield the examples from all files."""
     for path in sorted(EXAMPLE_FOLDER.glob("*.toml")):
         for topic, topic_examples in _read_table(path).items():
             details = topic_examples if isinstance(topic_examples, dict) else {"": topic_examples}
             for detail, texts in details.items():
                 yield from (Example(text, topic, detail) for text in texts)
-    yield from (Example(heading, MANUAL_TOPIC, heading) for heading in read_whole_sections(QUESTIONS_PAGE))
 
 
 def _read_groups() -> dict[str, tuple[str, ...]]:

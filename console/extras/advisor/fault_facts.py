@@ -47,7 +47,7 @@ def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
     if advice is not None:
         remediation = advice.adapt_to(TYPICAL_CLUES).action.format(c="the target")
         text += f"\n\nRemediation: {remediation}"
-    return Fact(text, f"docs/faults.md: {spec.kind}", propose_injection(spec, request))
+    return Fact(text, f"docs/reference/faults.md: {spec.kind}", propose_injection(spec, request))
 
 
 def _find_client_effect(kind: str, request: AdviceRequest) -> str:

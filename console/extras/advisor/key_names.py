@@ -6,7 +6,7 @@ import re
 
 from .manual_pages import read_whole_sections
 
-KEYS_PAGE = "docs/keys.md"
+KEYS_PAGE = "docs/reference/keybindings.md"
 _SPELLED_KEYS = {"escape": "esc", "return": "enter", "spacebar": "space", "control+r": "ctrl+r", "strg+r": "ctrl+r"}
 _LONG_KEY = r"(?:ctrl|shift|control|strg)[+-]\w+|f\d{1,2}|esc|escape|enter|return|space|spacebar|tab|home|end|pgup|pgdn"
 _KEY_PATTERNS = tuple(

@@ -11,6 +11,7 @@ from pathlib import Path
 from msgspec import Struct
 
 PACKAGE_ROOT = Path(__file__).resolve().parents[2]
+PAGE_PATTERNS = ("*.md", "reference/*.md", "internals/*.md", "facts/*.md")  # relative to the docs directory
 MAX_LINE_LENGTH = 230  # longer paragraphs are split at sentence boundaries
 FENCE = "```"
 _HEADING_OR_CODE = re.compile(r"^```.*?^```|^#{1,4} +([^\n]+?) *$", re.MULTILINE | re.DOTALL)
@@ -27,7 +28,7 @@ _WORD_PATTERN = re.compile(r"\w")
 class ManualSection(Struct, frozen=True):
     """The text under one heading."""
 
-    page: str  # such as `docs/faults.md`
+    page: str  # such as `docs/reference/faults.md`
     page_title: str
     heading: str
     text: str
@@ -41,18 +42,20 @@ class ManualSection(Struct, frozen=True):
 def find_manual_root() -> Path | None:
     """Return the docs directory, which is next to the package in a checkout and inside it in a wheel."""
     for root in (PACKAGE_ROOT / "docs", PACKAGE_ROOT.parent / "docs"):
-        if (root / "keys.md").is_file():
+        if (root / "index.md").is_file():
             return root
     return None
 
 
 @cache
 def load_pages() -> dict[str, str]:
-    """Return each page's text by path, such as `docs/faults.md`, or an empty dict if the manual is missing."""
+    """Return each page's text by path, such as `docs/safety.md`, or an empty dict if the manual is missing."""
     root = find_manual_root()
     if root is None:
         return {}
-    paths = (root.parent / "README.md", *sorted(root.glob("*.md")), *sorted(root.glob("facts/*.md")))
+    paths = [root.parent / "README.md"]
+    for pattern in PAGE_PATTERNS:
+        paths += sorted(root.glob(pattern))
     return {p.relative_to(root.parent).as_posix(): p.read_text(encoding="utf-8") for p in paths if p.is_file()}
 
 

@@ -38,8 +38,8 @@ MANUAL_NEEDS_FILE = Path(__file__).with_name("manual_needs.toml")
 MAX_SECTIONS = 3
 MAX_WORDS = 40  # maximum question words to search for
 CONTENTS_PAGE = "docs/index.md"
-FAULTS_PAGE = "docs/faults.md"
-GLOSSARY_PAGE = "docs/glossary.md"
+FAULTS_PAGE = "docs/reference/faults.md"
+GLOSSARY_PAGE = "docs/reference/glossary.md"
 # Score multipliers for the page groups in the table of contents. The default is 1.
 GROUP_WEIGHTS = {"Tasks": 1.25, "Extras": 0.8, "Evidence": 0.75, "Develop": 0.75}
 # `term` is what a list item or row defines. Only whole sections have `needs`.

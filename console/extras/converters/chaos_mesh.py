@@ -37,7 +37,7 @@ MAX_TEMPLATES = 100  # a template counts once per use
 _INTERVAL_PREFIX = "@every "
 _LEFT_OUT = {
     "Task": "its container and dependent steps are skipped; use an activity of type process to run a command",
-    "StatusCheck": "write the request as a probe of `steady-state-hypothesis`, as in docs/experiment-files.md",
+    "StatusCheck": "write the request as a probe of `steady-state-hypothesis` (docs/reference/experiment-format.md)",
 }
 
 

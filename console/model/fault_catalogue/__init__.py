@@ -31,5 +31,5 @@ BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_
 PD_WIDE_FAULTS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_pd_wide)
 LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # these target the client, but symptoms can appear on any store
 SAME_AS = {kind: fault.same_as for kind, fault in FAULTS.items() if fault.same_as is not None}
-# All fault names that a diagnosis can use (docs/flight-record.md).
+# All fault names that a diagnosis can use (docs/reference/recording-format.md).
 DIAGNOSIS_WORDS = tuple(word for word in FaultWord if word not in SAME_AS)

@@ -1,4 +1,4 @@
-"""Opens files and runs scripts as a server's user (docs/security.md, "Root on a shared host").
+"""Opens files and runs scripts as a server's user (docs/reference/security.md, "Root on a shared host").
 
 That user controls the server's paths and could place a symlink anywhere in them. The console therefore never accesses
 them with its own privileges. A child process switches to that user first.

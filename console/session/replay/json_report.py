@@ -27,7 +27,7 @@ def build_report(
     reveal: bool = False,
     passed: Callable[[float], None] = lambda _: None,
 ) -> dict[str, Any]:
-    """Return the JSON object described in docs/flight-record.md, with times on the recording's clock."""
+    """Return the JSON object described in docs/reference/recording-format.md, with times on the recording's clock."""
     pipeline = evaluate_record(record, blind=blind, without=without, passed=passed)
     incidents = [_build_incident(each) for each in pipeline.diagnosed if not each.incident.flicker]
     report: dict[str, Any] = {

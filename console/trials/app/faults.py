@@ -1,4 +1,4 @@
-"""The faults that `app test` runs against an application. See docs/applications.md."""
+"""The faults that `app test` runs against an application. See docs/reference/applications.md."""
 
 from __future__ import annotations
 

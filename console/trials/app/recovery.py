@@ -1,6 +1,6 @@
 """Judges how the app recovered from one fault, compared with the cluster. This module performs no I/O.
 
-See docs/applications.md.
+See docs/internals/test-methods.md.
 """
 
 from __future__ import annotations

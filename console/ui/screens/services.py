@@ -60,7 +60,7 @@ class ServiceList(Listing):
 
     def build_footer(self) -> Line:
         has_absent = any(s.standing is ServiceState.ABSENT for s in self.services)
-        return line(("see docs/settings.md for configuration" if has_absent else "", "dim"))
+        return line(("see docs/reference/configuration.md for configuration" if has_absent else "", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.services:

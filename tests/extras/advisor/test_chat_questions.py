@@ -41,7 +41,7 @@ async def test_components_are_listed_if_document_cannot_be_saved(tmp_path):
 async def test_a_command_chooses_its_mode():
     assert "Decided:" in (await ask_command("/resolve_speed")).text
     assert (await ask_command("/optimize")).mode == "optimise"
-    assert "docs/faults.md: pause" in (await ask_command("/docs pause")).sources
+    assert "docs/reference/faults.md: pause" in (await ask_command("/docs pause")).sources
 
 
 async def test_misspelled_command_fails_but_path_is_treated_as_question():

@@ -17,9 +17,9 @@ def test_a_question_about_the_manual_needs_no_cluster(
     assert run(["ask", "what", "does", "exit", "code", "4", "mean?"]) == 0
     said = capsys.readouterr().out
     assert max(map(len, said.splitlines())) <= 80
-    assert "docs/commands.md: " in said.partition("\nfrom ")[2]
+    assert "docs/reference/commands.md: " in said.partition("\nfrom ")[2]
     assert run(["ask", "--json", "what", "is", "a", "region?"]) == 0
-    assert "docs/glossary.md" in json.loads(capsys.readouterr().out)["text"]
+    assert "docs/reference/glossary.md" in json.loads(capsys.readouterr().out)["text"]
 
 
 @pytest.mark.thorough

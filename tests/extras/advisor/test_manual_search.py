@@ -24,7 +24,7 @@ PAGES = {
         "## Tools\nA saw helps with pruning.\n## Pond\nThe pump has a config.\n"
         f"## Valves\n| name | effect |\n| --- | --- |\n{ROWS}\n| `drain` | empties the barrel |"
     ),
-    "docs/keys.md": "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter",
+    "docs/reference/keybindings.md": "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter",
 }
 NEEDS = {f"{FOLDER}/garden.md": {"Pruning": "trim an overgrown hedge; shorten branches"}}
 INDEX = ManualIndex(PAGES, NEEDS)
@@ -41,9 +41,9 @@ def find_sources(question: str) -> list[str]:
         ("compost", f"{FOLDER}/garden.md: Compost"),
         ("where are the preferences", f"{FOLDER}/garden.md: Pond"),
         ("the barrrel", f"{FOLDER}/garden.md: Valves"),
-        ("what does K do?", "docs/keys.md: Screens"),
-        ("what does k do?", "docs/keys.md: Lists"),
-        ("what does / do?", "docs/keys.md: Screens"),
+        ("what does K do?", "docs/reference/keybindings.md: Screens"),
+        ("what does k do?", "docs/reference/keybindings.md: Lists"),
+        ("what does / do?", "docs/reference/keybindings.md: Screens"),
     ],
     ids=["stem and heading", "group", "synonym", "misspelt", "capital key", "small key", "sign"],
 )
@@ -134,14 +134,14 @@ def test_only_the_sections_are_wrapped() -> None:
 @pytest.mark.parametrize(
     ("question", "page"),
     [
-        ("how do I uninstall", "install"),
-        ("how do I write an asciicast", "screencasts"),
-        ("which fault for a slow network", "faults"),
-        ("what does exit code 4 mean?", "commands"),
-        ("what is a region?", "glossary"),
-        ("what happens when I press q?", "keys"),
-        ("how do I send alerts to PagerDuty?", "alerts"),
-        ("can I use Chaos Mesh", "kubernetes"),
+        ("how do I uninstall", "getting-started"),
+        ("how do I write an asciicast", "demo"),
+        ("which fault for a slow network", "reference/faults"),
+        ("what does exit code 4 mean?", "reference/commands"),
+        ("what is a region?", "reference/glossary"),
+        ("what happens when I press q?", "reference/keybindings"),
+        ("how do I send alerts to PagerDuty?", "reference/alerts"),
+        ("can I use Chaos Mesh", "reference/kubernetes"),
         ("is there a chaos monkey mode", "experiments"),
         ("can I get JUnit output", "experiments"),
     ],
@@ -159,7 +159,7 @@ def test_every_synonym_leads_to_a_term_of_the_manual() -> None:
 
 async def test_short_introduction_is_followed_by_the_procedure() -> None:
     answer = await ask_advisor(None, "how do I test my app")
-    assert answer.sources[:2] == ("docs/app-test.md: Test your app", "docs/app-test.md: Run it")
+    assert answer.sources[:2] == ("docs/app-test.md: App test", "docs/app-test.md: Run it")
     assert "chaos-console app test --only" in answer.text
 
 

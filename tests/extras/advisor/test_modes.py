@@ -187,7 +187,7 @@ async def test_architecture_question_is_answered_without_model(question: str, ex
 
 
 def test_each_kind_of_change_in_the_manual_has_examples() -> None:
-    _, *headings = read_whole_sections("docs/extending.md")
+    _, *headings = read_whole_sections("docs/internals/extending.md")
     assert set(headings) == load_change_kinds()[1].keys() - {"cluster", "present"}
 
 

@@ -235,7 +235,7 @@ async def test_undetectable_fault_gets_no_unrelated_repair_advice() -> None:
 @pytest.mark.thorough
 async def test_every_fault_type_is_found_by_name() -> None:
     for kind in FAULTS:
-        assert f"docs/faults.md: {kind}" in (await ask_advisor(None, f"how do I inject {kind}")).sources
+        assert f"docs/reference/faults.md: {kind}" in (await ask_advisor(None, f"how do I inject {kind}")).sources
 
 
 async def test_demos_are_counted_apart_from_experiments(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,7 @@
-"""Test the significance test, and the error rates of the verdict of `experiment tune` (docs/tuning.md)."""
+"""Test the significance test, and the error rates of the verdict of `experiment tune`.
+
+See docs/internals/test-methods.md.
+"""
 
 from __future__ import annotations
 
