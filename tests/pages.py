@@ -10,7 +10,7 @@ from pathlib import Path
 from console.faults.apply import MAX_LANDING_S
 from console.faults.revert_procedure import END_PERIOD_S
 from console.faults.watchdog import CHECK_INTERVAL_S
-from console.model.fault import Fault, InjectionEvent
+from console.model.fault import Fault
 from console.session.game_master import GAME_MASTER_SPEC
 from console.ui.keys import KEY_TABLE, Key, list_keys
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
@@ -106,7 +106,7 @@ def _format_fault(spec: Fault) -> Iterator[str]:
     yield from [""] * bool(spec.params)
 
 
-INJECTION_STATES_INTRODUCTION = f"""
+INJECTION_STATES = f"""
 Each state is journaled before the step runs, so any process can revert the fault after a crash.
 
 ```text
@@ -125,7 +125,7 @@ intent ───► applying ───► applied ───► verified
 - Every {END_PERIOD_S:g}s, the console or watchdog cleans up faults that were undone externally (for example, with
   `docker start`).
 
-A revert can start in any state. The journal allows only these transitions:
+A revert can start in any state. `InjectionEvent` in `console/model/fault.py` lists the allowed transitions.
 """
 
 
@@ -140,15 +140,8 @@ def _replace_sections(name: str, sections: dict[str, list[str]]) -> str:
 
 
 def build_reverts_page() -> str:
-    """Return the reverts page with the current injection state transitions."""
-    lines = [INJECTION_STATES_INTRODUCTION]
-    for by, events in groupby(InjectionEvent, key=lambda e: e.by):
-        lines += [f"Triggered by {by}:", ""]
-        for event in events:
-            before = f"`{event.before.value}` to " if event.before is not None else "any state to "
-            lines.append(f"- {before}`{event.after.value}`: {event.meaning}")
-        lines.append("")
-    return _replace_sections("internals/reverts.md", {"Injection states": lines})
+    """Return the reverts page with the current injection timings."""
+    return _replace_sections("internals/reverts.md", {"Injection states": [INJECTION_STATES]})
 
 
 PAGES: dict[str, Callable[[], str]] = {
