@@ -152,17 +152,18 @@ def reduce_metrics(text: str) -> dict[str, float]:
     return totals
 
 
+# These start with a newline, because searching for a literal is much faster than trying `^` at every offset.
 _SQL_LINE = re.compile(
-    r"^(process_start_time_seconds|tidb_server_query_total|tidb_server_handle_query_duration_seconds_(?:sum|count))"
+    r"\n(process_start_time_seconds|tidb_server_query_total|tidb_server_handle_query_duration_seconds_(?:sum|count))"
     r"(?:\{([^\n]*)\})? ([0-9.e+]{1,40})\r?$",
     re.MULTILINE,
 )
 _LOCK_WAITS_LINE = re.compile(
-    r'^tidb_tikvclient_lock_resolver_actions_total\{[^\n]{0,200}type="not_expired"[^\n]{0,200}\} ([0-9.e+]{1,40})\r?$',
+    r'\ntidb_tikvclient_lock_resolver_actions_total\{[^\n]{0,200}type="not_expired"[^\n]{0,200}\} ([0-9.e+]{1,40})\r?$',
     re.MULTILINE,
 )
 _STORE_REQUESTS_LINE = re.compile(
-    r"^tidb_tikvclient_request_seconds_count\{([^\n]*)\} ([0-9.e+]{1,40})\r?$", re.MULTILINE
+    r"\ntidb_tikvclient_request_seconds_count\{([^\n]*)\} ([0-9.e+]{1,40})\r?$", re.MULTILINE
 )
 _NAME_BY_SQL_SUFFIX = {"total": "sql_n", "sum": "sql_s", "count": "sql_timed_n"}
 _UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtClose", "StmtReset")
@@ -173,6 +174,7 @@ def reduce_sql_metrics(text: str) -> dict[str, float]:
 
     Labels differ by version, so all values of a series are summed.
     """
+    text = f"\n{text}"
     totals = dict.fromkeys(("sql_errors", *_NAME_BY_SQL_SUFFIX.values()), 0.0)
     for series, labels, value in _SQL_LINE.findall(text):
         if _read_label(labels, "sql_type") == "internal" or _read_label(labels, "type") in _UNCOUNTED_COMMANDS:
@@ -201,7 +203,7 @@ def count_store_requests(text: str) -> Counter[int]:
     Internal requests, labeled `scope="true"`, are excluded.
     """
     counts = Counter[int]()
-    for labels, value in _STORE_REQUESTS_LINE.findall(text):
+    for labels, value in _STORE_REQUESTS_LINE.findall(f"\n{text}"):
         store_id = parse_int(_read_label(labels, "store"))
         if store_id is not None and _read_label(labels, "scope") != "true":
             counts[store_id] += int(_parse_count(value) or 0)
