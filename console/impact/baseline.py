@@ -9,13 +9,15 @@ from collections.abc import Sequence
 from itertools import islice
 from statistics import median
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from console.model.application import Period
 from console.model.cluster import Interval
 from console.model.error_codes import ErrorCodes, count_errors
 from console.model.impact_periods import Source
+from console.util.structs import replace
 
+from .caching import memoize_by_chunk
 from .thresholds import (
     BASELINE_INTERVALS,
     BASELINE_S,
@@ -60,7 +62,7 @@ class RatedSample(Struct, frozen=True):
     @property
     def failures(self) -> int:
         """The error count from the report or from the printed error codes, whichever is greater."""
-        return max(self.errors, count_errors(self.error_codes))
+        return max(self.errors, count_errors(self.error_codes) if self.error_codes else 0)
 
     @property
     def missed_s(self) -> float:
@@ -68,16 +70,18 @@ class RatedSample(Struct, frozen=True):
         return self.seconds * max(0.0, 1 - self.share)
 
 
-class _BaselineLearner:
+class _BaselineLearner(Struct):
     """Computes the baseline from samples in order, skipping each fault and the recovery that follows it."""
 
-    def __init__(self, source: Source) -> None:
-        self.baseline = Baseline()
-        self._source = source
-        self._samples = deque[RatedSample]()
-        self._updated_at = -math.inf
-        self._fault_ended = -math.inf
-        self._is_recovering = False
+    _source: Source
+    baseline: Baseline = Baseline()
+    _samples: deque[RatedSample] = field(default_factory=deque)
+    _updated_at: float = -math.inf
+    _fault_ended: float = -math.inf
+    _is_recovering: bool = False
+
+    def copy(self) -> _BaselineLearner:
+        return replace(self, _samples=self._samples.copy())
 
     def resume_history(self, samples: Sequence[Interval], faults: Sequence[Period]) -> None:
         """Restore the baseline if the samples from before a fault have been discarded.
@@ -153,6 +157,14 @@ class _BaselineLearner:
         self.baseline = Baseline(ops, median(latencies) if latencies else None, errors / seconds)
 
 
+class _RatingState(Struct, frozen=True):
+    """The state that is carried from one chunk of samples to the next."""
+
+    learner: _BaselineLearner
+    pending_faults: tuple[Period, ...]
+    previous: RatedSample | None = None
+
+
 def rate_samples(
     samples: Sequence[Interval],
     source: Source,
@@ -173,12 +185,30 @@ def rate_samples(
             because the tool is restarted with the same command.
         is_truncated: Whether older samples have been discarded.
     """
-    runs = list[list[RatedSample]]()
     learner = _BaselineLearner(source)
     if is_truncated and samples:
         learner.resume_history(samples, faults)
-    pending_faults = deque(faults)
-    previous: RatedSample | None = None
+    state = _RatingState(learner, tuple(faults))
+    runs: list[list[RatedSample]] = [[]]
+    for rate, chunk in memoize_by_chunk(_rate_chunk, samples, series=(source, fixed_baseline)):
+        (continued, *started), state = rate(chunk, state, source, fixed_baseline, tuple(restarts))
+        runs[-1] += continued
+        runs += map(list, started)  # copies, because the originals are cached
+    return [run for run in runs if run]
+
+
+def _rate_chunk(
+    samples: Sequence[Interval],
+    state: _RatingState,
+    source: Source,
+    fixed_baseline: Baseline | None,
+    restarts: Sequence[float],
+) -> tuple[list[list[RatedSample]], _RatingState]:
+    """Return the runs and the new state. The first run continues the previous chunk, and any run can be empty."""
+    runs: list[list[RatedSample]] = [[]]
+    learner = state.learner.copy()
+    pending_faults = deque(state.pending_faults)
+    previous = state.previous
     for sample in samples:
         began = sample.t - sample.seconds
         while pending_faults and pending_faults[0].ended <= began:
@@ -215,7 +245,7 @@ def rate_samples(
         runs[-1].append(previous)
         if fixed_baseline is None:
             learner.add_sample(previous)
-    return [run for run in runs if run]
+    return runs, _RatingState(learner, tuple(pending_faults), previous)
 
 
 def _has_restart_between(restarts: Sequence[float], since: float, until: float) -> bool:

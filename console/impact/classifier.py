@@ -13,7 +13,7 @@ from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.util.structs import replace
 
 from .baseline import RatedSample
-from .stalls import Samples, find_stalls
+from .stalls import Samples, find_stalls, select_inside, select_overlapping
 from .thresholds import (
     DEGRADED_SHARE,
     ERROR_RATE_RATIO,
@@ -122,14 +122,8 @@ def _split_around(samples: Samples, periods: Sequence[ImpactPeriod]) -> Iterator
         gap_began = period.ended
     gaps.append(Period(gap_began, samples[-1].ended))
 
-    index = 0
     for gap in gaps:
-        part = list[RatedSample]()
-        while index < len(samples) and samples[index].ended <= gap.ended:
-            if samples[index].began >= gap.began:
-                part.append(samples[index])
-            index += 1
-        if part:
+        if part := select_inside(samples, gap):
             yield part, gap
 
 
@@ -172,14 +166,17 @@ def _has_high_latency(sample: RatedSample) -> bool:
     baseline_ms = sample.baseline.latency_ms
     if sample.latency_ms is None or baseline_ms is None:
         return False
-    return sample.latency_ms > max(HIGH_LATENCY_RATIO * baseline_ms, baseline_ms + HIGH_LATENCY_MARGIN_MS)
+    return (
+        sample.latency_ms > HIGH_LATENCY_RATIO * baseline_ms
+        and sample.latency_ms > baseline_ms + HIGH_LATENCY_MARGIN_MS
+    )
 
 
 def _has_excess_errors(sample: RatedSample) -> bool:
-    if not sample.failures:
+    if not sample.errors and not sample.error_codes:
         return False
     if sample.baseline.errors_per_s is None:
-        return not sample.ops
+        return sample.failures > 0 and not sample.ops
     expected = sample.baseline.errors_per_s * sample.seconds
     return sample.failures > ERROR_RATE_RATIO * expected + MIN_MISSED_SIGMAS * math.sqrt(expected)
 
@@ -189,8 +186,8 @@ def _build_period(
 ) -> ImpactPeriod:
     """Build a period from the metrics of the samples within `span`, which defaults to the span of all samples."""
     span = span or Period(samples[0].began, samples[-1].ended)
-    overlapping = [sample for sample in samples if sample.began < span.ended and span.began < sample.ended]
-    inside = [sample for sample in overlapping if span.began <= sample.began and sample.ended <= span.ended]
+    overlapping = select_overlapping(samples, span)
+    inside = select_inside(overlapping, span)
     latencies = [sample.latency_ms for sample in inside if sample.latency_ms is not None]
     mean_ops = 0.0
     if inside:

@@ -6,9 +6,8 @@ Real traffic is preferred. Read probes are used where traffic was not measured o
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import chain
-from typing import Generic, ParamSpec, TypeVar
 
 from msgspec import Struct
 
@@ -23,6 +22,7 @@ from console.util.structs import replace
 
 from . import sources
 from .baseline import Baseline, RatedSample, rate_samples
+from .caching import Memoized
 from .classifier import classify_samples
 from .thresholds import (
     GAP_SHARE,
@@ -41,8 +41,6 @@ MAX_EXPIRED_PERIODS = 1000
 _FULL_AVAILABILITY_BASELINE = Baseline(ops=sources.AVAILABLE_OPS, errors_per_s=0.0)
 _LOSS_TYPES = (ImpactType.STALLED, ImpactType.DEGRADED)
 _UNMEASURED_TYPES = (ImpactType.UNKNOWN, ImpactType.NO_TRAFFIC)
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Measurement(Struct, frozen=True):
@@ -174,26 +172,7 @@ def _is_report_overdue(traffic: Measurement, cluster: Cluster) -> bool:
     return silence_s > MAX_MISSING_SAMPLES * report_period_s
 
 
-class _Memoized(Generic[P, T]):
-    """Caches the most recent results of a pure function whose arguments are too large to hash but fast to compare."""
-
-    SIZE = 3  # detection and the fault records pass different fault times
-
-    def __init__(self, function: Callable[P, T]) -> None:
-        self._function = function
-        self._results = list[tuple[object, T]]()
-
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> T:
-        for key, result in self._results:
-            if key == (args, kwargs):
-                return result
-        result = self._function(*args, **kwargs)
-        entry = ((args, kwargs), result)
-        self._results = [entry, *self._results[: self.SIZE - 1]]  # newest first
-        return result
-
-
-@_Memoized
+@Memoized
 def classify_application(application: ApplicationState, faults: FaultTimes) -> tuple[ImpactPeriod, ...]:
     """Return the periods in which the app's probes stalled or failed."""
     runs = rate_samples(
@@ -202,7 +181,7 @@ def classify_application(application: ApplicationState, faults: FaultTimes) -> t
     return tuple(classify_samples(runs, Source.APPLICATION))
 
 
-@_Memoized
+@Memoized
 def classify_probes(rounds: Sequence[ReadRound]) -> tuple[ImpactPeriod, ...]:
     """Return the periods in which reads stalled, transactions were blocked, or reads were not measured."""
     reads = rate_samples(sources.convert_read_probes(rounds), Source.PROBES, (), _FULL_AVAILABILITY_BASELINE)
@@ -215,7 +194,7 @@ def classify_probes(rounds: Sequence[ReadRound]) -> tuple[ImpactPeriod, ...]:
     return tuple(sorted(periods, key=lambda period: period.began))
 
 
-@_Memoized
+@Memoized
 def _measure_probes(rounds: Sequence[ReadRound], faults: FaultTimes) -> Measurement | None:
     if not rounds:
         return None
@@ -271,7 +250,7 @@ def _measure_application(
     return Measurement(Source.APPLICATION, intervals, periods, span, latest)
 
 
-@_Memoized
+@Memoized
 def _measure_intervals(
     intervals: Sequence[Interval],
     source: Source,

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from statistics import median_low
 
 from console.model.application import ApplicationState, Period
@@ -18,6 +18,7 @@ from console.model.impact_periods import clip_periods, merge_periods
 from console.model.reads import ReadRound
 from console.util.structs import replace
 
+from .caching import memoize_by_chunk
 from .thresholds import MAX_APP_SILENCE_S, MAX_MISSING_SAMPLES, MIN_MISSED_S, MIN_STEADY_OPS, STEADY_S
 
 AVAILABLE_OPS = 100.0
@@ -96,6 +97,10 @@ def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[Interval]:
 
 def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[Interval]:
     """Return one sample per round of read probes, with the percentage of available regions and the slowest read."""
+    return list(chain.from_iterable(convert(chunk) for convert, chunk in memoize_by_chunk(_convert_rounds, rounds)))
+
+
+def _convert_rounds(rounds: Sequence[ReadRound]) -> list[Interval]:
     samples = list[Interval]()
     for each in rounds:
         slowest_ms = each.slowest_ms
@@ -107,12 +112,12 @@ def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[Interval]:
 
 
 def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list[Interval]:
-    measured = list[Period]()
-    for each in rounds:
-        if measured and each.t - measured[-1].ended <= MAX_MISSING_SAMPLES * each.seconds:
-            measured[-1] = Period(measured[-1].began, each.t)
-        else:
-            measured.append(Period(each.t, each.t))  # a first round shows availability only at its end
+    if not rounds:
+        return []
+    breaks = [(last, each) for last, each in pairwise(rounds) if each.t - last.t > MAX_MISSING_SAMPLES * each.seconds]
+    starts = [rounds[0].t, *(each.t for _, each in breaks)]  # a first round shows availability only at its end
+    ends = [*(last.t for last, _ in breaks), rounds[-1].t]
+    measured = map(Period, starts, ends)
     stalls = merge_periods(waits)
     samples = list[Interval]()
     for span in merge_periods([*measured, *stalls]):

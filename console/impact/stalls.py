@@ -10,8 +10,10 @@ period at or below `GAP_SHARE`, in which clients count as not served at all. It 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from itertools import groupby
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate
+from operator import attrgetter
 
 from msgspec import Struct
 
@@ -51,8 +53,7 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
     for low in _list_low_runs(samples):
         gaps = _list_gaps(samples[low.start : low.stop])
         span = _estimate_span(samples, low)
-        resumed_s = sum(sample.seconds - sample.missed_s for sample in samples[previous.stop : low.start])
-        if previous and resumed_s < MIN_RESUMED_S:  # the recovery was too brief, so extend the previous stall
+        if previous and not _has_resumed(samples[previous.stop : low.start]):  # extend the previous stall
             last = stalls[-1]
             stalls[-1] = Stall(Period(last.span.began, span.ended), (*last.gaps, *gaps))
         elif gaps or _is_brief_dip(samples, low):
@@ -67,15 +68,33 @@ def find_stalls(samples: Samples, probe_stalls: Sequence[Period]) -> list[Stall]
     return sorted(significant, key=lambda stall: stall.span)
 
 
+def select_overlapping(samples: Samples, span: Period) -> Samples:
+    """Return the part of a run that overlaps the span."""
+    start = bisect_right(samples, span.began, key=attrgetter("ended"))
+    return samples[start : bisect_left(samples, span.ended, key=attrgetter("began"))]
+
+
+def select_inside(samples: Samples, span: Period) -> Samples:
+    """Return the part of a run that lies entirely within the span."""
+    start = bisect_left(samples, span.began, key=attrgetter("began"))
+    return samples[start : bisect_right(samples, span.ended, key=attrgetter("ended"))]
+
+
 def _is_gap(sample: RatedSample) -> bool:
     return sample.share <= GAP_SHARE
 
 
-def _find_runs(samples: Samples, indexes: range, is_member: Callable[[RatedSample], bool]) -> Iterator[range]:
-    for matches, group in groupby(indexes, key=lambda index: is_member(samples[index])):
-        if matches:
-            run = list(group)
-            yield range(run[0], run[-1] + 1)
+def _find_runs(indexes: Iterable[int]) -> Iterator[range]:
+    """Group ascending indexes into ranges of consecutive ones."""
+    start = stop = 0
+    for index in indexes:
+        if index != stop:
+            if start < stop:
+                yield range(start, stop)
+            start = index
+        stop = index + 1
+    if start < stop:
+        yield range(start, stop)
 
 
 def _list_low_runs(samples: Samples) -> Iterator[range]:
@@ -84,9 +103,9 @@ def _list_low_runs(samples: Samples) -> Iterator[range]:
     Stretches in which throughput stays above `GAP_SHARE` for longer than `MAX_TRICKLE_S` are excluded, because clients
     were still being served.
     """
-    for low in _find_runs(samples, range(len(samples)), lambda sample: sample.share < STALL_SHARE):
+    for low in _find_runs(index for index, sample in enumerate(samples) if sample.share < STALL_SHARE):
         start = low.start
-        for trickle in _find_runs(samples, low, lambda sample: not _is_gap(sample)):
+        for trickle in _find_runs(index for index in low if not _is_gap(samples[index])):
             if len(trickle) > 1 and samples[trickle[-1]].ended - samples[trickle[0]].began > MAX_TRICKLE_S:
                 if start < trickle.start:
                     yield range(start, trickle.start)
@@ -96,8 +115,13 @@ def _list_low_runs(samples: Samples) -> Iterator[range]:
 
 
 def _list_gaps(samples: Samples) -> tuple[Period, ...]:
-    runs = _find_runs(samples, range(len(samples)), _is_gap)
+    runs = _find_runs(index for index, sample in enumerate(samples) if _is_gap(sample))
     return tuple(Period(samples[run[0]].began, samples[run[-1]].ended) for run in runs)
+
+
+def _has_resumed(samples: Samples) -> bool:
+    """Return whether clients completed enough work in these samples to separate two stalls."""
+    return any(work_s >= MIN_RESUMED_S for work_s in accumulate(each.seconds - each.missed_s for each in samples))
 
 
 def _is_brief_dip(samples: Samples, low: range) -> bool:
@@ -160,9 +184,7 @@ def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
     The result is empty unless the traffic confirms the stall: at the baseline rate, the missing operations must account
     for at least half of its duration.
     """
-    overlapping = [
-        sample for sample in samples if sample.began < probe_stall.ended and probe_stall.began < sample.ended
-    ]
+    overlapping = select_overlapping(samples, probe_stall)
     if not overlapping or any(sample.seconds < MIN_COARSE_SAMPLE_S for sample in overlapping):
         return []
     missed_s = sum(sample.missed_s for sample in overlapping)
@@ -175,6 +197,5 @@ def _find_hidden_stall(samples: Samples, probe_stall: Period) -> list[Stall]:
 def _is_significant(stall: Stall, samples: Samples) -> bool:
     if stall.span.seconds <= MIN_MISSED_S:
         return False
-    samples_from_onset = (sample for sample in samples if sample.ended > stall.span.began)
-    baseline_ops = next(samples_from_onset).baseline.ops
+    baseline_ops = select_overlapping(samples, stall.span)[0].baseline.ops
     return baseline_ops is None or baseline_ops * stall.span.seconds >= MIN_MISSED_OPERATIONS
