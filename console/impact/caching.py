@@ -12,7 +12,7 @@ from console.model.cluster import Interval
 from console.model.reads import ReadRound
 
 CHUNK_SAMPLES = 32
-MAX_CACHED_CHUNKS = 160  # enough for the full history of the traffic and the probes
+MAX_CACHED_CHUNKS = 256  # enough for the full history of the traffic and the probes
 P = ParamSpec("P")
 T = TypeVar("T")
 SampleT = TypeVar("SampleT", Interval, ReadRound)

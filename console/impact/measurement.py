@@ -132,7 +132,6 @@ def measure_impact(cluster: Cluster, faults: FaultTimes) -> ClientImpact:
     is_live = is_reporting and not has_no_clients
     covered = Period(traffic.span.began, math.inf) if is_live else traffic.span
     periods = _add_probe_periods(traffic_periods, probe_periods, traffic.source, covered)
-    periods.sort(key=lambda period: period.began)
 
     shows_probes = is_probing and not _is_traffic_preferred(traffic, periods, is_live=is_live)
     return ClientImpact(
@@ -354,10 +353,11 @@ def _end_unless_live(periods: Sequence[ImpactPeriod], *, is_live: bool) -> tuple
     return tuple(replace(period, is_ongoing=False) for period in periods)
 
 
+@Memoized
 def _add_probe_periods(
     periods: Sequence[ImpactPeriod], probe_periods: Sequence[ImpactPeriod], source: Source, covered: Period
 ) -> list[ImpactPeriod]:
-    """Merge the traffic periods, which were measured during `covered`, with the probe periods."""
+    """Merge the traffic periods, which were measured during `covered`, with the probe periods, oldest first."""
     merged = list(periods)
     for probed in probe_periods:
         if probed.type is ImpactType.UNKNOWN:
@@ -367,7 +367,7 @@ def _add_probe_periods(
             merged.append(probed)
         elif probed.type not in (ImpactType.BLOCKED, ImpactType.HIGH_LATENCY) and not source.is_conclusive:
             merged = _replace_losses(merged, probed)  # the probes time a stall better than this source does
-    return merged
+    return sorted(merged, key=lambda period: period.began)
 
 
 def _adds_information(

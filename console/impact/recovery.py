@@ -143,10 +143,11 @@ def list_unmeasured(samples: Sequence[Interval], window: Period) -> list[Period]
     gaps = []
     covered_until = -math.inf
     for sample in samples:
-        gaps.append(Period(covered_until, sample.t - sample.seconds))
+        if sample.t - sample.seconds - covered_until > MIN_MISSED_S:
+            gaps.append(Period(covered_until, sample.t - sample.seconds))
         covered_until = sample.t
     gaps.append(Period(covered_until, math.inf))
-    return clip_periods((gap for gap in gaps if gap.seconds > MIN_MISSED_S), window)
+    return clip_periods(gaps, window)
 
 
 def find_longest_s(spans: Iterable[Period]) -> float:

@@ -39,6 +39,15 @@ def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
     """
     samples = list[Interval]()
     latest_end = intervals[-1].t
+    for convert, chunk in reversed(list(memoize_by_chunk(_align_reports, intervals))):
+        aligned, latest_end = convert(chunk, latest_end)
+        samples += aligned
+    return samples[::-1]
+
+
+def _align_reports(intervals: Sequence[Interval], latest_end: float) -> tuple[list[Interval], float]:
+    """Return samples that end by `latest_end`, newest first, and the time at which the oldest begins."""
+    samples = list[Interval]()
     for interval in reversed(intervals):
         overlaps_next = interval.t > latest_end + INSTANT_S
         sample = replace(interval, t=latest_end) if overlaps_next else interval
@@ -49,8 +58,7 @@ def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
             samples.append(_build_sample(Period(latest_end, sample.t - active_s), ops=0.0))
         else:
             samples.append(sample)
-    samples.reverse()
-    return samples
+    return samples, latest_end
 
 
 def convert_store_counters(intervals: Sequence[Interval]) -> list[Interval]:
