@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from console.model.component import Role
 from console.model.domains import Domain, find_failed_domain
@@ -51,9 +52,9 @@ class Episode:
     is_aftermath: bool = False  # an aftereffect of a cause that has ended
     domains: tuple[Domain, ...] = ()  # the zone and host of its component
 
-    @property
+    @cached_property
     def row(self) -> SymptomRow:
-        """The symptom's entry in `SYMPTOMS`."""
+        """The symptom's entry in `SYMPTOMS`. Updates to the finding never change its symptom."""
         return SYMPTOMS[self.finding.symptom]
 
     @property

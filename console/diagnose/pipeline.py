@@ -10,8 +10,9 @@ from console.detect import Detection
 from console.impact.attribution import FaultSpan, is_settled, summarize_faults
 from console.impact.measurement import ClientImpact, list_fault_times, measure_impact
 from console.model.cluster import Cluster
+from console.model.component import Role
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
-from console.model.health.membership import includes_pd
+from console.model.health.membership import list_components
 from console.model.impact_periods import ImpactPeriod
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
@@ -192,7 +193,8 @@ class DiagnosisPipeline:
         """Return the client impact of each incident, and record which ones can still change."""
         now = self.cluster.t
         impact = self._measure_impact()
-        spans = [_build_span(incident, self.cluster) for incident in self.detection.incidents]
+        pd_members = set(list_components(self.cluster, Role.PD))
+        spans = [_build_span(incident, pd_members) for incident in self.detection.incidents]
         summaries = dict[str, ImpactSummary]()
         for span in spans:
             previous = self._diagnosed_incidents.get(span.key)
@@ -231,14 +233,16 @@ def affects_clients(incident: Incident) -> bool:
     return any(finding.symptom.has(Trait.CLIENT_IMPACT) and not finding.is_left_over for finding in incident.findings)
 
 
-def _build_span(incident: Incident, cluster: Cluster) -> FaultSpan:
+def _build_span(incident: Incident, pd_members: set[str]) -> FaultSpan:
     """Return an incident's span for attributing client impact.
 
     Its rank prefers incidents that are open or confirmed (not a `flicker`), and then those with a client symptom.
     """
     ended = math.inf if incident.ended is None else incident.ended
     rank = (not incident.flicker, affects_clients(incident))
-    return FaultSpan(incident.id, incident.began, ended, rank, affects_pd=includes_pd(cluster, incident.components))
+    return FaultSpan(
+        incident.id, incident.began, ended, rank, affects_pd=not pd_members.isdisjoint(incident.components)
+    )
 
 
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:

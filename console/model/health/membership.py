@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from functools import lru_cache
 
 from console.model.cluster import Cluster, PdStore
@@ -43,11 +42,6 @@ def is_leftover(cluster: Cluster, name: str) -> bool:
     """Return whether an instance is unregistered and stopped, such as one left by `docker run ... --version`."""
     instance = cluster.instances.get(name)
     return instance is not None and instance.state in ("created", "exited", "dead") and is_stranger(cluster, name)
-
-
-def includes_pd(cluster: Cluster, names: Iterable[str]) -> bool:
-    """Return whether any of the named components is a PD member."""
-    return not set(names).isdisjoint(list_components(cluster, Role.PD))
 
 
 def list_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[str]:

@@ -17,9 +17,10 @@ from console.impact.thresholds import (
     MAX_APP_SILENCE_S,
 )
 from console.model.cluster import Cluster
+from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_record import FaultRecord, RecordedIncident
-from console.model.health.membership import includes_pd
+from console.model.health.membership import list_components
 from console.model.impact_periods import ImpactType, Source
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident, Vantage
@@ -36,13 +37,14 @@ def build_spans(records: Sequence[FaultRecord], cluster: Cluster) -> dict[str, F
 
     When client impact is attributed to spans, injected faults take precedence over those that were only observed.
     """
+    pd_members = set(list_components(cluster, Role.PD))
     spans = dict[str, FaultSpan]()
     for record in records:
         is_injected = bool(record.injections)
         has_client_symptoms = any(affects_clients(each.incident) for each in record.incidents)
         rank = (is_injected, has_client_symptoms)
         ended = _find_span_end(record, records)
-        affects_pd = includes_pd(cluster, _list_targets(record))
+        affects_pd = not pd_members.isdisjoint(_list_targets(record))
         spans[record.key] = FaultSpan(
             record.key, record.began, ended, rank, is_exact=is_injected, affects_pd=affects_pd
         )
