@@ -62,6 +62,7 @@ def main() -> int:
             return 0
         columns = measure_programs(env | {"HOME": home}, is_alone=options.alone)
         code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
+        code |= _measure_cluster_tests(env)
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     ratios = _calculate_ratios(columns)
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": columns, "code": code, "ratios": ratios}
@@ -128,6 +129,18 @@ def _measure_inject(env: dict[str, str]) -> dict[str, Any]:
                 cpu_ms = read_cpu_ms(process.pid) + read_cpu_ms(find_watchdog(database))
             assert process.returncode == 0
             figures.setdefault("CPU of inject and its watchdog ms", round(cpu_ms))
+    return figures
+
+
+def _measure_cluster_tests(env: dict[str, str]) -> dict[str, Any]:
+    """Time full cluster tests in virtual time. The target is 60s each."""
+    figures = {}
+    for options in ("--sim", "--sim --tidb 2"):
+        command = [*CONSOLE_COMMAND, "cluster", "test", "--yes", "--json", *options.split()]
+        began = time.perf_counter()
+        process = subprocess.run(command, env={**os.environ, **env}, capture_output=True, check=False)
+        figures[f"cluster test {options} s"] = round(time.perf_counter() - began)
+        assert json.loads(process.stdout)["stopped"] is None
     return figures
 
 

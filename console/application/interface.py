@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import os
 
+from console.model.application import SIMULATED_SCHEME, SimulatedKind
 from console.settings import ApplicationSettings
 
 from .command_line import PD_VARIABLE, SQL_VARIABLES, fill_placeholders, uses_sql_endpoint
 
 
 def asks_for_sql(settings: ApplicationSettings) -> bool:
-    """Return whether the app's commands or HTTP request contain a SQL placeholder.
+    """Return whether it is a simulated SQL app, or its commands or HTTP request contain a SQL placeholder.
 
     A variable such as `$SQL_ENDPOINT` does not count if it is already set in the user's environment.
     """
+    if settings.is_simulated and SimulatedKind(settings.url.removeprefix(SIMULATED_SCHEME)).uses_sql:
+        return True
     text = _join_texts(settings)
     for variable in filter(os.environ.__contains__, SQL_VARIABLES.values()):
         text = text.replace(f"${variable}", "").replace(f"${{{variable}}}", "")

@@ -50,7 +50,7 @@ from .help_text import CommandGroup
 from .option_groups import ClusterArgs, group_options
 from .result_output import collect_results, describe_ending, result_options
 from .run_harness import require_harness
-from .scratch import LabArgs, lab_options, open_own_lab
+from .scratch import LabArgs, apply_to_simulator, lab_options, open_own_lab
 from .standard_streams import set_exit_code
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
@@ -92,7 +92,8 @@ def test_application(
 
     Starts a scratch lab unless you specify a cluster, then runs PROGRAM. Without PROGRAM, probes a running app. A SQL
     placeholder adds two TiDB servers behind HAProxy, and four TiDB faults. A full test takes 10 to 20 minutes. To
-    try it on the simulator, use --url sim:stuck or --url sim:healthy.
+    try it on the simulator, set --url to sim:sql-healthy, sim:sql-no-timeout or sim:sql-no-reconnect, or for a KV app,
+    to sim:healthy or sim:stuck.
 
     \b
     Placeholders, also set as environment variables:
@@ -132,10 +133,15 @@ def _test_and_print(
     if options.read_only:
         raise CommandError("READ_ONLY: cannot inject faults in read-only mode", ExitCode.REFUSED)
     needs_sql = bool(args.only) and any(fault.needs_sql for fault in faults)
-    lab = _request_lab(options, lab_args, needs_sql=needs_sql, has_endpoint=cluster_args.sql is not None)
+    lab = None
+    if options.sim:
+        options = apply_to_simulator(options, lab_args)
+    else:
+        lab = _request_lab(options, lab_args, needs_sql=needs_sql, has_endpoint=cluster_args.sql is not None)
     kept: list[ApplicationResult] = []
     try:
-        run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only), keep_result=kept.append))
+        test = _run_test(options, lab, faults, results, is_chosen=bool(args.only), keep_result=kept.append)
+        run_async(test, in_virtual_time=options.can_use_virtual_time)
     except (KeyboardInterrupt, SystemExit) as ending:
         if kept:
             _, code = describe_ending(ending)

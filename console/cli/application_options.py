@@ -123,6 +123,9 @@ def add_application(
 
     if application.is_simulated:
         options = _select_simulator(options, application)
+    elif is_requested and options.tidb:
+        remedy = "omit --sim, or use --url sim:sql-healthy"
+        raise CommandError(f"a real application cannot connect to a simulated TiDB; {remedy}", ExitCode.USAGE)
     elif is_requested and options.speed != 1:
         raise CommandError("--speed: a real application cannot keep up with a faster simulation", ExitCode.USAGE)
     return replace(options, application=application, is_application_default=not is_requested)
@@ -162,6 +165,11 @@ def _select_simulator(options: Options, application: ApplicationSettings) -> Opt
     if _selects_real_cluster(options):
         remedy = "for other clusters, specify your app with --url or --check"
         raise CommandError(f"{application.url} runs only on the simulated cluster; {remedy}", ExitCode.USAGE)
+    from console.application.interface import asks_for_sql
+    from console.session.options import SIMULATED_SQL_SERVERS, SIMULATED_SQL_ZONES
+
+    if asks_for_sql(application) and not options.tidb and not options.address:
+        options = replace(options, tidb=SIMULATED_SQL_SERVERS, zones=options.zones or SIMULATED_SQL_ZONES)
     return replace(options, sim=True)
 
 

@@ -15,6 +15,7 @@ from msgspec import Struct
 from console.experiments.runs.harness import RunHarness
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
+from console.model.scratch import SETTING_FORM
 from console.model.session_api import RefusedError
 from console.reports.results import Results
 from console.session.options import Options
@@ -33,6 +34,7 @@ from console.trials.cluster.setup import (
 from console.trials.cluster.watch import ClusterWatch
 from console.trials.progress import ProgressEvent
 from console.util.safe_output import clean_line
+from console.util.virtual_time import stop_virtual_time
 
 from .cluster_result import format_plan, plan_to_data, print_result, save_page, to_data
 from .common import (
@@ -53,6 +55,7 @@ from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs, group_options
 from .result_output import collect_results, result_options
 from .run_harness import require_harness
+from .scratch import LabArgs, apply_to_simulator
 
 MIN_RTO_S = 1.0
 MAX_RTO_S = 500.0  # A fault can last at most 600s.
@@ -72,6 +75,7 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
     repeat: int
     load_command: str | None
     is_raw: bool
+    settings: tuple[str, ...]
     dry_run: bool
     yes: bool
     as_json: bool
@@ -102,6 +106,7 @@ def cluster() -> None:
 @click.option("--repeat", type=WholeNumber(1, MAX_REPEATS), default=1, help="Runs per scenario; the worst one counts.")
 @load_option
 @raw_option
+@click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="Config value of the simulated cluster.")
 @click.option("--dry-run", is_flag=True, help="Print the plan, and check the SQL login and the load command.")
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
@@ -118,7 +123,7 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
 
     \b
     Examples:
-      chaos-console cluster test --sim --stores 6 --zones 3 --speed 5
+      chaos-console cluster test --sim --tidb 2
       chaos-console cluster test --tiup lab --sql 10.0.1.5:3390 --html report.html
       chaos-console cluster test --only zone-kill --repeat 3 --rto 20s --yes
     """
@@ -133,8 +138,12 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
         raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     options = add_load_command(options, args.load_command)
     options.settings.safety.raw |= args.is_raw
+    if args.settings:
+        if not options.sim:
+            raise CommandError("--set requires --sim; for a scratch lab, pass it to `up --scratch`", ExitCode.USAGE)
+        options = apply_to_simulator(options, LabArgs(settings=args.settings))
     if args.dry_run:
-        return run_async(_print_plan(options, scenarios, args))
+        return run_async(_print_plan(options, scenarios, args), in_virtual_time=options.can_use_virtual_time)
     return collect_results("cluster test", junit, html, lambda results: _test(results, options, scenarios, args))
 
 
@@ -182,7 +191,7 @@ async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _Te
     if args.as_json:
         emit_json({**plan_to_data(report, plan, args.repeat), "problem": problem or None})
     else:
-        click.echo(format_plan(report, plan, args.repeat, options.speed))
+        click.echo(format_plan(report, plan, args.repeat, options))
     has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in plan)
     if problem:
         raise CommandError(problem, ExitCode.CHECK_FAILED if has_failure else ExitCode.NOT_RUN)
@@ -192,7 +201,7 @@ async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _Te
 def _test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
     """Run the test. Once it has started, the result is printed even if it is interrupted."""
     try:
-        run_async(_run_test(results, options, scenarios, args))
+        run_async(_run_test(results, options, scenarios, args), in_virtual_time=options.can_use_virtual_time)
     except (KeyboardInterrupt, SystemExit):
         if isinstance(results.overview, ClusterOverview):
             _print(results.overview.report, options, args, ExitCode.INTERRUPTED)
@@ -215,7 +224,7 @@ async def _run_test(results: Results, options: Options, scenarios: Sequence[Scen
         harness = require_harness(session, options.home)
         report, plan = await _prepare(harness, scenarios, args)
         problem = await check_prerequisites(harness, report)
-        click.echo(format_plan(report, plan, args.repeat, options.speed) + "\n", err=True)
+        click.echo(format_plan(report, plan, args.repeat, options) + "\n", err=True)
         names = [each.scenario.name for each in plan if each.result is None]
         if names and problem:
             raise CommandError(problem, ExitCode.NOT_RUN)
@@ -265,7 +274,8 @@ async def _confirm(question: str) -> bool:
     has_input = asyncio.Event()
     loop.add_reader(sys.stdin, has_input.set)
     try:
-        await has_input.wait()
+        with stop_virtual_time():
+            await has_input.wait()
     finally:
         loop.remove_reader(sys.stdin)
     return os.read(sys.stdin.fileno(), MAX_ANSWER_BYTES).strip().lower() in (b"y", b"yes")

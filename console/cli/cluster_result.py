@@ -14,6 +14,7 @@ from msgspec import to_builtins
 from console.model.view import Mode
 from console.reports.result_page import build_page
 from console.reports.results import Results
+from console.session.options import Options
 from console.trials.cluster.plan import PlannedScenario
 from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict
@@ -62,7 +63,7 @@ def _format_notes(report: ClusterReport) -> list[str]:
     return notes + [_format_fact("Warning", warning) for warning in report.warnings]
 
 
-def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats: int, speed: float) -> str:
+def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats: int, options: Options) -> str:
     """Format the plan that the user is asked to confirm."""
     lines = [
         _format_fact("Cluster", _describe_cluster(report)),
@@ -77,8 +78,9 @@ def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats:
     if any(each.scenario.scope in _DOMAIN_SCOPES for each in running):
         lines.append(wrap_text("Host and zone scenarios may exceed safety.limit."))
     if running:
-        minutes = max(1, round(_estimate_s(plan, repeats) / speed / 60))
-        lines.append(f"{pluralize(repeats * len(running), 'run')}, about {pluralize(minutes, 'minute')}.")
+        minutes = max(1, round(_estimate_s(plan, repeats) / options.speed / 60))
+        duration = pluralize(minutes, "simulated minute" if options.can_use_virtual_time else "minute")
+        lines.append(f"{pluralize(repeats * len(running), 'run')}, about {duration}.")
     return "\n".join(lines).rstrip()
 
 

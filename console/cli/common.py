@@ -23,6 +23,7 @@ from console.util.formatting import describe_not_found
 from console.util.own_process import list_termination_signals, pause_garbage_collection
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
+from console.util.virtual_time import run_in_virtual_time
 
 from .argument_aliases import RenamedOption
 from .help_text import WholeNumber, describe_range
@@ -38,6 +39,7 @@ SILENT_PERIOD_S = 2.0  # Progress is shown only after this long.
 UPDATE_PERIOD_S = 0.5
 MAX_SIMULATED_STORES = 100  # The simulator shares a process with the UI.
 MAX_SIMULATED_ZONES = 9
+MAX_TIDB_SERVERS = 9
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 read_only_option = click.option("--read-only", is_flag=True, help="Refuse all injections (exit 3).")
@@ -218,8 +220,7 @@ def cluster_options(command: Callback) -> Callback:
             click.option(
                 "--speed",
                 type=Number(0.1, 100),
-                default=1.0,
-                help="Simulation speed multiplier.",
+                help="Simulation speed multiplier. Without it, tests run as fast as possible.",
             ),
             click.option(
                 "--stores",
@@ -234,6 +235,12 @@ def cluster_options(command: Callback) -> Callback:
                 help="Number of zones, for --sim or a new scratch lab.",
             ),
             click.option(
+                "--tidb",
+                type=WholeNumber(0, MAX_TIDB_SERVERS),
+                metavar="N",
+                help="Number of TiDB servers, for --sim or a new scratch lab.",
+            ),
+            click.option(
                 "--blind",
                 is_flag=True,
                 help="Diagnose without platform events, except server state and exit codes.",
@@ -244,19 +251,20 @@ def cluster_options(command: Callback) -> Callback:
     return command
 
 
-def read_simulated_size(*, sim: bool | None, stores: int | None, zones: int | None) -> tuple[int, int]:
+def read_simulated_size(
+    *, sim: bool | None, stores: int | None, zones: int | None, tidb: int | None = None
+) -> tuple[int, int]:
     """Return the number of stores and zones to simulate. Raises CommandError."""
-    from console.session.options import SIMULATED_STORES
+    from console.session.options import SIMULATED_SQL_ZONES, SIMULATED_STORES
 
-    if stores and not sim:
-        raise CommandError("--stores requires --sim", ExitCode.USAGE)
-    if zones and not sim:
-        raise CommandError("--zones requires --sim", ExitCode.USAGE)
-    if stores and zones and zones > stores:
+    for option, count in (("--stores", stores), ("--zones", zones), ("--tidb", tidb)):
+        if count and not sim:
+            raise CommandError(f"{option} requires --sim", ExitCode.USAGE)
+    zones = zones or (SIMULATED_SQL_ZONES if tidb else 0)
+    stores = stores or max(SIMULATED_STORES, zones)
+    if zones > stores:
         raise CommandError(f"--zones {zones} requires at least {zones} stores, got {stores}", ExitCode.USAGE)
-    zone_count = zones or 0
-    store_count = stores or max(SIMULATED_STORES, zone_count)
-    return store_count, zone_count
+    return stores, zones
 
 
 def build_options(
@@ -287,7 +295,7 @@ def build_options(
 
     if args.pd and (args.sim or args.project):
         raise CommandError("--pd cannot be combined with --sim or --project", ExitCode.USAGE)
-    stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones)
+    stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones, tidb=args.tidb)
     settings = _load_config_file()
     _reject_blank_values(args)
     if args.sql is not None:
@@ -295,6 +303,8 @@ def build_options(
     address = build_platform_address(
         docker_host=args.docker_host, pd=args.pd, project=args.project, sim=args.sim, **args.platform
     )
+    if args.tidb and address:
+        raise CommandError("--tidb cannot be combined with --kube: TiDB is simulated only on Docker", ExitCode.USAGE)
     pd_urls = _parse_pd_urls(args.pd)
     # `--cluster` is declared as a Kubernetes option, but also selects one of several clusters in a Compose project.
     cluster_name = args.platform.get("cluster")
@@ -305,7 +315,9 @@ def build_options(
         pd=pd_urls,
         address=address or args.docker_host or "",
         seed=args.seed,
-        speed=args.speed,
+        speed=args.speed or 1.0,
+        is_speed_given=args.speed is not None,
+        tidb=args.tidb or 0,
         stores=stores,
         zones=zones,
         blind=args.blind,
@@ -346,7 +358,9 @@ def _parse_pd_urls(text: str | None) -> tuple[str, ...]:
 def _set_sql_address(settings: Settings, address: str, *, is_simulated: bool) -> None:
     """Validate the `--sql` address and store it in the settings. Raises CommandError."""
     if is_simulated:
-        raise CommandError("--sql cannot be combined with --sim: the simulator has no TiDB", ExitCode.USAGE)
+        raise CommandError(
+            "--sql cannot be combined with --sim; add --tidb 2 to simulate a SQL endpoint", ExitCode.USAGE
+        )
     settings.sql.address = address
     if mistake := settings.sql.find_mistake():
         raise CommandError(f"--sql {mistake}", ExitCode.USAGE)
@@ -368,8 +382,10 @@ def parse_name_list(values: Iterable[str], what: str, choices: Collection[str]) 
     return names
 
 
-def run_async(work: Coroutine[Any, Any, T]) -> T:
+def run_async(work: Coroutine[Any, Any, T], *, in_virtual_time: bool = False) -> T:
     """Run a coroutine to completion. SIGINT or a termination signal cancels it and exits with 128 + the signal."""
+    if in_virtual_time:
+        return run_in_virtual_time(_run_until_signal(work))
     return asyncio.run(_run_until_signal(work))
 
 

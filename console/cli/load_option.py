@@ -34,6 +34,8 @@ def add_load_command(options: Options, text: str | None) -> Options:
         raise CommandError(f"--load: {error}", ExitCode.USAGE) from error
     if options.pd or options.read_only:
         raise CommandError("--load writes to the cluster, so it cannot be used with --pd or read-only", ExitCode.USAGE)
+    if options.tidb:
+        raise CommandError("--load cannot connect to a simulated TiDB; use `up --scratch --tidb 2`", ExitCode.USAGE)
     if options.speed != 1:
         raise CommandError("--speed: a real load tool cannot keep up with a faster simulation", ExitCode.USAGE)
     return replace(options, load_command=text, simulate=False)

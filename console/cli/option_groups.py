@@ -21,9 +21,10 @@ class ClusterArgs(Struct, frozen=True, kw_only=True):
     sql: str | None = None
     sim: bool | None = None
     seed: int | None = None
-    speed: float = 1.0
+    speed: float | None = None
     stores: int | None = None
     zones: int | None = None
+    tidb: int | None = None
     blind: bool = False
 
     @property

@@ -24,6 +24,7 @@ from .result_output import send_run_report
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
+    from console.session.live import Session
 
 
 @click.command(cls=ApplicationCommand)
@@ -84,6 +85,8 @@ def run(
         await session.start(draws_first=True)
         if session.load_tool is not None:
             await session.load_tool.begin()
+        elif options.tidb and options.application is None and not options.read_only:
+            session.start_task("simulated clients", _start_simulated_clients(session))
         return session
 
     return show_console(
@@ -96,6 +99,14 @@ def run(
         read_drills=lambda: load_extra("list_drill_entries")(),
         open_drill=lambda name: load_extra("open_drill")(name),
     )
+
+
+async def _start_simulated_clients(session: Session) -> None:
+    """Start the built-in workload, because a simulated cluster with TiDB has no load generator."""
+    from console.experiments.runs.run_load import start_own_load
+
+    if refusal := await start_own_load(session, lambda *_: None):
+        session.report_action(refusal.reason)
 
 
 def _log_in_before_screen(address: str) -> None:

@@ -90,9 +90,9 @@ class LabArgs(Struct, frozen=True, kw_only=True):
 _SIZE_OPTIONS = (
     click.option("--stores", type=int, metavar="N", help=f"Number of stores (default {DEFAULT_STORES})."),
     click.option("--zones", type=int, metavar="N", help="Spread the servers across N labeled zones."),
+    click.option("--tidb", type=int, metavar="N", help="TiDB servers in the scratch lab. Several run behind HAProxy."),
 )
 _LAB_OPTIONS = (
-    click.option("--tidb", type=int, metavar="N", help="TiDB servers in the scratch lab. Several run behind HAProxy."),
     click.option("--version", metavar="V", default="", help="Server version of the scratch lab."),
     click.option(
         "--set",
@@ -117,13 +117,13 @@ _LAB_OPTIONS = (
 def lab_options(command: Callback) -> Callback:
     """Add the options that describe a scratch lab. The command receives them as `lab_args`.
 
-    Place this decorator above `cluster_options` or `lab_size_options`, which declare `--stores` and `--zones`. These
-    two options set the size of the scratch lab, or of the simulated cluster if `--sim` is given.
+    Place this decorator above `cluster_options` or `lab_size_options`, which declare `--stores`, `--zones` and
+    `--tidb`. These set the size of the scratch lab, or of the simulated cluster if `--sim` is given.
     """
 
     @wraps(command)
     def invoke(*arguments: object, **values: Any) -> object:
-        simulator_names = ("stores", "zones") if values.get("sim") else ()
+        simulator_names = ("stores", "zones", "tidb") if values.get("sim") else ()
         given = {name: values.pop(name) for name in LabArgs.__struct_fields__ if name not in simulator_names}
         return command(*arguments, lab_args=LabArgs(**given), **values)
 
@@ -131,7 +131,7 @@ def lab_options(command: Callback) -> Callback:
 
 
 def lab_size_options(command: Callback) -> Callback:
-    """Declare `--stores` and `--zones` for a command that has `lab_options`, but no `cluster_options`."""
+    """Declare the size options for a command that has `lab_options`, but no `cluster_options`."""
     return _add_options(command, _SIZE_OPTIONS)
 
 
@@ -170,6 +170,21 @@ def build_request(spec: ScratchSpec, *, like: ScratchRequest) -> ScratchRequest:
     except ScratchSpecError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     return replace(like, spec=spec)
+
+
+def apply_to_simulator(options: Options, lab_args: LabArgs) -> Options:
+    """Apply `--set` and the config files to the simulated cluster. Raises CommandError for any other lab option."""
+    from console.sim.settings import read_election_settings
+
+    if replace(lab_args, settings=(), store_files=(), member_files=()).is_given:
+        reason = "--programs, --docker and --version do not apply to the simulator, and its size options require --sim"
+        raise CommandError(f"cannot specify a cluster and a scratch lab: {reason}", ExitCode.USAGE)
+    spec = lab_args.build_request(ScratchSpec(tidb=options.tidb)).spec
+    try:
+        raft, pd = read_election_settings(spec)
+    except ScratchSpecError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
+    return replace(options, simulated_raft=raft, simulated_pd=pd, has_http_health_check=spec.has_http_health_check)
 
 
 def request_own_lab(experiment: Experiment, options: Options, lab_args: LabArgs) -> ScratchRequest | None:

@@ -105,7 +105,7 @@ async def _wait_for_engines(session: Session) -> None:
     """Wait until every engine in a multi-host cluster has responded or failed, and report the rest as failed."""
     await session.wait_until(lambda: not _list_pending_engines(session), ENGINE_WAIT_S)
     for host in _list_pending_engines(session):
-        health = HealthReporter(name_engine_source(host), session.feed, session.resources.clock, ENGINE_WAIT_S)
+        health = HealthReporter(name_engine_source(host), session.feed, session.clock, ENGINE_WAIT_S)
         health.report_failure(f"the engine on {host} did not respond within {ENGINE_WAIT_S:g}s")
 
 

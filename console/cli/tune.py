@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -31,7 +32,7 @@ from .help_text import WholeNumber
 from .option_groups import group_options
 from .result_output import collect_results
 from .run_harness import require_harness
-from .scratch import LabArgs, build_request, lab_options, lab_size_options, open_own_lab
+from .scratch import LabArgs, apply_to_simulator, build_request, lab_options, lab_size_options, open_own_lab
 from .standard_streams import set_exit_code
 from .tune_result import print_report
 
@@ -49,6 +50,7 @@ class _TuneArgs(Struct, frozen=True, kw_only=True):
     repeat: int
     as_json: bool
     html: Path | None
+    is_simulated: bool
 
 
 @click.command()
@@ -56,6 +58,7 @@ class _TuneArgs(Struct, frozen=True, kw_only=True):
 @click.option("--repeat", type=WholeNumber(MIN_RUNS, MAX_RUNS), default=MIN_RUNS, help=_REPEAT_HELP)
 @lab_options
 @lab_size_options
+@click.option("--sim", "is_simulated", is_flag=True, help="Use simulated clusters instead of scratch labs.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @click.option("--html", type=click.Path(dir_okay=False, path_type=Path), help="Also write an HTML report.")
 @group_options("args", _TuneArgs)
@@ -72,6 +75,7 @@ def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
     \b
     Examples:
       chaos-console experiment tune domain-n-1
+      chaos-console experiment tune domain-n-1 --sim
       chaos-console experiment tune infra-pd-leader-killed --html tune.html
       chaos-console experiment tune domain-n-1 --config tikv.toml \\
         --set raftstore.raft-base-tick-interval=500ms \\
@@ -81,7 +85,7 @@ def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
 
 
 def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
-    from console.trials.tuning.tuner import Tuner, TuningError
+    from console.trials.tuning.tuner import LabOpener, Tuner, TuningError
 
     experiment = load_experiment(name, with_library_checks=True)
     results.title = f"Tuning: {experiment.title}"
@@ -96,9 +100,13 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
 
     baseline = replace(lab_args, settings=()).build_request(experiment.lab or ScratchSpec())
     experiment = replace(experiment, consistency=True, canary=False)
-    tuner = Tuner(experiment, baseline.spec.settings, partial(_open_lab, baseline, options), _print_step, results)
+    open_lab: LabOpener = partial(_open_lab, baseline, options)
+    if args.is_simulated:
+        open_lab = partial(_open_simulated_lab, baseline, _select_simulator(options, baseline), count(1))
+        experiment = replace(experiment, lab=None)
+    tuner = Tuner(experiment, baseline.spec.settings, open_lab, _print_step, results)
     try:
-        run_async(tuner.compare(lab_args.settings, args.repeat))
+        run_async(tuner.compare(lab_args.settings, args.repeat), in_virtual_time=args.is_simulated)
     except (KeyboardInterrupt, SystemExit):
         _publish_report(tuner.build_report("the comparison was interrupted"), results, args)
         raise
@@ -139,8 +147,29 @@ async def _open_lab(
         request = build_request(replace(baseline.spec, settings=(*baseline.spec.settings, *changes)), like=baseline)
     async with (
         open_own_lab(request, options, purpose=side, is_quiet=True) as session_options,
-        run_session(session_options, "tuning run finished") as session,
+        _open_harness(session_options, side) as harness,
     ):
+        yield harness
+
+
+def _select_simulator(options: Options, baseline: ScratchRequest) -> Options:
+    spec = baseline.spec
+    if baseline.platform or spec.version:
+        raise CommandError("--sim cannot be combined with --programs, --docker or a server version", ExitCode.USAGE)
+    return replace(options, sim=True, stores=spec.stores, zones=spec.zones, tidb=spec.tidb)
+
+
+def _open_simulated_lab(
+    baseline: ScratchRequest, options: Options, seeds: Iterator[int], side: str, changes: Sequence[str]
+) -> contextlib.AbstractAsyncContextManager[RunHarness]:
+    """Open a simulated cluster. Each run has its own seed, or all runs of a side would be identical."""
+    options = apply_to_simulator(options, LabArgs(settings=(*baseline.spec.settings, *changes)))
+    return _open_harness(replace(options, seed=next(seeds)), side)
+
+
+@contextlib.asynccontextmanager
+async def _open_harness(options: Options, side: str) -> AsyncIterator[RunHarness]:
+    async with run_session(options, "tuning run finished") as session:
         try:
             yield require_harness(session, options.home)
         except (RefusedError, PlatformError, StorageError) as error:

@@ -30,7 +30,7 @@ def print_report(report: TuningReport) -> None:
     click.echo()
     if report.rows:
         _print_measurements(report, columns)
-    click.echo(textwrap.fill(f"{report.verdict.label.capitalize()}: {report.reason}.", columns))
+    click.echo(textwrap.fill(f"{report.headline}: {report.reason}.", columns))
     for cost in report.candidate.costs:
         for crash in cost.crashes:
             click.echo(textwrap.fill(crash, columns))

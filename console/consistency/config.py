@@ -57,6 +57,7 @@ class CheckConfig(msgspec.Struct, frozen=True):
     oracles: tuple[Oracle, ...] = ()
     settle_s: float = 0.0  # how long to wait for the cluster to settle, on the session clock
     cluster_id: str = ""  # the only cluster that may be written to; empty for keys left by version 0.4.0
+    seed: str = ""  # for the choice of requests; defaults to the run name
 
 
 def build_config(

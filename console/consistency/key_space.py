@@ -58,7 +58,8 @@ class KeySpace:
         self._raw_client.bind(self.cluster)
         self.sql: SqlClient | None = None
         if config.through_sql:
-            self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster, sql_profile or SqlProfile())
+            profile = sql_profile or SqlProfile()
+            self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster, profile, config.seed)
         self.client = self.sql or self._raw_client
         self.unled: tuple[str, ...] = ()  # running stores that lead none of the keys
         self._rows: dict[int, dict[str, Any]] = {}  # store rows by ID, cached for PD outages

@@ -158,6 +158,7 @@ class CheckProcess:
             run_id=self._config.run,
             parts=self._config.parts,
             rate=self._config.check_rate,
+            seed=self._config.seed,
             now=self._now,
             sinks=sinks,
             sql=self._keys.sql,

@@ -95,9 +95,10 @@ class Recorder:
         sql: TransactionClient | None = None,
         *,
         rate: float = MAX_CHECK_RATE,
+        seed: str = "",
     ) -> None:
         workloads = [WORKLOADS[model] for model in sinks]
-        self.context = Context(client, sql, Random(run_id))
+        self.context = Context(client, sql, Random(seed or run_id))
         self._interval_s = CLIENTS / rate  # interval between a client's requests
         self._weight_by_step = _list_steps(workloads)
         self._now = now

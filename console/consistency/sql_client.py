@@ -67,13 +67,19 @@ class SqlClient:
     """
 
     def __init__(
-        self, lab: Lab, run_id: str, settings: SqlSettings, cluster: ClusterIdentity, profile: SqlProfile
+        self,
+        lab: Lab,
+        run_id: str,
+        settings: SqlSettings,
+        cluster: ClusterIdentity,
+        profile: SqlProfile,
+        seed: str = "",
     ) -> None:
         self._pd = lab.pd
         self._cluster = cluster
         self._profile = profile
-        self._pool = SqlPool(lab, settings, profile.connections, Random(run_id), profile.login_timeout_s)
-        self._admin_pool = SqlPool(lab, settings, 1, Random(run_id))  # for schema changes and region lookups
+        self._pool = SqlPool(lab, settings, profile.connections, Random(seed or run_id), profile.login_timeout_s)
+        self._admin_pool = SqlPool(lab, settings, 1, Random(seed or run_id))  # for schema changes and region lookups
         self.database = format_database(run_id)
         self._kv = f"{self.database}.kv"
         self._tables = [self._kv]

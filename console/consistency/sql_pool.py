@@ -136,7 +136,10 @@ class SqlPool:
         session.host = host
         async with asyncio.timeout(self._login_timeout_s):
             address, port = await self._resolve(host)
-            session.connection = await open_connection(address, port, self._login)
+            if self._lab.connect_simulated_sql is None:
+                session.connection = await open_connection(address, port, self._login)
+            else:
+                session.connection = await self._lab.connect_simulated_sql(address)
             for statement in _SESSION_SETUP:
                 await session.execute(statement)
         session.expires_at = read_loop_time() + self._random.uniform(MIN_LIFETIME_S, MAX_LIFETIME_S)

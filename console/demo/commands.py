@@ -19,7 +19,6 @@ from console.cli.common import (
     Seconds,
     build_options,
     cluster_options,
-    read_simulated_size,
     run_async,
     run_session,
     start_session,
@@ -210,18 +209,15 @@ def demo(
     needs_real_time = is_real_app_requested or bool(options.load_command)
     application = None if has_real_app else options.application
     if tape is not None:
-        if needs_real_time:
-            raise CommandError(
-                "asciicasts are recorded in virtual time, which does not support a real app or --load", ExitCode.USAGE
-            )
+        _require_virtual_time(cluster_args, needs_real_time=needs_real_time)
         form = build_tape_format(tape, size, version, theme)
-        return _record_tape(tape, script, cluster_args, application, target=target, timeout=timeout, form=form)
+        return _record_tape(tape, script, options, application, target=target, timeout=timeout, form=form)
 
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
         raise CommandError("without a terminal, the demo requires --auto or --record FILE.cast", ExitCode.USAGE)
     if not on_screen and options.sim and not needs_real_time:
-        return _play_simulated(script, cluster_args, application, target=target, timeout=timeout)
+        return _play_simulated(script, options, application, target=target, timeout=timeout)
 
     options = replace(options, own=not on_screen)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
@@ -289,31 +285,31 @@ class _LinePrinter:
 
 
 def _play_in_virtual_time(
-    script: Script, cluster_args: ClusterArgs, application: ApplicationSettings | None, *, target: str, timeout: float
+    script: Script, options: Options, application: ApplicationSettings | None, *, target: str, timeout: float
 ) -> PlayedDemo:
     from .tape.virtual_session import play_demo
 
-    stores, zones = read_simulated_size(sim=True, stores=cluster_args.stores, zones=cluster_args.zones)
     return play_demo(
         script,
-        1 if cluster_args.seed is None else cluster_args.seed,
+        1 if options.seed is None else options.seed,
         target=target,
-        blind=cluster_args.blind,
+        blind=options.blind,
         detect_s=timeout,
-        stores=stores,
-        zones=zones,
+        stores=options.stores,
+        zones=options.zones,
+        tidb=options.tidb,
         application=application,
     )
 
 
 def _play_simulated(
-    script: Script, cluster_args: ClusterArgs, application: ApplicationSettings | None, *, target: str, timeout: float
+    script: Script, options: Options, application: ApplicationSettings | None, *, target: str, timeout: float
 ) -> int:
     """Run the demo on a simulated cluster in virtual time. The same seed always prints the same lines."""
     from console.demo.chaos_demo import store_simulated_demo
     from console.storage import StorageError
 
-    played_demo = _play_in_virtual_time(script, cluster_args, application, target=target, timeout=timeout)
+    played_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
     click.echo("SIMULATED cluster, running in virtual time")
     if os.environ.get("ANTHROPIC_API_KEY"):
         click.echo("using rule-based diagnosis; the model is used only in the UI or on a lab", err=True)
@@ -416,7 +412,7 @@ def _follow_notes() -> int:
 def _record_tape(
     path: Path,
     script: Script,
-    cluster_args: ClusterArgs,
+    options: Options,
     application: ApplicationSettings | None,
     *,
     target: str,
@@ -425,16 +421,21 @@ def _record_tape(
 ) -> int:
     from console.demo.tape.recording import record_demo
 
-    if _selects_live_cluster(cluster_args):
-        reason = "recording a demo requires a simulated cluster"
-        raise CommandError(
-            f"{reason}; for a live session, convert its recording: `replay FILE --record`", ExitCode.USAGE
-        )
-    played_demo = _play_in_virtual_time(script, cluster_args, application, target=target, timeout=timeout)
+    played_demo = _play_in_virtual_time(script, options, application, target=target, timeout=timeout)
     if played_demo.code != ExitCode.OK:
         raise CommandError(f"demo failed; no asciicast written: {_describe_failure(played_demo)}", played_demo.code)
     write_tape(path, lambda progress: record_demo(path, script, played_demo, form, progress))
     return ExitCode.OK
+
+
+def _require_virtual_time(cluster_args: ClusterArgs, *, needs_real_time: bool) -> None:
+    """Raise CommandError if the demo cannot be recorded as an asciicast."""
+    if needs_real_time:
+        reason = "asciicasts are recorded in virtual time, which does not support a real app or --load"
+        raise CommandError(reason, ExitCode.USAGE)
+    if _selects_live_cluster(cluster_args):
+        remedy = "for a live session, convert its recording: `replay FILE --record`"
+        raise CommandError(f"recording a demo requires a simulated cluster; {remedy}", ExitCode.USAGE)
 
 
 def _selects_live_cluster(cluster_args: ClusterArgs) -> bool:

@@ -22,6 +22,7 @@ from console.model.experiment import HypothesisState, ProbeResult, Runtime, Samp
 from console.util.own_process import build_own_command, build_own_environment
 from console.util.safe_output import clean_line
 from console.util.secrets import register_secret
+from console.util.virtual_time import stop_virtual_time
 
 from .run_state import RunInterruptedError
 
@@ -145,6 +146,10 @@ class ToolkitProcess:
         return dict(self._runtime.variables)
 
     async def _request(self, seconds: float, **fields: Any) -> Mapping[str, Any]:
+        with stop_virtual_time(seconds + _TIMEOUT_GRACE_S):
+            return await self._exchange(seconds, fields)
+
+    async def _exchange(self, seconds: float, fields: Mapping[str, Any]) -> Mapping[str, Any]:
         process = await self._ensure_started()
         request_id = next(self._request_ids)
         pending_reply = asyncio.get_running_loop().create_future()
@@ -224,7 +229,7 @@ class ToolkitProcess:
             return
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
-        with contextlib.suppress(TimeoutError):
+        with contextlib.suppress(TimeoutError), stop_virtual_time(KILL_TIMEOUT_S):
             async with asyncio.timeout(KILL_TIMEOUT_S):
                 await process.wait()
         for task in self._reader_tasks:

@@ -107,6 +107,7 @@ class Lab(SharedRequests, ABC):
     cluster_id = ""  # the cluster ID that the user allowed faults in; empty if unknown or if labels allow them
     is_simulated = False
     simulated_at = ""  # the address at which other processes can open this lab's simulation
+    connect_simulated_sql: Callable[[str], Awaitable[Any]] | None = None  # replaces the MySQL driver; takes the host
     is_embedded = False  # an embedded lab ends with this process, so it needs no watchdog
 
     def __init__(self, lab_id: str, address: str, project: str, tls: TlsAccess = NO_TLS) -> None:

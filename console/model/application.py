@@ -26,6 +26,13 @@ class SimulatedKind(StrEnum):
 
     HEALTHY = "healthy"  # times out each call and retries on another server
     STUCK = "stuck"  # waits for the PD leader without a timeout
+    SQL_HEALTHY = "sql-healthy"  # times out each statement and retries on a new connection
+    SQL_NO_TIMEOUT = "sql-no-timeout"  # reconnects after an error, but has no read timeout
+    SQL_NO_RECONNECT = "sql-no-reconnect"  # returns broken connections to its pool
+
+    @property
+    def uses_sql(self) -> bool:
+        return self.startswith("sql-")
 
 
 class ApplicationPhase(StrEnum):

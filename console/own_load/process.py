@@ -60,7 +60,8 @@ class OwnLoadProcess:
         self._start_second = start_second
         sql_profile = SqlProfile(connections=config.threads, timeout_s=GIVE_UP_S, autocommit=True)
         if config.sql_timeout_s is not None:
-            sql_profile = replace(sql_profile, timeout_s=config.sql_timeout_s, login_timeout_s=config.sql_timeout_s)
+            timeout_s = config.sql_timeout_s / config.speed
+            sql_profile = replace(sql_profile, timeout_s=timeout_s, login_timeout_s=timeout_s)
         self._keys = KeySpace(config, lab, db, client, sql_profile)
         self._traffic = Traffic(self._keys.client, config, lambda: read_loop_time() * config.speed)
         self._files = LoadFiles(Path(config.database).parent, config.lab)

@@ -47,7 +47,7 @@ class Traffic:
         self._client = client
         self._config = config
         self._now = now
-        self._random = Random(f"{config.run} {config.is_second}")
+        self._random = Random(f"{config.seed or config.run} {config.is_second}")
         # Assign records to ranges round-robin, so that every range has popular ones.
         prefixes = [format_prefix(part, config.run, is_encoded=not config.through_sql) for part in range(config.parts)]
         self._keys = [prefixes[n % config.parts] + b"user%d" % n for n in range(config.records)]

@@ -232,7 +232,7 @@ class ApplicationController:
         """Start the SQL probe if needed. Raises NotReadyError if a required SQL endpoint cannot be verified."""
         from console.application.interface import asks_for_sql
 
-        if self.sql_probe is not None or settings.is_simulated:
+        if self.sql_probe is not None or (settings.is_simulated and not asks_for_sql(settings)):
             return
         resources = self._resources
         lab = None if resources.actor is None else resources.actor.lab

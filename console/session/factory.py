@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+import time
 import uuid
 from collections.abc import Awaitable, Callable
-from functools import partial
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.faults.lab import Lab, build_tls
-from console.model.election_settings import RaftSettings
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import (
@@ -23,7 +22,7 @@ from console.model.session_events import Noted
 from console.model.view import SIMULATED_SOURCE, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
-from console.settings import remove_cluster_settings
+from console.observe.supervised_source import HEALTH_REPEAT_S
 from console.storage import Database, StorageError
 from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.leases import CONSOLE_LEASE, has_living_holder
@@ -32,6 +31,7 @@ from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
 from console.util.structs import replace
+from console.util.virtual_time import is_virtual_time
 
 from .flight_recorder import Recording, remove_old_records
 from .lab_opening import NoDefaultClusterError, choose_platform, find_wanted_lab, open_actor
@@ -54,7 +54,7 @@ async def open_session(options: Options) -> Session:
     if options.pd:
         return await _open_pd_only(options)
     if options.sim is True:  # the user asked for the simulator
-        return await _open_simulated(options, "")
+        return await (_open_in_virtual_time(options) if is_virtual_time() else _open_simulated(options, ""))
     try:
         lab = await find_wanted_lab(options)
     except NoDefaultClusterError as error:
@@ -220,23 +220,44 @@ async def _open_pd_only(options: Options) -> Session:
 # -- simulated ---------------------------------------------------------------------------------------------------------
 
 
+async def _open_in_virtual_time(options: Options) -> Session:
+    from console.sim.physics.world import World
+
+    from .simulation.cluster import adapt_settings, build_cluster_spec
+    from .simulation.virtual import SETTLE_S, attach_world, build_world_lab, keep_advancing
+
+    # A whole number of seconds keeps the rounding of timestamps, and so the result, independent of the start time.
+    spec = replace(build_cluster_spec(options), epoch=int(time.time()) - SETTLE_S)
+    lab = build_world_lab(World(spec), is_stored=True)
+    options = replace(options, seed=spec.seed, settings=adapt_settings(options.settings, spec))
+    session = await open_on_lab(options, lab, lab.clock)
+    session.resources.is_virtual = True
+    attach_world(session, lab)
+    session.start_task("world", keep_advancing(lab))
+    await asyncio.sleep(HEALTH_REPEAT_S)  # By then, every simulated source has reported.
+    return session
+
+
 async def _open_simulated(options: Options, fallback_reason: str) -> Session:
-    from console.sim.application import SimulatedApplication
     from console.sim.physics.world import World
     from console.sim.server import SimServer
 
+    from .simulation.cluster import adapt_settings, build_cluster_spec, connect_world
+
     platform = choose_platform(options.wanted_address)
-    seed = options.seed if options.seed is not None else 1
+    spec = build_cluster_spec(options)
     kube = options.address.startswith(KUBE_SCHEME)
     server = SimServer(
-        seed=seed,
+        seed=spec.seed,
         speed=options.speed,
         engine="27.5",
         kube=kube,
-        stores=options.stores,
-        zones=options.zones,
-        raft=options.simulated_raft,
-        pd=options.simulated_pd,
+        stores=spec.stores,
+        zones=spec.zones,
+        tidb=spec.tidb,
+        has_http_health_check=spec.has_http_health_check,
+        raft=spec.raft,
+        pd=spec.pd,
     )
     addresses = await asyncio.to_thread(server.start)
     address = addresses.kubeconfig or addresses.docker_host
@@ -248,9 +269,6 @@ async def _open_simulated(options: Options, fallback_reason: str) -> Session:
     async def call_world(action: Callable[[World], None]) -> None:
         await asyncio.to_thread(server.call, action)
 
-    async def tune_stores(raft: RaftSettings) -> None:
-        await call_world(lambda world: world.tune_stores(raft))
-
     try:
         lab = platform.open_simulated(lab_id, address, addresses.project)
     except OpenError:
@@ -259,10 +277,13 @@ async def _open_simulated(options: Options, fallback_reason: str) -> Session:
     lab.is_simulated = True
     lab.is_embedded = True
     lab.simulated_at = address
-    settings = remove_cluster_settings(options.settings)  # the simulator has its own ports and no TLS
+    settings = adapt_settings(options.settings, spec)
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
-    session.resources.simulate_application = partial(SimulatedApplication, call_world)
-    session.resources.tune_simulator = tune_stores
+    connect_world(session.resources, call_world, server.run_in_world)
+    if spec.tidb:
+        from .simulation.in_process import run_clients_in_process
+
+        run_clients_in_process(session.resources)
     if fallback_reason:
         session.why_simulated = fallback_reason
         session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {fallback_reason}", "warn"))

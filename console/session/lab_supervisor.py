@@ -18,6 +18,7 @@ from console.storage.journal import list_unacknowledged_damages
 from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describe_process, find_holder, release_lease
 from console.util.formatting import pluralize
 from console.util.own_process import REST_BEAT_S, calculate_beat_delay
+from console.util.virtual_time import is_virtual_time
 
 BEAT_S = 0.5  # check interval while a fault is active
 LEASE_S = 30.0  # expires a hung console but not a starved one; dead consoles are detected by PID
@@ -164,7 +165,7 @@ class LabSupervisor:
         numbers = itertools.count()
         while True:
             beat_s = BEAT_S if self._actor.live else REST_BEAT_S
-            await asyncio.sleep(calculate_beat_delay(beat_s))
+            await asyncio.sleep(beat_s if is_virtual_time() else calculate_beat_delay(beat_s))
             last_second = int(elapsed_s)
             elapsed_s += beat_s
             second = int(elapsed_s)

@@ -16,9 +16,11 @@ CLEANUP_TIMEOUT_S = 8.0  # time allowed for removing helper containers
 
 def start_background_tasks(parts: SessionParts) -> None:
     """Start the tasks that apply to this kind of session."""
-    parts.sources.start_load_log()
+    has_sockets = not parts.resources.is_virtual
+    if has_sockets:
+        parts.sources.start_load_log()
     parts.application.begin()
-    if not parts.resources.is_short:
+    if has_sockets and not parts.resources.is_short:
         parts.tasks.start("reads", parts.reading.run())
     if parts.resources.actor is not None and not parts.resources.embedded:
         parts.tasks.start("load of others", parts.own_load.hear_others())
@@ -29,6 +31,7 @@ def start_background_tasks(parts: SessionParts) -> None:
         parts.tasks.start("preflight", parts.operations.check_availability())  # it may start a helper container
     if parts.resources.db is not None and parts.resources.keeps_history:
         parts.tasks.start("tickets", parts.ticket_writer.run())
+    if has_sockets and parts.resources.db is not None and parts.resources.keeps_history:
         parts.tasks.start("repositories", parts.repositories.run())
         parts.tasks.start("unsent alerts", parts.unsent_alerts.run())
         parts.tasks.start("watch log", WatchLog(parts.resources, parts.lookups.tickets.lab).run())

@@ -76,7 +76,8 @@ class Session(SessionParts):
         if self.resources.supervisor is not None:
             await self.resources.supervisor.revert_leftovers(self)
             self.tasks.start("supervisor", self.resources.supervisor.run(self))
-        self.sources.start()
+        if not self.resources.is_virtual:
+            self.sources.start()
         if not draws_first:
             self._start_background_tasks()
             return

@@ -11,6 +11,8 @@ from console.model.platform import format_kube_address
 from console.settings import ApplicationSettings, Settings, get_state_dir
 
 SIMULATED_STORES = 3
+SIMULATED_SQL_ZONES = 3
+SIMULATED_SQL_SERVERS = 2
 
 
 class Options(Struct, frozen=True):
@@ -25,6 +27,9 @@ class Options(Struct, frozen=True):
     speed: float = 1.0
     stores: int = SIMULATED_STORES
     zones: int = 0  # number of zones in the simulated cluster
+    tidb: int = 0  # number of TiDB servers in the simulated cluster
+    has_http_health_check: bool = False  # of the simulated load balancer
+    is_speed_given: bool = False
     simulated_raft: RaftSettings = RaftSettings()
     simulated_pd: PdSettings = PdSettings()
     blind: bool = False
@@ -45,6 +50,13 @@ class Options(Struct, frozen=True):
     def is_short(self) -> bool:
         """Whether this is a short-lived session, for a command that only reads, or that injects and exits."""
         return self.brief or self.detached or not self.record
+
+    @property
+    def can_use_virtual_time(self) -> bool:
+        """Whether a headless command can run as fast as possible, because no real process or socket takes part."""
+        application = self.application
+        has_real_app = application is not None and (not application.is_simulated or bool(application.verify))
+        return bool(self.sim) and not (self.is_speed_given or self.address or self.load_command or has_real_app)
 
     @property
     def wanted_address(self) -> str:

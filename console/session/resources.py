@@ -64,6 +64,7 @@ class SessionResources:
     db: Database | None = None
     experiments: Experiments | None = None
     embedded: bool = False  # the cluster is a simulation that runs in this process
+    is_virtual: bool = False  # it runs in virtual time, and the simulator emits the observations
     keeps_history: bool = True  # write tickets; short commands leave that to the open console
     is_short: bool = False  # short-lived, so read probes are not started
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process

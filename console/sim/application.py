@@ -67,22 +67,14 @@ class _Shop:
         self._client.send_raw(self._world.stores[store], request, CALL_TIMEOUT_S, on_end)
 
 
-class SimulatedApplication:
-    """A simulated `Application` that produces no output and never exits on its own."""
+class InProcessApplication:
+    """The base of a simulated `Application`, which produces no output and never exits on its own."""
 
     can_restart = True
     end = ""
 
-    def __init__(self, call: WorldCall, kind: SimulatedKind) -> None:
-        self._call = call
-        self._kind = kind
-        self._shop: _Shop | None = None
-
     async def start(self, pd_endpoints: Sequence[str], sql_endpoint: str = "") -> None:
         del pd_endpoints, sql_endpoint
-
-    async def stop(self) -> None:
-        self._shop = None
 
     def find_start_hint(self) -> str:
         return ""
@@ -92,6 +84,18 @@ class SimulatedApplication:
 
     def list_last_lines(self) -> tuple[str, ...]:
         return ()
+
+
+class SimulatedApplication(InProcessApplication):
+    """A KV app."""
+
+    def __init__(self, call: WorldCall, kind: SimulatedKind) -> None:
+        self._call = call
+        self._kind = kind
+        self._shop: _Shop | None = None
+
+    async def stop(self) -> None:
+        self._shop = None
 
     async def probe(self, probe_id: str) -> ProbeResult:
         del probe_id

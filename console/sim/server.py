@@ -16,7 +16,6 @@ import concurrent.futures
 import contextlib
 import logging
 import os
-import re
 import shutil
 import socket
 import ssl
@@ -24,7 +23,7 @@ import stat
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
@@ -41,7 +40,9 @@ from console.sim.wire.listener import PortListener, PortState
 from console.sim.wire.ports import Ports, find_free_subnet
 from console.util.structs import replace
 
+from .physics.kernel.event_queue import run_on_event_loop
 from .physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
+from .physics.sql.server import SQL_STATUS_PORT
 from .physics.store.numbers import STATUS_PORT
 from .wire.kubernetes.server import KubeServer, format_kubeconfig
 
@@ -134,9 +135,6 @@ class SimServer:
             raise ValueError("warmup must not be negative")
         self._speed = speed
         self._profile = ENGINE_PROFILES[engine]
-        self._hosts = [""]  # a single host has no name
-        if hosts > 1:
-            self._hosts = [f"host{n}" for n in range(1, hosts + 1)]
         self._has_kube = kube
         self._tls = tls
         self.kube: KubeServer | None = None
@@ -148,10 +146,11 @@ class SimServer:
             self._began = epoch
         regions = cluster.pop("regions", None)
         spec = ClusterSpec(epoch=epoch - warmup, **cluster)
-        can_have_own_addresses = "subnet" not in cluster and spec.stores + spec.members < MAX_OWN_ADDRESSES
+        can_have_own_addresses = "subnet" not in cluster and spec.stores + spec.members + spec.tidb < MAX_OWN_ADDRESSES
         self._subnet = find_free_subnet() if can_have_own_addresses else ""
         self._spec = replace(spec, regions=regions or REGIONS_A_STORE * spec.stores, subnet=self._subnet or spec.subnet)
 
+        self._host_count = hosts if hosts > 1 else spec.hosts
         self.model = model or ModelEndpoint()
         self._ready_future: concurrent.futures.Future[SimAddresses] = concurrent.futures.Future()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -200,6 +199,17 @@ class SimServer:
 
         loop.call_soon_threadsafe(run)
         return future.result(CALL_DEADLINE_S)
+
+    async def run_in_world(self, start: Callable[[World], Coroutine[Any, Any, T]], /) -> T:
+        """Implement `WorldRunner` for another event loop. Raises ConnectionError if the simulator is not running."""
+        clock = self._clock
+        if self._loop is None or clock is None or self._is_closed:
+            raise ConnectionError("the simulator is not running")
+
+        async def run() -> T:
+            return await run_on_event_loop(start(clock.world), clock.sync, clock.sleep)
+
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run(), self._loop))
 
     def close(self) -> None:
         """Stop serving, close all sockets and remove the temporary directory.
@@ -265,11 +275,10 @@ class SimServer:
         clock_task: asyncio.Task[None] | None = None
         try:
             ports.open_all()
-            _spread_containers(world, self._hosts)
+            hosts = world.spread_containers(self._host_count)
             self._make_folder()
             sockets = [
-                await self._serve_docker(DockerApi(world, clock, self._profile, host), host, servers)
-                for host in self._hosts
+                await self._serve_docker(DockerApi(world, clock, self._profile, host), host, servers) for host in hosts
             ]
             docker_host = " ".join(address for address, _ in sockets)
             model_url = self._serve_http(self.model.handle, servers, listeners)
@@ -358,29 +367,23 @@ class SimServer:
         if self._subnet:
             direct |= {member.name: member.container.address for member in members.values()}
             direct |= {node.name: node.container.address for node in nodes}
+        status_ports = {node.name: node.container.ports[STATUS_PORT] for node in nodes}
+        status_ports |= {name: server.container.ports[SQL_STATUS_PORT] for name, server in world.sql.servers.items()}
         return SimAddresses(
             docker_host=docker_host,
             project=self._spec.project,
             seed=self._spec.seed,
             pd={name: f"http://127.0.0.1:{member.container.ports[PD_PORT]}" for name, member in members.items()},
-            status={node.name: f"http://127.0.0.1:{node.container.ports[STATUS_PORT]}" for node in nodes},
+            status={name: f"http://127.0.0.1:{port}" for name, port in status_ports.items()},
             anthropic=model_url,
             direct=direct,
             kubeconfig=kubeconfig,
         )
 
 
-def _spread_containers(world: World, hosts: Sequence[str]) -> None:
-    """Assign containers to hosts round-robin, by the number at the end of the service name."""
-    for container in world.engine.containers.values():
-        match = re.search(r"\d+$", container.service)
-        number = int(match[0]) if match else 0
-        container.host = hosts[number % len(hosts)]
-
-
 def _remove_leftovers() -> None:
     """Remove the stale sockets and temporary directories left behind by killed simulators."""
-    for path in Path(tempfile.gettempdir()).glob("chaos-sim-*/docker.sock"):
+    for path in Path(tempfile.gettempdir()).glob("chaos-sim-*/*.sock"):
         with contextlib.suppress(OSError):
             folder_stat = path.parent.lstat()
             socket_stat = path.lstat()

@@ -7,14 +7,16 @@ the simulation.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from typing import Any, TypedDict, cast
 
 from aiohttp import web
 
 from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.kernel.event_queue import TimelineWait
 from console.sim.physics.network.fabric import NetworkPath, draw_wire_delay, get_steady_delay
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
+from console.sim.physics.sql.server import SQL_STATUS_PORT, TidbServer
 from console.sim.physics.store.raw_data import RawRequest, RawResponse
 from console.sim.physics.store.service import BYTES_OUT
 from console.sim.physics.store.store import StoreNode
@@ -24,6 +26,7 @@ from console.sim.wire.http import WireRequest, WireResponse
 from console.sim.wire.listener import PortState
 from console.sim.wire.pd.server import PdPort
 from console.sim.wire.reachability import find_port_state
+from console.sim.wire.tidb import TidbStatusPort
 from console.sim.wire.tikv.server import StatusPort
 
 from .physics.store.numbers import STATUS_PORT, STORE_PORT
@@ -42,16 +45,6 @@ MAX_QUEUE_S = 0.175  # longest round trip under the bandwidth cap in tests/recor
 FULL_SHARE = 0.9  # packets start to queue above this fraction of a bandwidth cap
 
 
-class _TimelineWait:
-    """An awaitable that resumes the coroutine after `seconds` of simulated time."""
-
-    def __init__(self, seconds: float) -> None:
-        self.seconds = seconds
-
-    def __await__(self) -> Generator[_TimelineWait, None, None]:
-        yield self
-
-
 class WorldClock(SimClock):
     """A `SimClock` that sleeps on the world's timeline instead of in real time."""
 
@@ -68,7 +61,7 @@ class WorldClock(SimClock):
 
     async def sleep(self, seconds: float) -> None:
         """Sleep for `seconds` of simulated time."""
-        await _TimelineWait(max(0.0, seconds))
+        await TimelineWait(max(0.0, seconds))
 
 
 class Outcome(TypedDict, total=False):
@@ -104,7 +97,7 @@ class _PendingRequest:
 
     def _run_step(self) -> None:
         try:
-            wait = cast(_TimelineWait, self._work.send(None))
+            wait = cast(TimelineWait, self._work.send(None))
         except StopIteration as end:
             self._finish(cast(Outcome, end.value))
         else:
@@ -161,6 +154,21 @@ class VirtualClient:
 
         self._request_container(
             member.container, CLIENT_PORT, answer, draw_cpu_delay=lambda: 0.0, deadline_s=deadline_s, on_end=on_end
+        )
+
+    def request_status_port(
+        self, server: StoreNode | TidbServer, request: WireRequest, deadline_s: float, on_end: OutcomeHandler
+    ) -> None:
+        """Send a request to the status port of a store or a TiDB server."""
+        if isinstance(server, StoreNode):
+            self.request_store(server, request, deadline_s, on_end)
+            return
+
+        async def answer() -> WireResponse:
+            return TidbStatusPort(self.clock, server).answer_request(request.path)
+
+        self._request_container(
+            server.container, SQL_STATUS_PORT, answer, draw_cpu_delay=lambda: 0.0, deadline_s=deadline_s, on_end=on_end
         )
 
     def request_store(self, node: StoreNode, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:

@@ -23,6 +23,8 @@ from typing import Any, TypeVar, cast
 
 import aiosqlite
 
+from console.util.virtual_time import is_virtual_time
+
 from .connection import (
     BUSY_TIMEOUT_S,
     DatabaseDamagedError,
@@ -335,6 +337,8 @@ def _repair_file(path: Path, damage: sqlite3.Error | None) -> None:
 async def _connect(open_connection: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
     # Open the file outside aiosqlite, which leaks a thread if opening fails.
     opened_file = await asyncio.to_thread(open_connection)
+    if is_virtual_time():  # The clock would run ahead while a thread works.
+        return _InlineConnection(opened_file)
     connection = aiosqlite.Connection(lambda: opened_file, _CURSOR_CHUNK_ROWS)
     connection._thread.daemon = True  # an unclosed connection must not block process exit
     return await connection

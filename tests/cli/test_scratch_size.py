@@ -65,7 +65,7 @@ def test_contradictory_sql_options_start_no_lab(specs: list[ScratchSpec], option
     assert specs == []
 
 
-@pytest.mark.parametrize("command", [["up"], ["experiment", "run", "domain-n-1", "--sim"]])
-def test_tidb_requires_a_scratch_lab(specs: list[ScratchSpec], command: list[str]) -> None:
+@pytest.mark.parametrize("command", [["up"], ["experiment", "run", "domain-n-1", "--project", "lab"]])
+def test_tidb_cannot_be_added_to_an_existing_cluster(specs: list[ScratchSpec], command: list[str]) -> None:
     assert run([*command, "--tidb", "2"]) == ExitCode.USAGE
     assert specs == []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock
-from console.demo.tape.world_lab import WorldLab
+from console.session.simulation.world_lab import WorldLab
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 

@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from console.demo.tape.world_lab import WorldLab
 from console.faults.kind import InjectionSpec
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
+from console.session.simulation.world_lab import WorldLab
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 
 FAULT_S = 25.0  # longer than an election

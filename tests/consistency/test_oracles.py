@@ -10,12 +10,12 @@ import pytest
 
 from console.consistency.config import CONCLUDE_LINE, build_config
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
-from console.demo.tape.world_lab import WorldLab
-from console.demo.tape.world_recorder import WorldRecorder
 from console.model.consistency import CheckPhase, CheckState, Verdict
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
+from console.session.simulation.world_clients import WorldRecorder
+from console.session.simulation.world_lab import WorldLab
 from console.settings import Settings
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.sim.physics.world import World

@@ -19,8 +19,6 @@ from console.demo.tape.virtual_session import (
     open_virtual_session,
     run_in_virtual_time,
 )
-from console.demo.tape.world_lab import WorldLab
-from console.demo.tape.world_recorder import WorldRawClient, WorldRecorder
 from console.model.consistency import (
     MAX_CHECK_RATE,
     MIN_TESTED_OPERATIONS,
@@ -34,6 +32,8 @@ from console.model.fault import InjectionRequest, Refusal
 from console.model.session_api import RefusedError
 from console.model.vocabulary import FaultWord
 from console.session.live import Session
+from console.session.simulation.world_clients import WorldRawClient, WorldRecorder
+from console.session.simulation.world_lab import WorldLab
 from console.settings import Settings
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.sim.physics.world import World

@@ -13,11 +13,11 @@ from msgspec.structs import asdict
 from console.consistency.config import CheckConfig, build_config
 from console.consistency.keys import split_ranges
 from console.demo.tape.virtual_session import run_in_virtual_time
-from console.demo.tape.world_lab import WorldLab
-from console.demo.tape.world_recorder import WorldLoad, WorldRawClient, WorldRecorder
 from console.model.consistency import OperationOutcome, Verdict
 from console.model.own_load import LoadPhase
 from console.own_load.config import LoadConfig
+from console.session.simulation.world_clients import WorldLoad, WorldRawClient, WorldRecorder
+from console.session.simulation.world_lab import WorldLab
 from console.settings import Settings
 from console.storage import Database
 from console.storage.check_keys import add_keys

@@ -23,8 +23,6 @@ from console.consistency.keys import RemovalError
 from console.consistency.sql_client import SqlClient, SqlProfile
 from console.consistency.sql_errors import classify_error, describe_error
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, get_world_lab, open_virtual_session
-from console.demo.tape.world_lab import WorldLab
-from console.demo.tape.world_recorder import WorldRecorder
 from console.model.component import Role
 from console.model.consistency import CheckState, Model, OperationOutcome, Verdict, format_database
 from console.model.own_load import LoadRequest, OwnLoadState
@@ -32,6 +30,8 @@ from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.own_load.config import LoadConfig
 from console.own_load.traffic import Traffic
+from console.session.simulation.world_clients import WorldRecorder
+from console.session.simulation.world_lab import WorldLab
 from console.settings import Settings, SqlSettings
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World

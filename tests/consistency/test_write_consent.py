@@ -17,14 +17,14 @@ from hypothesis import strategies as st
 
 from console.consistency import keys
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.demo.tape.world_lab import WorldLab
-from console.demo.tape.world_recorder import WorldRawClient
 from console.faults.write_consent import Writer, request_consent
 from console.model.component import Role
 from console.model.consistency import CheckRequest
 from console.model.own_load import LoadRequest
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
+from console.session.simulation.world_clients import WorldRawClient
+from console.session.simulation.world_lab import WorldLab
 from console.settings import ApplicationSettings
 from console.sim.physics.world import World
 from console.sim.server import SimServer

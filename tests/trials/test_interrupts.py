@@ -13,8 +13,8 @@ import pytest
 from console.application.verify_command import VerifyAttempt, VerifyCommand
 from console.cli import app, rehearse
 from console.cli.main import run
-from console.demo.tape.world_lab import WorldLab
 from console.session.live import Session
+from console.session.simulation.world_lab import WorldLab
 
 from .virtual_commands import Script, break_server_start, crash_server, use_virtual_time, wait_for_injections
 

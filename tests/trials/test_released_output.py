@@ -11,7 +11,7 @@ import pytest
 
 from console.cli import app, rehearse
 from console.cli.main import run
-from console.demo.tape.world_lab import WorldLab
+from console.session.simulation.world_lab import WorldLab
 
 from .virtual_commands import break_server_start, use_virtual_time
 

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.demo.tape.world_lab import _WorldControl
 from console.experiments.runs.harness import RunHarness
 from console.model.checks import CheckStatus, merge_results
 from console.model.fault import InjectionRequest, Outcome
 from console.model.platform import PlatformError
+from console.session.simulation.world_lab import _WorldControl
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.trials.checks import check_lifecycle
 from console.trials.progress import Phase, Progress, ProgressEvent

@@ -11,18 +11,18 @@ from unittest.mock import AsyncMock
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.demo.tape.world_lab import _WorldControl
 from console.model.platform import PlatformError
 from console.observe.supervised_source import run_meanwhile
 from console.session.live import Session
 from console.session.options import Options
+from console.session.simulation.world_lab import _WorldControl
 
 WARM_UP_S = 15
 SIGSEGV_EXIT_CODE = 139
 Script = Callable[[Session, Callable[[], object]], Coroutine]
 
 
-def run_interruptibly(work: Coroutine) -> object:
+def run_interruptibly(work: Coroutine, **_options: object) -> object:
     """Replace `run_async`. A cancellation ends the command as Ctrl+C does."""
     try:
         return run_in_virtual_time(work)

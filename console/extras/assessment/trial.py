@@ -28,8 +28,8 @@ from .attacks import ATTACKS
 from .service import is_critical
 
 if TYPE_CHECKING:
-    from console.demo.tape.world_lab import WorldLab
     from console.session.live import Session
+    from console.session.simulation.world_lab import WorldLab
 
 SETTLE_S = 8.0
 MIN_MEMORY_SHARE = 0.9  # fraction of the memory limit at which a store is close to an OOM kill

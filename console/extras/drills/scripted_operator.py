@@ -9,13 +9,13 @@ from typing import Any
 from msgspec import Struct
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
-from console.demo.tape.world_lab import WorldLab
 from console.extras.drills.drill import NO_FAULT, Drill
 from console.extras.drills.drill_attempt import DrillAttempt
 from console.extras.drills.drill_score import Score
 from console.extras.drills.hidden_events import HiddenEvents
 from console.model.fault import InjectionRequest
 from console.session.live import Session
+from console.session.simulation.world_lab import WorldLab
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 
 from .post_mortem_review import SECTION_TEXTS, build_post_mortem

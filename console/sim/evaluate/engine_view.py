@@ -22,6 +22,7 @@ from console.sim.physics.world import World
 from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
 from console.tikv.crash_log import find_crash_log
+from console.util.structs import replace
 
 MEAN_STALL_INTERVAL_S = 5400.0
 SHORT_STALL_S = (0.05, 0.6)
@@ -209,7 +210,10 @@ def _list_project_containers(world: World) -> list[SimContainer]:
 
 def read_container_facts(world: World) -> list[InstanceFacts]:
     """Inspect the Compose project's containers, and return their parsed state."""
-    return [parse_container(build_inspection(world, c), _SIMULATED_ENDPOINT) for c in _list_project_containers(world)]
+    return [
+        parse_container(build_inspection(world, container), replace(_SIMULATED_ENDPOINT, host=container.host))
+        for container in _list_project_containers(world)
+    ]
 
 
 def find_load_service(world: World) -> str:

@@ -14,12 +14,14 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
+from console.model.cluster import SQL_METRICS_KIND
 from console.model.observation import CONSOLE, Observation
 from console.observe import direct_probe, pd, tikv, tikv_metrics
 from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
 from console.observe.supervised_source import HEALTH_REPEAT_S
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
+from console.sim.physics.sql.server import SQL_STATUS_PORT, TidbServer
 from console.sim.physics.store.numbers import STATUS_PORT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
@@ -156,7 +158,9 @@ class SimObserver:
         for member in self.world.pd.members.values():
             self._watch_member(member)
         for node in self.world.stores.values():
-            self._watch_store(node)
+            self._watch_server(node, STATUS_PORT)
+        for server in self.world.sql.servers.values():
+            self._watch_server(server, SQL_STATUS_PORT)
         EngineView(self.world, self.emit, self.stalls, self._pace, is_session=is_session).start()
         if is_session:
             self._call_later(PERIODS[Poll.TICK].full, self._emit_tick)
@@ -189,7 +193,7 @@ class SimObserver:
             checks = _build_pd_requests(tuple(poll for poll in pd.SLOW_POLLS if poll.kind.startswith("check")))
             self._start_polling(_PollRound(member, checks, lambda: RECORDER_SLOW_PERIOD_S))
 
-    def _watch_store(self, node: StoreNode) -> None:
+    def _watch_server(self, node: StoreNode | TidbServer, port: int) -> None:
         if self.style == "recorder":
             self._probe_repeatedly(node, "status", RECORDER_DEADLINE_S, RECORDER_PERIOD_S)
             return
@@ -197,7 +201,7 @@ class SimObserver:
         self._probe_repeatedly(node, "direct", tikv.DEADLINE_S, PERIODS[Poll.OWN_ADDRESS].full)
         first_delay_s = self._rng.uniform(0, PERIODS[Poll.STORE_METRICS].full * self._pace.get_share())
         self._call_later(first_delay_s, lambda: self._read_metrics(node))
-        _IdleConnectionWatch(self, node.container, STATUS_PORT, partial(self._request_status, node))
+        _IdleConnectionWatch(self, node.container, port, partial(self._request_status, node))
 
     def _start_polling(self, poll_round: _PollRound) -> None:
         first_delay_s = self._rng.uniform(0, poll_round.get_period_s())
@@ -245,7 +249,9 @@ class SimObserver:
             body = pd.ELECTION_POLL.reduce(build_config(self.world, member))
             self.emit(member.name, pd.ELECTION_POLL.kind, {"status": 200, "body": body, "rtt_ms": rtt_ms})
 
-    def _probe_repeatedly(self, node: StoreNode, kind: str, deadline_s: float, first_period_s: float) -> None:
+    def _probe_repeatedly(
+        self, node: StoreNode | TidbServer, kind: str, deadline_s: float, first_period_s: float
+    ) -> None:
         """Probe a store periodically. `status` uses the published port, and `direct` uses the container address."""
         is_direct = kind == "direct"
         client = self._direct_client if is_direct else self._client
@@ -260,7 +266,7 @@ class SimObserver:
                 self._repeated_actions.schedule_next(began, lambda: get_period(node.name), request_status)
 
             on_end = partial(self._delay_by_stall, deadline_s, handle_outcome)
-            client.request_store(node, _STATUS_REQUEST, deadline_s, on_end)
+            client.request_status_port(node, _STATUS_REQUEST, deadline_s, on_end)
 
         self._call_later(self._rng.uniform(0, first_period_s * self._pace.get_share()), request_status)
 
@@ -272,19 +278,24 @@ class SimObserver:
     def _get_own_address_period(self, name: str) -> float:
         return self._pace.get_period(Poll.OWN_ADDRESS, share=self._pace.get_share(name))
 
-    def _read_metrics(self, node: StoreNode) -> None:
+    def _read_metrics(self, node: StoreNode | TidbServer) -> None:
+        if isinstance(node, TidbServer):
+            kind, reduce, poll = SQL_METRICS_KIND, tikv_metrics.reduce_sql_metrics, Poll.SQL_METRICS
+        else:
+            kind, reduce, poll = "metrics", tikv_metrics.reduce_metrics, Poll.STORE_METRICS
+
         def handle_outcome(outcome: Outcome) -> None:
             if outcome.get("status") == 200:
-                self.emit(node.name, "metrics", tikv_metrics.reduce_metrics(outcome["body"].decode()))
+                self.emit(node.name, kind, reduce(outcome["body"].decode()))
             self._call_later(
-                self._pace.get_period(Poll.STORE_METRICS, share=self._pace.get_share()),
+                self._pace.get_period(poll, share=self._pace.get_share()),
                 lambda: self._read_metrics(node),
             )
 
-        self._client.request_store(node, _METRICS_REQUEST, tikv_metrics.DEADLINE_S, handle_outcome)
+        self._client.request_status_port(node, _METRICS_REQUEST, tikv_metrics.DEADLINE_S, handle_outcome)
 
-    def _request_status(self, node: StoreNode, on_end: OutcomeHandler) -> None:
-        self._client.request_store(node, _STATUS_REQUEST, tikv.DEADLINE_S, on_end)
+    def _request_status(self, node: StoreNode | TidbServer, on_end: OutcomeHandler) -> None:
+        self._client.request_status_port(node, _STATUS_REQUEST, tikv.DEADLINE_S, on_end)
 
     def _request_ping(self, member: PdMember, on_end: OutcomeHandler) -> None:
         self._client.request_member(member, _PING_REQUESTS[0].wire_request, pd.PING_DEADLINE_S, on_end)

@@ -255,10 +255,11 @@ def _build_isolation(sides: str, is_isolated_from: Callable[[SimContainer, SimCo
 
 
 def isolate_clients(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Partition the targets from the load generator."""
+    """Partition the targets from the load generator, or from the TiDB servers."""
+    clients = (world.load, *world.sql.servers.values())
     undos = []
     for target in targets:
-        client_addresses = _list_addresses(world, lambda container: container.process is world.load)
+        client_addresses = _list_addresses(world, lambda container: container.process in clients)
         undos.append(_hold_fault(world, target, ["drop", "both", client_addresses]))
     return combine_undos(undos)
 

@@ -19,6 +19,7 @@ from console.sim.physics.pd.cluster import PdCluster
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx_rules import parse_throttle
 from console.sim.physics.programs.program import NoSuchProgramError, Result
+from console.sim.physics.sql.layer import SqlLayer
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.raw_data import RawData
 from console.sim.physics.store.service import ServiceModel
@@ -46,6 +47,7 @@ class Machine:
         self.raft = Raft(self.kernel, self.fabric, self.stores)
         self.raw = RawData(self.kernel, self.raft)
         self.pd = PdCluster(self.kernel, self.engine, self.fabric, self.raft)
+        self.sql = SqlLayer(self.pd, self.raw)
         self.usages: dict[str, ContainerUsage] = {}
         self.programs: dict[str, Program] = {}
         self.files: dict[str, dict[str, int]] = {}  # volume or container ID -> path -> size in bytes

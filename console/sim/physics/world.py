@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Mapping
 
 from console.model.election_settings import RaftSettings
 from console.model.ycsb_keys import find_split_keys
-from console.sim.physics.client.ycsb_process import LoadProcess
 from console.sim.physics.engine.calls import SIGKILL_EXIT_CODE
-from console.sim.physics.engine.containers import ContainerLimits, Image, Network, NetworkEndpoint, SimContainer
+from console.sim.physics.engine.containers import (
+    ContainerLimits,
+    ContainerProcess,
+    Image,
+    Network,
+    NetworkEndpoint,
+    SimContainer,
+)
 from console.sim.physics.engine.execs import ExecRegistry
 from console.sim.physics.engine.networks import build_mac_address, list_addresses
 from console.sim.physics.engine.usage import ContainerUsage
@@ -21,6 +28,7 @@ from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.programs.commands import build_standard_programs
 from console.sim.physics.programs.helper import HelperProcess
+from console.sim.physics.sql.server import SQL_PORT, SQL_STATUS_PORT, TidbServer
 from console.sim.physics.store.region import Region
 from console.sim.physics.store.snapshots import Snapshots
 from console.sim.physics.store.statistics import Inspections
@@ -119,7 +127,7 @@ class World(Machine):
         image: Image,
         labels: dict[str, str],
         limits: ContainerLimits,
-        process: StoreNode | PdMember | LoadProcess | HelperProcess,
+        process: ContainerProcess,
         kind: str,
     ) -> SimContainer:
         """Add a container to the engine."""
@@ -137,6 +145,14 @@ class World(Machine):
         self.engine.containers[container.id] = container
         self.usages[container.id] = ContainerUsage(self.kernel, container, kind)
         return container
+
+    def spread_containers(self, host_count: int) -> list[str]:
+        """Assign containers to hosts round-robin, by the number that ends the service name, and return the hosts."""
+        hosts = [f"host{n}" for n in range(1, host_count + 1)] if host_count > 1 else [""]  # A single host has no name.
+        for container in self.engine.containers.values():
+            match = re.search(r"\d+$", container.service)
+            container.host = hosts[int(match[0]) % host_count if match else 0]
+        return hosts
 
     def find_network(self, name: str) -> Network:
         """Find a network by name or ID. Raises `EngineRefusalError` (404) if not found."""
@@ -206,6 +222,7 @@ IMAGE_SPECS = (
     ("busybox:1", 4_000_000, ()),
     ("chaos-console/nettools:1", 21_000_000, ("/usr/local/bin/chx",)),
 )
+TIDB_IMAGE_SPEC = ("pingcap/tidb:v8.5.5", 330_000_000, ("/tidb-server",))
 FIRST_REGION_ID = 1000  # as in tests/records/pd-api-samples
 FIRST_PEER_ID = 100_000
 
@@ -221,11 +238,17 @@ def _build_cluster(world: World) -> None:
     _add_load(world, network, free_addresses.__next__)
     with world.kernel.change():
         _elect_pd_leader(world)
-        world.load.start_running()
+        if world.spec.tidb:
+            _remove_load(world, network)
+            _add_sql_servers(world, network, free_addresses.__next__)
+        else:
+            world.load.start_running()
+    world.spread_containers(world.spec.hosts)
 
 
 def _add_images(world: World) -> None:
-    for tag, size, entrypoint in IMAGE_SPECS:
+    image_specs = (*IMAGE_SPECS, TIDB_IMAGE_SPEC) if world.spec.tidb else IMAGE_SPECS
+    for tag, size, entrypoint in image_specs:
         id_ = "sha256:" + world.engine.new_id()
         world.engine.images[id_] = Image(id_, tag, world.now - 86_400, size, entrypoint=entrypoint)
 
@@ -446,6 +469,35 @@ def _add_load(world: World, network: Network, next_address: Callable[[], str]) -
     )
     process.container = container
     _mark_running(world, network, container, name, next_address())
+
+
+def _remove_load(world: World, network: Network) -> None:
+    """Remove go-ycsb before it starts, because RawKV clients must not share a cluster with TiDB."""
+    container = world.load.container
+    container.status = "exited"
+    network.members.discard(container.id)
+    del world.engine.containers[container.id]
+
+
+def _add_sql_servers(world: World, network: Network, next_address: Callable[[], str]) -> None:
+    spec = world.spec
+    endpoints = ",".join(f"pd{i}:2379" for i in range(spec.members))
+    for number in range(spec.tidb):
+        name = f"tidb{number}"
+        server = TidbServer(world.pd, name)
+        container = world.register_container(
+            _build_container_name(world, name),
+            _find_image(world, "/tidb:"),
+            labels={**_build_labels(world, name), **spec.build_zone_label(number % spec.hosts)},
+            limits=ContainerLimits(),
+            process=server,
+            kind="tidb",
+        )
+        container.command = ("--store=tikv", f"--path={endpoints}", f"--advertise-address={name}", f"-P={SQL_PORT}")
+        container.ports[SQL_STATUS_PORT] = UNASSIGNED_PORT
+        server.container = container
+        _mark_running(world, network, container, name, next_address())
+        world.sql.add_server(server)
 
 
 def _mount_volume(world: World, container: SimContainer, service: str) -> None:

@@ -14,6 +14,7 @@ from aiohttp import web
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
+from console.sim.physics.sql.server import SQL_STATUS_PORT, TidbServer
 from console.sim.physics.store.numbers import STATUS_PORT, STORE_PORT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
@@ -24,6 +25,7 @@ from console.util.own_process import allow_files_for
 from .clock import SimClock
 from .listener import PortListener
 from .reachability import PortUpdater
+from .tidb import TidbStatusPort
 
 RequestHandler = Callable[[PortListener, web.BaseRequest], Awaitable[web.StreamResponse]]
 KEEPALIVE_S = 75.0
@@ -138,7 +140,7 @@ class _Port:
 
 
 class Ports:
-    """Owns the PD and store ports, and keeps their states in sync with the world.
+    """Owns the servers' ports, and keeps their states in sync with the world.
 
     Each port is published on 127.0.0.1 under a free port number.
 
@@ -161,6 +163,17 @@ class Ports:
             self._open_member_ports(member)
         for node in self.world.stores.values():
             self._open_store_ports(node)
+        for server in self.world.sql.servers.values():
+            self._open_sql_status_ports(server)
+
+    def _open_sql_status_ports(self, server: TidbServer) -> None:
+        handle = TidbStatusPort(self.clock, server).handle
+        container = server.container
+        published = _Port(PUBLISHED_HOST, 0, self._tls, handle_http=handle)
+        container.ports[SQL_STATUS_PORT] = self._register(published, container, SQL_STATUS_PORT).port
+        if self._direct:
+            direct = _Port(container.address, SQL_STATUS_PORT, self._tls, handle_http=handle)
+            self._register(direct, container, SQL_STATUS_PORT)
 
     def _open_member_ports(self, member: PdMember) -> None:
         container = member.container

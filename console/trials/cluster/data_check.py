@@ -10,18 +10,21 @@ from console.model.application import Period
 from console.model.consistency import DATABASE_PREFIX, MAX_CHECK_RATE, CheckRequest, CheckState, Verdict
 from console.model.session_api import RefusedError
 from console.util.structs import replace
+from console.util.virtual_time import is_virtual_time
 
 from .results import DataResult, DataVerdict
 
 CHECK_SHARE = 0.25  # Fraction of the workload's rate. Keeps the check from overloading a small cluster.
 MIN_CHECK_RATE = 8.0  # ops/s
+MAX_SIMULATED_RATE = 20.0  # In virtual time, the test takes as long as its requests take to simulate.
 WARM_UP_TICKS = 5
 READY_TIMEOUT_S = 30.0  # In real time, which the check also uses in a faster simulation.
 
 
 async def start_check(harness: RunHarness, baseline_ops: float) -> None:
     """Start the check with new keys. Raises RefusedError."""
-    rate = min(MAX_CHECK_RATE, max(MIN_CHECK_RATE, CHECK_SHARE * baseline_ops))
+    max_rate = MAX_SIMULATED_RATE if is_virtual_time() else MAX_CHECK_RATE
+    rate = min(max_rate, max(MIN_CHECK_RATE, CHECK_SHARE * baseline_ops))
     await harness.session.consistency.start(CheckRequest(rate=rate))
 
 

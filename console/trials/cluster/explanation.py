@@ -48,6 +48,8 @@ def _recommend_proxy_setting(evidence: ScenarioEvidence) -> str:
     )
     if evidence.is_scratch:
         advice += " To try it, create the scratch lab with `--set proxy.health-check=http`."
+    elif evidence.is_simulated:
+        advice += " To try it, add `--set proxy.health-check=http`."
     if evidence.client_timeout_s is None:
         advice += " If your applications have a read timeout, pass it as `--client-timeout`."
     return advice

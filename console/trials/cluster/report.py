@@ -77,7 +77,10 @@ def _build_cluster_suite(title: str, report: ClusterReport) -> Element:
     summary = f"{report.verdict.label}: {report.stop_reason or summarize_counts(report)}"
     cases.append(build_case(title, "verdict", build_problem(report.exit_code, summary)))
     suite = build_suite(title, cases)
-    if notes := _list_notes(report):
+    notes = _list_notes(report)
+    if report.mode == Mode.SIMULATED:
+        notes.append("The cluster was simulated.")
+    if notes:
         suite.append(tag("system-out", "\n".join(notes)))
     return suite
 

@@ -44,6 +44,7 @@ class ScenarioTrial(Trial):
             rto_s=report.rto_s,
             client_timeout_s=report.client_timeout_s,
             has_tidb=report.through_sql,
+            is_simulated=harness.is_embedded,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,
         )
         self._scenario = scenario

@@ -42,6 +42,8 @@ async def read_settings(harness: RunHarness) -> ElectionSettings:
 
 async def measure_idle_cpu(harness: RunHarness) -> float | None:
     """Return the total idle CPU usage of all servers, in percent of a core, or None if it is not reported."""
+    if harness.is_embedded:  # The simulator does not model the cost of Raft ticks.
+        return None
     await harness.clock.sleep(IDLE_SETTLE_S)
     before = harness.session.cluster
     await harness.clock.sleep(IDLE_S)

@@ -38,7 +38,7 @@ class TuningOverview(Struct, frozen=True):
             tag("p", "Chaos Console", class_="origin"),
             tag("h1", title),
             tag("p", f"Candidate: {', '.join(report.candidate.settings)}", class_="hypothesis"),
-            build_verdict(TONES.get(report.exit_code, "bad"), report.verdict.label.capitalize(), "", reason),
+            build_verdict(TONES.get(report.exit_code, "bad"), report.headline, "", reason),
             build_section("Result", _build_rows(report.rows)),
             build_section("Cost", _build_rows(report.cost_rows)),
             *charts,

@@ -18,6 +18,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.listed_rows import ComparisonRow
 from console.model.scratch import parse_setting
+from console.model.view import Mode
 from console.reports.run_comparison import compare_runs, compare_values
 
 from .result import PauseResult
@@ -47,6 +48,15 @@ class TuningReport(Struct, frozen=True):
         return choose_exit_code(self.verdict.status, [self.rollback])
 
     @property
+    def is_simulated(self) -> bool:
+        return any(run.mode == Mode.SIMULATED for run in (*self.baseline.runs, *self.candidate.runs))
+
+    @property
+    def headline(self) -> str:
+        """The verdict, marked if it is simulated."""
+        return self.verdict.label.capitalize() + (" on the simulator" if self.is_simulated else "")
+
+    @property
     def snippet(self) -> str:
         """The candidate's settings as TOML; empty unless it is an improvement."""
         return format_snippet(self.candidate.settings) if self.verdict is TuningVerdict.IMPROVED else ""
@@ -62,6 +72,7 @@ class TuningReport(Struct, frozen=True):
         """Return the report for `--json`."""
         return {
             "verdict": self.verdict.value,
+            "simulated": self.is_simulated,
             "reason": self.reason,
             "speedup": self.speedup,
             "baseline": _convert_side(self.baseline),

@@ -7,6 +7,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 
+from console.cluster.own_load import has_client
 from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
@@ -160,7 +161,8 @@ class Tuner:
                 idle_cpu = await measure_idle_cpu(harness)
                 costs[-1] = replace(costs[-1], idle_cpu_percent=idle_cpu)
                 self._report("idle CPU", "not measured" if idle_cpu is None else f"{idle_cpu:.0f}%", side)
-                if refusal := await start_own_load(harness.session, lambda *_: None):
+                needs_load = not has_client(harness.session.cluster)
+                if needs_load and (refusal := await start_own_load(harness.session, lambda *_: None)):
                     raise RefusedError(refusal.reason)
             if self.is_candidate_unsafe():
                 return

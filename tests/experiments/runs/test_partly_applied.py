@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.demo.tape.world_lab import _WorldControl
 from console.experiments.runs.experiment import SessionContext
 from console.experiments.runs.harness import RunHarness
 from console.model.fault import InjectionRequest, Outcome
 from console.model.platform import PlatformError
+from console.session.simulation.world_lab import _WorldControl
 from tests.experiments.stored_runs import load_experiment
 from tests.trials.virtual_commands import WARM_UP_S, break_server_start
 

@@ -10,7 +10,6 @@ import pytest
 
 from console.consistency.coverage import FaultCoverage
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.demo.tape.world_lab import _WorldControl
 from console.experiments.runs.harness import RunHarness
 from console.faults.injection_planner import InjectionPlanner
 from console.faults.pd.control import list_evicted_stores
@@ -21,6 +20,7 @@ from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
 from console.session.check_controller import CheckController
+from console.session.simulation.world_lab import _WorldControl
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.trials.cluster.plan import plan_test
 from console.trials.cluster.results import ClusterReport, DataVerdict, OverallVerdict, ScenarioVerdict

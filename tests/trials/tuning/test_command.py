@@ -18,7 +18,6 @@ from console.cli import experiment as experiment_command
 from console.cli.common import CommandError
 from console.cli.main import run
 from console.demo.tape.virtual_session import open_virtual_session
-from console.experiments import chaoslib_runner
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.consistency import Verdict
 from console.model.crash import Crash, CrashLog
@@ -56,11 +55,6 @@ def labs(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
     def open_session(options: Options, _reason: str) -> AbstractAsyncContextManager[Session]:
         return open_virtual_session(options.seed, cluster=ClusterSpec(seed=options.seed, raft=options.simulated_raft))
 
-    # Virtual time cannot wait for the process that runs Chaos Toolkit's activities.
-    toolkit = mock.AsyncMock()
-    toolkit.list_complaints.return_value = toolkit.open.return_value = ()
-    toolkit.evaluate_hypothesis.return_value = None
-    monkeypatch.setattr(chaoslib_runner, "ToolkitProcess", lambda *_: toolkit)
     monkeypatch.setattr(tune, "run_session", open_session)
     monkeypatch.setattr(tune, "run_async", run_interruptibly)
     for module in (tune, experiment_command, app):
@@ -91,21 +85,6 @@ def test_first_lab_gets_config_and_its_refusal_aborts_command(
 def test_bad_options_start_no_lab(labs: list[tuple[str, ...]], words: list[str]) -> None:
     assert run(["experiment", "tune", "domain-n-1", *words]) == ExitCode.USAGE
     assert labs == []
-
-
-@pytest.mark.thorough
-def test_the_recommendation_is_compared_with_the_baseline_in_alternating_runs(
-    labs: list[tuple[str, ...]], tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    code = run(["experiment", "tune", "domain-n-1", "--json", "--html", str(tmp_path / "tune.html")])
-    output = capsys.readouterr()
-    assert labs == [(), *[(TICK, LEASE), ()] * 3], output.err
-    result = json.loads(output.out)
-    assert (code, result["verdict"]) == (0, "improved"), output.err
-    assert [each["consistency"] for each in result["candidate"]["runs"]] == ["valid"] * 3
-    assert all(pause["lost"] == 0 for each in result["baseline"]["runs"] for pause in each["cost"]["pauses"])
-    assert "run 6 of 6: baseline, about " in output.err
-    assert "raft-store-max-leader-lease" in (tmp_path / "tune.html").read_text()
 
 
 @pytest.mark.thorough

@@ -37,6 +37,7 @@ PROFILE_BY_KIND = {
     "store": UsageProfile(
         cores=0.02, rx=2.3e3, tx=1.6e3, cold=140 * MIB, warm=500 * MIB, warm_s=90, pids=18, write=4e3
     ),
+    "tidb": UsageProfile(cores=0.03, rx=9e3, tx=9e3, cold=150 * MIB, warm=350 * MIB, warm_s=90, pids=12),  # [inference]
     "load": UsageProfile(cores=0.01, rx=200, tx=200, cold=60 * MIB, warm=95 * MIB, warm_s=20, pids=14),
     "other": UsageProfile(cores=0.0, rx=0, tx=0, cold=1 * MIB, warm=2 * MIB, warm_s=10, pids=1),
 }

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from itertools import count
+from typing import Any, TypeVar, cast
+
+T = TypeVar("T")
 
 
 class Meter:
@@ -118,6 +121,30 @@ class SimTimeline:
             if action is not None:
                 action()
         self.now = max(self.now, end_time)
+
+
+class TimelineWait:
+    """An awaitable that suspends a coroutine of the model for `seconds` of simulated time."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+
+    def __await__(self) -> Generator[TimelineWait, None, None]:
+        yield self
+
+
+async def run_on_event_loop(
+    work: Coroutine[Any, Any, T], advance_world: Callable[[], object], sleep: Callable[[float], Awaitable[None]]
+) -> T:
+    """Run a coroutine that awaits `TimelineWait` from an asyncio task, and return its result."""
+    try:
+        while True:
+            advance_world()
+            await sleep(work.send(None).seconds)
+    except StopIteration as end:
+        return cast("T", end.value)
+    finally:
+        work.close()
 
 
 class SimOperation:

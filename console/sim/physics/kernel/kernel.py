@@ -18,6 +18,7 @@ from .noise import CpuShortage, RandomStreams
 
 MIB = 1 << 20
 REGIONS_A_STORE = 4
+MAX_HOSTS_PER_ZONE = 3
 GIB = 1 << 30
 
 
@@ -47,6 +48,8 @@ class ClusterSpec(Struct, frozen=True):
     members: int = 3
     stores: int = 3
     zones: int = 0  # stores and PD members are assigned round-robin; 0 disables zone labels
+    tidb: int = 0  # TiDB servers behind a load balancer; such a cluster has no go-ycsb
+    has_http_health_check: bool = False  # the load balancer checks the status port instead of the SQL port
     regions: int = 12
     replicas: int = 3
     threads: int = 8  # as in tests/records/
@@ -90,6 +93,11 @@ class ClusterSpec(Struct, frozen=True):
             raise ValueError("read_share must be between 0 and 1")
         if self.noise < 0 or self.strain < 0:
             raise ValueError("noise and strain must not be negative")
+
+    @property
+    def hosts(self) -> int:
+        """The default number of hosts. A cluster with TiDB has one per store, and no host spans two zones."""
+        return min(self.stores, MAX_HOSTS_PER_ZONE * max(1, self.zones)) if self.tidb else 1
 
     def build_zone_label(self, number: int) -> dict[str, str]:
         """Return the zone label for the store or PD member with this number; empty without zones."""

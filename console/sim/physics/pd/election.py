@@ -20,6 +20,9 @@ ETCD_FROZEN_S = (3.7, 4.0)
 ETCD_QUORUM_BACK_S = (1.5, 3.9)
 LEASE_KILLED_S = (10.7, 12.7)
 LEASE_FROZEN_S = (10.9, 12.0)
+# The successor of a leader with a hung disk can block on that member's etcd, and then has to campaign again. This
+# happened in every run with TiDB (tests/sim/real_failovers.csv).
+HUNG_DISK_TAKEOVER_S = 12.5
 ORDERLY_CHANGE_S = (0.4, 0.9)
 RESIGN_S = (0.4, 0.6)
 STEP_DOWN_S = 4.9  # time until a leader without quorum steps down (docs/facts/tikv.md 2.3)
@@ -154,6 +157,8 @@ class Elections:
             self.lost_at = self.kernel.now
             self.lost_while_frozen = holder.container.alive
             wait = self._draw_failover_delay(LEASE_FROZEN_S if self.lost_while_frozen else LEASE_KILLED_S)
+            if holder.hung_since is not None and self.kernel.spec.tidb:
+                wait += HUNG_DISK_TAKEOVER_S
             self._lease_timer = self.kernel.call_later(wait, self._elect_pd_leader)
             if holder.serving:
                 self.kernel.call_later(self._step_down_s, lambda: self._step_down(holder))

@@ -81,7 +81,11 @@ class Raft:
         """Return whether this store could commit as the region's leader."""
         if store not in region.peers or not self.is_up(store) or self.stores[store].disk.hung:
             return False
-        return sum(self._can_copy(store, peer) for peer in region.peers) >= region.majority
+        return self.count_copies(region, store) >= region.majority
+
+    def count_copies(self, region: Region, leader: int) -> int:
+        """Return how many peers, including the leader, can receive and persist its log entries."""
+        return sum(self._can_copy(leader, peer) for peer in region.peers)
 
     def _can_copy(self, leader: int, peer: int) -> bool:
         """Return whether a peer can receive and persist the leader's log entries."""

@@ -188,9 +188,9 @@ class RawData:
             else:
                 self.kernel.call_later(RETRY_S, try_commit)
 
-        self.kernel.call_later(self._estimate_commit_delay(region), try_commit)
+        self.kernel.call_later(self.estimate_commit_delay(region), try_commit)
 
-    def _estimate_commit_delay(self, region: Region) -> float:
+    def estimate_commit_delay(self, region: Region) -> float:
         """Return the seconds until the leader and the fastest majority have persisted an entry."""
         raft = self.raft
         leader = region.leader
@@ -208,13 +208,21 @@ class RawData:
         current_value = self.committed.get(request.start)
         if request.swap is None or request.swap.expected_value == current_value:
             for key, value in request.changes.items():
-                self._commit(region, key, value)
+                self.commit(region, key, value)
             may_double = request.swap is not None and self.bug is PlantedBug.DOUBLE_SWAP
             if may_double and self.kernel.chance("raw").random() < DOUBLED_SHARE:
                 return self._apply(region, request)  # the client receives the second response
         return RawResponse(found={} if current_value is None else {request.start: current_value})
 
-    def _commit(self, region: Region, key: bytes, value: bytes | None) -> None:
+    def read_as_of(self, region: Region, key: bytes, at: float) -> bytes | None:
+        """Return a recent value of a key. Only the region's newest write can be hidden."""
+        write = self._newest_writes.get(region.id)
+        if write is not None and write.key == key and write.at > at:
+            return write.old_value
+        return self.committed.get(key)
+
+    def commit(self, region: Region, key: bytes, value: bytes | None) -> None:
+        """Apply a write that has reached a majority. None deletes the key."""
         old_value = self.committed.get(key)
         for store in region.peers:
             if self._can_reach_leader(region, store):

@@ -1,0 +1,1 @@
+"""Connects a session to an embedded simulator, in real or virtual time."""

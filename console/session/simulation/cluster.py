@@ -1,0 +1,63 @@
+"""Derives the simulated cluster from the session options, and gives a session its simulated clients."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from console.model.application import SimulatedKind
+from console.model.election_settings import RaftSettings
+from console.session.options import Options
+from console.session.resources import SessionResources
+from console.settings import Settings, SqlSettings, remove_cluster_settings
+from console.sim.application import SimulatedApplication, WorldCall
+from console.sim.physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
+from console.sim.physics.sql.layer import SQL_ENDPOINT
+from console.sim.sql_driver import SimulatedConnection, WorldRunner
+from console.util.structs import replace
+
+if TYPE_CHECKING:
+    from console.application.probes import Application
+
+MAX_SQL_RATE = 30  # ops/s of the built-in workload, because each statement is simulated in the console's process
+
+
+def build_cluster_spec(options: Options) -> ClusterSpec:
+    return ClusterSpec(
+        seed=1 if options.seed is None else options.seed,
+        stores=options.stores,
+        zones=options.zones,
+        regions=REGIONS_A_STORE * options.stores,
+        tidb=options.tidb,
+        has_http_health_check=options.has_http_health_check,
+        raft=options.simulated_raft,
+        pd=options.simulated_pd,
+    )
+
+
+def adapt_settings(settings: Settings, spec: ClusterSpec) -> Settings:
+    """Replace the settings that describe the user's real cluster."""
+    settings = remove_cluster_settings(settings)
+    if not spec.tidb:
+        return settings
+    load = replace(settings.load, rate=min(settings.load.rate, MAX_SQL_RATE))
+    return replace(settings, sql=SqlSettings(address=SQL_ENDPOINT), load=load)
+
+
+def connect_world(resources: SessionResources, call: WorldCall, run: WorldRunner) -> None:
+    """Let the session's SQL clients, simulated apps and demos reach the model."""
+
+    def build_application(kind: SimulatedKind) -> Application:
+        if not kind.uses_sql:
+            return SimulatedApplication(call, kind)
+        from console.sim.sql_application import SimulatedSqlApplication
+
+        return SimulatedSqlApplication(run, kind, resources.clock.speed)
+
+    async def tune_stores(raft: RaftSettings) -> None:
+        await call(lambda world: world.tune_stores(raft))
+
+    assert resources.actor is not None
+    resources.actor.lab.connect_simulated_sql = partial(SimulatedConnection.open, run)
+    resources.simulate_application = build_application
+    resources.tune_simulator = tune_stores

@@ -1,0 +1,1 @@
+"""Models the SQL layer: TiDB servers, their load balancer, connections and transactions."""

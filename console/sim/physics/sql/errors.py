@@ -1,0 +1,32 @@
+"""The errors that a simulated SQL client receives."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+
+class ErrorCode(Enum):
+    """A MySQL error number, with the class that TiDB's metrics prefix it with. Client-side errors have no class."""
+
+    NO_SUCH_TABLE = 1146, "schema", "Table doesn't exist"
+    LOCK_WAIT_TIMEOUT = 1205, "tikv", "Lock wait timeout exceeded; try restarting transaction"
+    NOT_SUPPORTED = 1235, "planner", "The simulator does not support this statement"
+    CANNOT_CONNECT = 2003, "", "Can't connect to MySQL server"
+    CONNECTION_LOST = 2013, "", "Lost connection to MySQL server during query"
+    PD_TIMEOUT = 9001, "tikv", "PD server timeout"
+    REGION_UNAVAILABLE = 9005, "tikv", "Region is unavailable"
+    WRITE_CONFLICT = 9007, "kv", "Write conflict"
+    DISK_FULL = 1105, "tikv", "tikv disk full"
+
+    def __init__(self, number: int, error_class: str, message: str) -> None:
+        self.number = number
+        self.error_class = error_class
+        self.message = message
+
+
+class SqlError(Exception):
+    """A statement or a login failed. As in MySQL drivers, `args` holds the number and the message."""
+
+    def __init__(self, code: ErrorCode) -> None:
+        super().__init__(code.number, code.message)
+        self.code = code

@@ -1,0 +1,187 @@
+"""Answers the fixed statements that the console and the simulated apps send. Any other statement gets error 1235."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from .errors import ErrorCode, SqlError
+from .server import SQL_STATUS_PORT
+from .session import TidbSession
+from .tables import Table
+
+Rows = list[tuple[Any, ...]]
+_TABLE = r"(?P<table>[\w`.]+)"
+
+
+class Statement(NamedTuple):
+    """A recognized statement, with the values of its placeholders."""
+
+    session: TidbSession
+    match: re.Match[str]
+    values: Sequence[Any]
+
+    @property
+    def table_name(self) -> str:
+        return (self.match.groupdict().get("table") or "").replace("`", "")
+
+    @property
+    def table(self) -> Table:
+        return self.session.shared.catalog.find_table(self.table_name)
+
+
+Handler = Callable[[Statement], Awaitable[Rows | None]]
+_HANDLERS: dict[re.Pattern[str], Handler] = {}
+
+
+def _answers(pattern: str) -> Callable[[Handler], Handler]:
+    """Register the handler for statements that start with `pattern`."""
+    return lambda handler: _HANDLERS.setdefault(re.compile(pattern, re.DOTALL), handler)
+
+
+@lru_cache(maxsize=256)
+def find_handler(text: str) -> tuple[Handler, re.Match[str]]:
+    """Return the handler of a statement. Raises SqlError if there is none."""
+    for pattern, handler in _HANDLERS.items():
+        if match := pattern.match(text):
+            return handler, match
+    raise SqlError(ErrorCode.NOT_SUPPORTED)
+
+
+# Sessions and transactions
+
+
+@_answers(r"SET innodb_lock_wait_timeout = (\d+)")
+async def _set_lock_wait_timeout(statement: Statement) -> None:
+    statement.session.lock_wait_timeout_s = float(statement.match[1])
+
+
+@_answers(r"SET SESSION |CREATE DATABASE |SELECT tidb_partition_id |SELECT DISTINCT attr_value ")
+async def _return_no_rows(_statement: Statement) -> None:
+    pass
+
+
+@_answers("BEGIN")
+async def _begin(statement: Statement) -> None:
+    await statement.session.begin()
+
+
+@_answers("COMMIT")
+async def _commit(statement: Statement) -> None:
+    await statement.session.commit()
+
+
+@_answers("ROLLBACK")
+async def _roll_back(statement: Statement) -> None:
+    statement.session.end_transaction()
+
+
+# Rows
+
+
+@_answers(rf"SELECT (?P<column>v|balance) FROM {_TABLE} (?P<stale>AS OF)?.*WHERE \w+ = %s(?P<locks> FOR UPDATE)?")
+async def _select_row(statement: Statement) -> Rows:
+    key = statement.table.build_key(statement.values[0])
+    if statement.match["locks"]:
+        await statement.session.lock(key)
+    value = await statement.session.read(key, is_stale=bool(statement.match["stale"]))
+    if value is None:
+        return []
+    return [(int(value) if statement.match["column"] == "balance" else value,)]
+
+
+@_answers(rf"SELECT k FROM {_TABLE} WHERE k >= ")
+async def _select_keys(statement: Statement) -> Rows:
+    table = statement.table
+    start, end, limit = statement.values
+    rows = await statement.session.scan(table.build_key(start), table.build_key(end))
+    return [(key.removeprefix(table.prefix),) for key in list(rows)[:limit]]
+
+
+@_answers(rf"SELECT id, balance FROM {_TABLE}")
+async def _select_balances(statement: Statement) -> Rows:
+    table = statement.table
+    rows = await statement.session.scan(table.prefix, table.end)
+    return [(int(key.removeprefix(table.prefix)), int(value)) for key, value in rows.items()]
+
+
+@_answers(rf"SELECT 1 AS \w+(?: FROM {_TABLE})?")
+async def _select_one(statement: Statement) -> Rows:
+    if statement.table_name:
+        await statement.session.fetch_timestamp()
+        await statement.session.read(statement.table.prefix)
+    return [(1,)]
+
+
+@_answers(rf"INSERT INTO {_TABLE} VALUES (?P<rows>.*)")
+async def _insert(statement: Statement) -> None:
+    rows = [statement.values] if statement.values else re.findall(r"(\d+), (\d+)", statement.match["rows"])
+    for primary_key, value in rows:
+        await statement.session.write(statement.table.build_key(primary_key), str(value).encode())
+
+
+@_answers(rf"UPDATE {_TABLE} SET \w+ = %s WHERE \w+ = %s")
+async def _update(statement: Statement) -> None:
+    value, primary_key = statement.values
+    await statement.session.write(statement.table.build_key(primary_key), str(value).encode())
+
+
+# Schema
+
+
+@_answers(r"CREATE TABLE (\S+)")
+async def _create_table(statement: Statement) -> None:
+    await statement.session.fetch_timestamp()
+    statement.session.shared.catalog.create_table(statement.match[1])
+
+
+@_answers(r"DROP DATABASE IF EXISTS (\S+)")
+async def _drop_database(statement: Statement) -> None:
+    await statement.session.fetch_timestamp()
+    statement.session.shared.catalog.drop_database(statement.match[1])
+
+
+@_answers(rf"/\*T! SPLIT TABLE {_TABLE} BY (?P<keys>.*)")
+async def _split_table(statement: Statement) -> None:
+    literals = re.findall(r"\((?:x'(\w+)'|(\d+))\)", statement.match["keys"])
+    keys = [statement.table.prefix + (bytes.fromhex(binary) or number.encode()) for binary, number in literals]
+    statement.session.shared.pd.split_regions(keys)
+
+
+# System tables
+
+
+@_answers(rf"SHOW TABLE {_TABLE} REGIONS")
+async def _show_regions(statement: Statement) -> Rows:
+    await statement.session.fetch_timestamp()
+    regions = statement.session.shared.catalog.list_regions(statement.table.prefix, statement.table.end)
+    return [(region.id, "", "", 0, region.reported_leader) for region in regions]
+
+
+@_answers("SHOW GRANTS")
+async def _show_grants(_statement: Statement) -> Rows:
+    return [("GRANT ALL PRIVILEGES ON *.* TO 'root'@'%'",)]
+
+
+@_answers("SELECT ddl_id ")
+async def _list_server_ids(statement: Statement) -> Rows:
+    return [(server.server_id,) for server in statement.session.shared.servers.values()]
+
+
+@_answers("SELECT table_schema, table_name, tidb_table_id ")
+async def _find_table_id(statement: Statement) -> Rows:
+    table = statement.session.shared.catalog.tables.get(".".join(statement.values))
+    return [] if table is None else [(*statement.values, table.id)]
+
+
+@_answers("SELECT instance, summary_begin_time, ")
+async def _summarize_statements(statement: Statement) -> Rows:
+    excluded_text = statement.values[0].strip("%")
+    rows: Rows = []
+    for server in statement.session.shared.servers.values():
+        for (text, table), executions in server.counters.summary.items():
+            if server.is_serving and excluded_text not in text:
+                rows.append((f"{server.name}:{SQL_STATUS_PORT}", server.generation, text, table, "", "", executions))
+    return rows

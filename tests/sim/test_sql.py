@@ -1,0 +1,127 @@
+"""Test the simulated SQL layer: the load balancer, timestamps, row locks and the status port."""
+
+from __future__ import annotations
+
+import asyncio
+
+import httpx
+import pytest
+
+from console.model.consistency import CheckRequest, Verdict
+from console.observe.tikv_metrics import reduce_sql_metrics
+from console.session.factory import open_session
+from console.session.options import Options
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.sql.errors import SqlError
+from console.sim.physics.world import World
+from console.sim.server import SimServer
+
+INSERT = "INSERT INTO shop.orders VALUES (%s, %s)"
+SELECT = "SELECT v FROM shop.orders WHERE k = %s"
+MAX_WAIT_S = 120
+
+
+def finish(world: World, work):
+    """Run a coroutine of the model. Raises TimeoutError if it hangs."""
+    deadline = world.now + MAX_WAIT_S
+    try:
+        while world.now < deadline:
+            world.advance(world.now + work.send(None).seconds)
+    except StopIteration as end:
+        return end.value
+    work.close()
+    raise TimeoutError
+
+
+class Client:
+    def __init__(self, world: World, host: str = "haproxy") -> None:
+        self.world = world
+        self.session = finish(world, world.sql.connect(host))
+        self.container = self.session.connection.server.container
+
+    def execute(self, statement: str, *values):
+        return finish(self.world, self.world.sql.execute(self.session, statement, values))
+
+
+@pytest.fixture
+def world() -> World:
+    return World(ClusterSpec(tidb=2, zones=3))
+
+
+def test_servers_share_data_and_connections(world: World) -> None:
+    first, second = Client(world), Client(world)
+    first.execute(INSERT, 1, "book")
+    assert (first.container.service, second.container.service) == ("tidb0", "tidb1")
+    assert second.execute(SELECT, 1) == [(b"book",)]
+
+
+@pytest.mark.parametrize(("has_http_check", "error"), [(False, TimeoutError), (True, SqlError)])
+def test_only_http_checks_release_a_client_of_a_frozen_server(has_http_check: bool, error: type) -> None:
+    world = World(ClusterSpec(tidb=2, has_http_health_check=has_http_check))
+    client = Client(world)
+    world.calls.pause(client.container)
+    world.advance(world.now + 1)
+    with pytest.raises(error):
+        client.execute(SELECT, 1)
+
+
+def test_write_needs_a_timestamp(world: World) -> None:
+    client = Client(world)
+    for member in world.pd.members.values():
+        world.crash(member.container)
+    with pytest.raises(SqlError, match="9001"):
+        client.execute(INSERT, 1, "book")
+
+
+def test_open_transaction_blocks_writers_until_it_commits(world: World) -> None:
+    holder, waiter = Client(world), Client(world)
+    holder.execute("BEGIN")
+    holder.execute(INSERT, 1, "first")
+    assert waiter.execute(SELECT, 1) == []
+    with pytest.raises(SqlError, match="1205"):
+        waiter.execute(INSERT, 1, "second")
+    holder.execute("COMMIT")
+    waiter.execute(INSERT, 1, "second")
+    assert holder.execute(SELECT, 1) == [(b"second",)]
+
+
+def test_locks_of_a_frozen_server_expire_and_its_commit_fails(world: World) -> None:
+    holder, waiter = Client(world), Client(world)
+    holder.execute("BEGIN")
+    holder.execute(INSERT, 1, "first")
+    world.calls.pause(holder.container)
+    waiter.execute(INSERT, 1, "second")
+    assert world.now == pytest.approx(20, abs=1)
+    world.calls.unpause(holder.container)
+    with pytest.raises(SqlError, match="9007"):
+        holder.execute("COMMIT")
+
+
+@pytest.mark.parametrize(("statement", "code"), [("SELECT 1 AS one FROM shop.missing", "1146"), ("ANALYZE t", "1235")])
+def test_errors_have_mysql_codes(world: World, statement: str, code: str) -> None:
+    with pytest.raises(SqlError, match=code):
+        Client(world).execute(statement)
+
+
+def test_status_port_counts_statements() -> None:
+    with SimServer(tidb=1, warmup=1) as server:
+        server.call(lambda world: Client(world).execute(SELECT, 1))
+        url = server.addresses.status["tidb0"]
+        assert "TiDB" in httpx.get(f"{url}/status").json()["version"]
+        assert reduce_sql_metrics(httpx.get(f"{url}/metrics").text)["sql_n"] == 1
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("stale_reads", "verdict"), [(False, Verdict.VALID), (True, Verdict.VIOLATED)])
+async def test_consistency_check_runs_over_sql_in_real_time(tmp_path, stale_reads: bool, verdict: Verdict) -> None:
+    session = await open_session(Options(sim=True, tidb=2, zones=3, home=tmp_path))
+    check = session.consistency
+    try:
+        await session.start()
+        await check.start(CheckRequest(stale_reads=stale_reads))
+        assert await session.wait_until(lambda: check.state.analysis.checked > 300, 60)
+        async with asyncio.timeout(60):
+            await check.stop()
+        assert (check.state.analysis.verdict, check.state.error) == (verdict, "")
+    finally:
+        await session.close("test finished")

@@ -1,0 +1,162 @@
+"""Run the simulator command of each task page, and compare `cluster test` with the oracle and with a real cluster."""
+
+from __future__ import annotations
+
+import csv
+import json
+import math
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from console.cli.main import run
+from console.model.exit_codes import ExitCode
+
+from .sql_oracle import OracleRun, Request, run_with_oracle
+
+DOCS = Path(__file__).parents[2] / "docs"
+REAL_FAILOVERS = list(csv.DictReader((Path(__file__).parent / "real_failovers.csv").read_text().splitlines()))
+HUNG_TIDB_SCENARIOS = ["tidb-pause", "tidb-partition", "zone-partition"]
+ELECTION_SPREAD_S = 5.0  # Half the range of TiKV's random election timeout. Each real scenario ran only 1 to 3 times.
+
+
+def list_simulator_commands(page: str) -> list[list[str]]:
+    lines = re.findall(r"^ *chaos-console (.*(?:--sim|sim:).*)$", (DOCS / page).read_text(), re.MULTILINE)
+    return [shlex.split(line) for line in lines]
+
+
+def assert_matches_real_cluster(scenario: dict, health_check: str) -> None:
+    runs = [row for row in REAL_FAILOVERS if row["scenario"] == scenario["name"].replace("host-", "zone-")]
+    if scenario["name"] in HUNG_TIDB_SCENARIOS:
+        runs = [row for row in runs if row["health_check"] == health_check]
+    impact = scenario["impact"]
+    recoveries_s = [float(row["recovery_s"]) for row in runs]
+    recovery_s = math.inf if impact["recovery_s"] is None else impact["recovery_s"]
+    assert {scenario["result"]} == {row["result"] for row in runs}, scenario
+    assert min(recoveries_s) - ELECTION_SPREAD_S <= recovery_s <= max(recoveries_s) + ELECTION_SPREAD_S, scenario
+    for row in runs:
+        if (row["client"], row["health_check"]) == ("built-in", health_check):
+            assert bool(impact["outage_s"]) == bool(float(row["outage_s"])), scenario
+            assert bool(impact["errors"]) == bool(int(row["errors"])), scenario
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("health_check", ["tcp", "http"])
+def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) -> None:
+    default, fixed = list_simulator_commands("cluster-test.md")
+    observed = run_with_oracle(*(fixed if health_check == "http" else default))
+
+    scenarios = observed.result["scenarios"]
+    failed = [each for each in scenarios if each["result"] != "PASS"]
+    assert (len(scenarios), observed.result["mode"], observed.list_contradictions()) == (15, "SIMULATED", [])
+    assert [each["name"] for each in failed] == ([] if health_check == "http" else HUNG_TIDB_SCENARIOS)
+    assert all(shlex.join(fixed[len(default) :]) in each["next_step"] for each in failed)
+    for scenario in scenarios:
+        assert_matches_real_cluster(scenario, health_check)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", range(6))
+def test_verdicts_match_the_oracle_on_random_clusters(seed: int) -> None:
+    rng = Random(seed)
+    options = [
+        f"--tidb={rng.randint(2, 4)}",
+        f"--stores={rng.randint(3, 6)}",
+        f"--set=proxy.health-check={rng.choice(['tcp', 'http'])}",
+        f"--rto={rng.choice([6, 30])}",
+        f"--only={rng.choice(HUNG_TIDB_SCENARIOS)},{rng.choice(['store-pause', 'pd-leader-kill', 'host-kill'])}",
+        *rng.choice([[], ["--client-timeout=5s"], ["--client-timeout=45s"]]),
+    ]
+    assert run_with_oracle("cluster", "test", "--sim", f"--seed={seed}", *options).list_contradictions() == [], options
+
+
+@pytest.mark.parametrize(
+    ("verdict", "waited_s", "is_contradicted"),
+    [("PASS", 10, False), ("PASS", 50, True), ("FAIL", 10, True), ("FAIL", 50, False), ("INCONCLUSIVE", 10, True)],
+)
+def test_oracle_contradicts_only_wrong_verdicts(verdict: str, waited_s: float, is_contradicted: bool) -> None:
+    result = {"rto_s": 30, "scenarios": [{"name": "tidb-pause", "result": verdict, "explanation": ""}]}
+    observed = OracleRun(result, [Request(began=100, ended=100 + waited_s)], faults={"tidb-pause": (100, 160)})
+    assert bool(observed.list_contradictions()) == is_contradicted
+
+
+@pytest.mark.thorough
+def test_same_seed_gives_the_same_result_in_another_process() -> None:
+    command = [
+        sys.executable,
+        "-m",
+        "console",
+        *shlex.split("cluster test --sim --tidb 2 --only zone-kill --yes --json"),
+    ]
+    outputs = [subprocess.check_output(command, env={**os.environ, "PYTHONHASHSEED": seed}) for seed in "12"]
+    first, second = (json.loads(output)["scenarios"] for output in outputs)
+    assert first == second
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("app", "results"),
+    [("sql-healthy", ["PASS", "PASS"]), ("sql-no-timeout", ["PASS", "FAIL"]), ("sql-no-reconnect", ["FAIL", "FAIL"])],
+)
+def test_app_test_tells_the_sql_apps_apart(app: str, results: list[str], capsys) -> None:
+    (command,) = list_simulator_commands("app-test.md")
+    code = run([word.replace("sql-no-timeout", app) for word in command])
+    output = capsys.readouterr().out
+    assert re.findall(r"^tidb-\w+ .* (\w+)$", output, re.MULTILINE) == results
+    assert (code, "on the simulator" in output) == ("FAIL" in results, True)
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(600)
+def test_tune_finds_shorter_elections(tmp_path: Path, capsys) -> None:
+    (command,) = list_simulator_commands("tuning.md")
+    code = run([*command, "--json", "--html", str(tmp_path / "tune.html")])
+    output = capsys.readouterr()
+    result = json.loads(output.out)
+    assert (code, result["verdict"], result["simulated"]) == (0, "improved", True), output.err
+    assert re.findall(r"run \d of 6: (\w+), about ", output.err) == ["candidate", "baseline"] * 3
+    assert result["candidate"]["settings"] == [
+        "raftstore.raft-base-tick-interval=200ms",
+        "raftstore.raft-store-max-leader-lease=1800ms",
+    ]
+    assert [each["consistency"] for each in result["candidate"]["runs"]] == ["valid"] * 3
+    assert all(pause["lost"] == 0 for each in result["baseline"]["runs"] for pause in each["cost"]["pauses"])
+    page = (tmp_path / "tune.html").read_text()
+    assert "Improved on the simulator" in page
+    assert "raft-store-max-leader-lease" in page
+
+
+@pytest.mark.thorough
+def test_demo_runs_over_sql(capsys) -> None:
+    assert run([*list_simulator_commands("demo.md")[0], "--auto", "--plain"]) == 0
+    output = capsys.readouterr().out
+    assert "over SQL via haproxy" in output
+    assert "rules: kill on tikv" in output
+    assert "not injected" not in output
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("cluster test --yes --tidb 2", "--tidb requires --sim"),
+        ("cluster test --yes --set proxy.health-check=http", "--set requires --sim"),
+        ("cluster test --yes --sim --set proxy.health-check=http", "use --tidb 2 or more"),
+        ("cluster test --yes --sim --set raftstore.apply-pool-size=3", "does not model"),
+        ("cluster test --yes --sim --set raftstore.raft-base-tick-interval=200ms", "leader-lease=1800ms"),
+        ("cluster test --yes --sim --set raftstore.raft-base-tick-interval=0s", "must be a duration"),
+        ("cluster test --yes --sim --set pd:lease=true", "must be a whole number"),
+        ("cluster test --yes --sim --tidb 2 --load ./load.sh", "cannot connect to a simulated TiDB"),
+        ("app test --sim --tidb 2 --url http://127.0.0.1:1/", "cannot connect to a simulated TiDB"),
+        ("experiment tune domain-n-1 --sim --docker", "cannot be combined"),
+    ],
+)
+def test_unsupported_options_are_refused(command: str, message: str, capsys) -> None:
+    assert run(command.split()) == ExitCode.USAGE
+    assert message in capsys.readouterr().err
