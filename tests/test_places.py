@@ -28,7 +28,7 @@ from console.faults.platform import NOT_OFFERED
 from console.model.correct_diagnosis import find_answer_word, format_answer_word, is_correct_diagnosis
 from console.model.fault_catalogue import DIAGNOSIS_WORDS, SAME_AS
 from console.model.observation import LAB, Observation
-from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
+from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom, Trait, list_symptoms
 from console.observe.record import FlightRecord
 from console.session.replay.json_report import build_report
 from console.sim.evaluate.eval_case import EvalCase
@@ -50,6 +50,7 @@ NO_KINDS = {
     FaultWord.CRASH,
 }
 UNWEIGHED_CLUES = {
+    *list_symptoms(Trait.SQL),  # read by `diagnose/sql`
     Symptom.ALL_LATE,  # tells noise.py that the host is busy
     Symptom.CARRIES_ALL,  # names the component to look at, not what is wrong with it
     Symptom.CLIENT_SLOW,  # every fault may slow the clients

@@ -28,7 +28,7 @@ from .common import (
     run_async,
     run_session,
 )
-from .observation import check_answered, wait_until_evaluated, wait_until_observed
+from .observation import check_answered, wait_for_sql_verdict, wait_until_evaluated, wait_until_observed
 from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
@@ -104,6 +104,7 @@ async def _diagnose_incident(
     options.settings.diagnose.auto = "off"  # Keep other incidents from interrupting this diagnosis.
     async with run_session(options, "diagnosis finished") as session:
         await wait_until_observed(session)
+        await wait_for_sql_verdict(session)
         if not await session.wait_until(lambda: bool(session.diagnosed), seconds):
             return None
         await asyncio.sleep(min(_EVIDENCE_WAIT_S, seconds))
@@ -139,6 +140,7 @@ def _to_data(diagnosis: Diagnosis) -> dict[str, Any]:
     return {
         "fault": diagnosis.fault,
         "component": diagnosis.component,
+        **diagnosis.describe_layer(),
         "confidence": diagnosis.confidence,
         "narrative": diagnosis.narrative,
         "severity": diagnosis.severity,

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
+from console.model.sql_evidence import SqlMetric
 from console.util.safe_output import clean_line
 
 from .common import CommandError
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 MAX_JUDGING_S = 5.0  # A symptom seen by only one source is confirmed after 3.5s.
+MAX_SQL_VERDICT_S = 10.0
+EVALUATION_PERIOD_S = 1.2  # Within this time, new evidence reaches the diagnosis.
 LAST_CONFIG = "slow"  # The last part of PD's config to be fetched, after the region checks.
 DETECTION_S = 0.75  # When idle, the detectors run twice a second.
 SETTLED_S = 4.0  # After this long, startup work no longer delays a session.
@@ -91,6 +94,30 @@ async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_
         return have_detectors_run and all(incident.sure or incident.ended is not None for incident in view.incidents)
 
     await session.wait_until(is_evaluated, timeout_s)
+
+
+async def wait_for_sql_verdict(session: Session) -> None:
+    """On a cluster with TiDB, wait until the SQL path looks healthy, or an incident on it has been explained."""
+    from console.model.traffic_source import has_tidb
+
+    def is_decided() -> bool:
+        cluster = session.cluster
+        sql = cluster.sql
+        for each in session.diagnosed:
+            if each.diagnosis.sql is not None:
+                return sql.inspection is not None and cluster.t - sql.inspection.t > EVALUATION_PERIOD_S
+        if session.sql_monitor.endpoint and (not sql.rounds or sql.rounds[-1].has_failed):
+            return False
+        scrapes = [server.metrics for server in cluster.sql_servers.values() if server.metrics is not None]
+        if not scrapes:
+            return not has_tidb(cluster) or cluster.t > SETTLED_S
+        has_had_errors = any(each.values.get(SqlMetric.ERRORS) for each in scrapes)
+        if has_had_errors and not sql.samples:
+            return False
+        has_errors = any(sample.increases.get(SqlMetric.ERRORS) for sample in sql.samples)
+        return not has_errors and not any(each.values.get(SqlMetric.IN_FLIGHT) for each in scrapes)
+
+    await session.wait_until(is_decided, MAX_SQL_VERDICT_S)
 
 
 def check_answered(view: View) -> None:

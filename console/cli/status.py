@@ -25,6 +25,7 @@ from console.model.health.component_health import (
     evaluate_store,
 )
 from console.model.health.health_problems import list_notes
+from console.model.incident import Incident
 from console.model.listed_rows import ServiceState
 from console.model.observation import Reach, name_engine_source
 from console.model.view import View
@@ -32,8 +33,16 @@ from console.observe.supervised_source import HealthReporter
 from console.session.service_checks import ServiceChecks
 
 from .common import Seconds, build_options, cluster_options, emit_json, print_table, run_async, run_session
-from .observation import MAX_JUDGING_S, check_answered, list_source_errors, wait_until_evaluated, wait_until_observed
+from .observation import (
+    MAX_JUDGING_S,
+    check_answered,
+    list_source_errors,
+    wait_for_sql_verdict,
+    wait_until_evaluated,
+    wait_until_observed,
+)
 from .option_groups import ClusterArgs
+from .wrapped_text import wrap_text
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -96,6 +105,7 @@ async def _observe_cluster(options: Options, least_s: float, timeout_s: float, w
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_evaluated(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
         await _wait_for_engines(session)
+        await wait_for_sql_verdict(session)
         if workload:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), _WORKLOAD_WAIT_S)
         return session.view(), complete
@@ -134,10 +144,7 @@ def to_data(view: View) -> dict[str, Any]:
 
     intervals = cluster.workload.intervals
     latest_ops = intervals[-1].ops if intervals else None
-    incidents = [
-        {"component": incident.component, "began_s": incident.began, "over_s": incident.ended}
-        for incident in view.incidents
-    ]
+    incidents = [_describe_incident(view, incident) for incident in view.incidents]
     injections = [
         {"id": injection.id, "kind": injection.kind, "target": injection.component, "state": injection.state.value}
         for injection in view.active
@@ -153,6 +160,14 @@ def to_data(view: View) -> dict[str, Any]:
         "disarmed": view.disarmed or None,
         "machine": describe_console_delay(view.cluster) or None,
     }
+
+
+def _describe_incident(view: View, incident: Incident) -> dict[str, Any]:
+    data: dict[str, Any] = {"component": incident.component, "began_s": incident.began, "over_s": incident.ended}
+    diagnosis = view.verdicts.get(incident.id)
+    if diagnosis is not None and diagnosis.sql is not None:
+        data |= {"fault": diagnosis.fault, "narrative": diagnosis.narrative, **diagnosis.describe_layer()}
+    return data
 
 
 def _measure_cluster(view: View) -> dict[str, Any]:
@@ -295,6 +310,8 @@ def _print_findings(view: View, data: Mapping[str, Any]) -> None:
         verdict = view.verdicts.get(incident.id)
         if verdict:
             click.echo(f"incident: {verdict.fault} on {verdict.component}")
+            if verdict.sql is not None:
+                click.echo(wrap_text(f"{verdict.narrative} {verdict.action}", "  "))
         else:
             click.echo(f"incident: unknown on {incident.component}")
     for text in data["troubles"]:

@@ -38,11 +38,12 @@ from console.model.observation import (
 )
 from console.model.platform import PLATFORM_BY_SOURCE
 from console.model.reads import PAUSE_KIND, READER, ROUND_KIND
+from console.model.sql_evidence import INSPECTION_KIND, PROBE_KIND, SQL_MONITOR
 from console.tikv.names import find_role
 from console.util.finite_number import read_finite
 from console.util.structs import replace
 
-from . import application, engine, load_tool, own_load, pd, pd_stores, reads, servers, workload
+from . import application, engine, load_tool, own_load, pd, pd_stores, reads, servers, sql_evidence, workload
 from .fallback_throughput import add_check_interval, add_sql_intervals
 from .probes import add_probe_response
 from .servers import add_store
@@ -213,6 +214,7 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
         VERIFY_KIND: application.fold_verification,
         SQL_ROUND_KIND: application.fold_sql_round,
     },
+    SQL_MONITOR: {PROBE_KIND: sql_evidence.fold_probe, INSPECTION_KIND: sql_evidence.fold_inspection},
     OWN_LOAD: {"state": own_load.fold_state},
     YCSB: _FOLDERS_OF_LOAD_OUTPUT,
     LOAD_TOOL: {**_FOLDERS_OF_LOAD_OUTPUT, STATE_KIND: load_tool.fold_state},

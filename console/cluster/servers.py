@@ -19,7 +19,7 @@ from console.tikv.address import name_by_address
 from console.tikv.names import guess_role
 from console.util.structs import replace
 
-from . import sql_traffic
+from . import sql_evidence, sql_traffic
 from .fallback_throughput import add_sql_intervals, add_store_interval
 
 # TiKV exports these counters only after their first event, so a missing counter means zero.
@@ -46,6 +46,7 @@ def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
     cluster = replace(
         cluster,
         sql_servers={**cluster.sql_servers, obs.src: replace(server, metrics=metrics)},
+        sql=sql_evidence.add_sample(cluster.sql, obs.src, server.metrics, metrics),
         sql_traffic=sql_traffic.add_scrape(cluster.sql_traffic, obs.src, server.metrics, metrics),
     )
     return add_sql_intervals(cluster, obs.t)

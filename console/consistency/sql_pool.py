@@ -27,7 +27,7 @@ from console.observe.instance_facts import InstanceFacts
 from console.settings import SqlSettings
 from console.tikv.address import split_address
 from console.tikv.command_line import find_bound_port
-from console.util.secrets import SQL_PASSWORD_VARIABLE, register_secret
+from console.util.secrets import SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE, register_secret
 
 from .sql_connection import open_connection
 from .sql_errors import CANNOT_CONNECT_CODE, SqlSetupError
@@ -36,7 +36,6 @@ MAX_LIFETIME_S = 10.0  # so that a server gets connections again soon after it r
 MIN_LIFETIME_S = 8.0  # lifetimes vary, so that the connections do not all expire together
 CONNECT_TIMEOUT_S = 5.0  # per host, including the login
 LIST_PERIOD_S = 1.0  # how long the platform's instance list is cached
-USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
 _SESSION_SETUP = (
     "SET innodb_lock_wait_timeout = 1",
     # At READ COMMITTED, which may be the server's default, FOR UPDATE does not lock a row that is missing.
@@ -109,7 +108,7 @@ class SqlPool:
         if session.connection is not None and read_loop_time() < session.expires_at:
             return
         await _retire(session)
-        self._login = self._login or await asyncio.to_thread(_read_login, self._settings)
+        self._login = self._login or await asyncio.to_thread(read_login, self._settings)
         *first_hosts, last_host = await self._list_hosts()
         for host in first_hosts:
             with contextlib.suppress(aiomysql.Error, OSError):
@@ -168,7 +167,7 @@ async def _retire(session: SqlSession) -> None:
     session.close()
 
 
-def _read_login(settings: SqlSettings) -> dict[str, Any]:
+def read_login(settings: SqlSettings) -> dict[str, Any]:
     """Return the connection arguments that come from the settings. Raises SqlSetupError."""
     try:
         password = os.environ.get(SQL_PASSWORD_VARIABLE) or resolve_secret(settings.password)
@@ -177,7 +176,11 @@ def _read_login(settings: SqlSettings) -> dict[str, Any]:
     # aiomysql encodes passwords as Latin-1, so pass each UTF-8 byte as one character.
     as_sent = password.encode(errors="surrogateescape").decode("latin-1")
     register_secret(password, as_sent)
-    return {"user": os.environ.get(USER_VARIABLE) or settings.user, "password": as_sent, "ssl": _build_tls(settings)}
+    return {
+        "user": os.environ.get(SQL_USER_VARIABLE) or settings.user,
+        "password": as_sent,
+        "ssl": _build_tls(settings),
+    }
 
 
 def _build_tls(settings: SqlSettings) -> ssl.SSLContext | None:

@@ -25,6 +25,7 @@ from .symptoms import (
 # Aftereffects end within these times, for continuing and new symptoms. Longer ones have another cause.
 AFTERMATH_S = 25.0
 NEW_AFTERMATH_S = 12.0
+MAX_MILD_DELAY_MS = 500.0
 DOMAIN_SPREAD_S = 5.0  # maximum onset difference between servers in one zone or host
 MAX_CRASH_LOOP_GAP_S = 60.0  # maximum time from a start to the next exit in a crash loop
 # Gaps allowed while a cause continues. Clients log errors in bursts, and some requests survive packet loss.
@@ -139,6 +140,15 @@ def _can_affect(cause: Cause, episode: Episode) -> bool:
     return any(each.finding.alone and each.finding.component == name for each in cause.episodes)
 
 
+def reject_too_mild(episode: Episode, cause: Cause, _t: float) -> Relation | None:
+    """Keep failing SQL clients out of a cause that only delays a server by milliseconds."""
+    if not episode.finding.symptom.has(Trait.SQL) or not cause.components or cause.is_reported:
+        return None
+    findings = [each.finding for each in cause.episodes if each.finding.alone and each.finding.component]
+    is_mild = all(each.symptom.has(Trait.DELAY) and (each.value or 0.0) < MAX_MILD_DELAY_MS for each in findings)
+    return Relation.NO_MATCH if is_mild else None
+
+
 def reject_earlier(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Keep an episode out of a cause if it began before that cause.
 
@@ -225,6 +235,7 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], Relation | None], ...] = (
     join_crash_loop,
     reject_stronger,
     reject_unrelated,
+    reject_too_mild,
     reject_earlier,
     join_while_active,
     join_next_cycle,

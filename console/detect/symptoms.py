@@ -109,6 +109,7 @@ _SAMPLED_AFTER_RETRIES = replace(_SAMPLED, slack_s=25.0)  # extra load shows onl
 _SLOW_GAUGE = Timing(slack_s=30.0, late_s=15.0, is_exact=False)  # a store reads its quota every ten seconds
 _ON_ELECTION = Timing(slack_s=15.0, late_s=15.0, confirm_s=0.0)
 _ON_ERROR = Timing(slack_s=15.0, late_s=MOMENT_S)
+_SQL_WINDOW = Timing(slack_s=10.0, late_s=5.0, confirm_s=0.0)  # the detector has already waited
 _IMMEDIATE = Timing(slack_s=MOMENT_S, late_s=MOMENT_S)
 _SUSTAINED_TREND = Timing(slack_s=10.0, late_s=MOMENT_S, confirm_s=15.0, is_exact=False)
 _DISK_SPACE_CHECK = Timing(slack_s=70.0, is_exact=False, unseen_s=60.0)  # a store checks its disk space once a minute
@@ -313,6 +314,15 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         template="latency on all stores [is|was] at least {value} times baseline"),
     Symptom.STALLED: _shared_effect(
         Signal.CLIENT, _IMMEDIATE, indicates=_HARMFUL_KINDS, template="{detail} [are|were] stalled"),
+    Symptom.SQL_ERRORS: _shared_effect(
+        Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS,
+        template="[about|up to] {value}% of SQL statements [fail|failed]"),
+    Symptom.SQL_LOGINS_FAIL: _shared_effect(
+        Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="SQL logins [are failing|failed]"),
+    Symptom.SQL_STUCK: _shared_effect(
+        Signal.CLIENT, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="SQL statements [stay|stayed] in flight"),
+    Symptom.SQL_ENDPOINT_DOWN: _shared_effect(
+        Signal.READS, _SQL_WINDOW, indicates=_HARMFUL_KINDS, template="new connections to {detail} [fail|failed]"),
     Symptom.UNSERVED: _shared_effect(
         Signal.READS, _IMMEDIATE, indicates=_HARMFUL_KINDS,
         template="{value} of {detail} sampled regions [are|were] unavailable, most led by {it}"),

@@ -21,6 +21,7 @@ from console.model.vocabulary import FaultWord, Trait
 
 from .narrative import diagnose
 from .rules import SURE_CONFIDENCE, rank_hypotheses
+from .sql.diagnosis import apply_explanation, choose_explanation
 
 
 class DiagnosedIncident(Struct, frozen=True):
@@ -174,11 +175,14 @@ class DiagnosisPipeline:
             if previous is None or previous.incident is not incident or is_open_and_due:
                 hypotheses = self._rank_hypotheses(incident, previous)
             elif incident.ended is not None and impact != previous.impact:
-                hypotheses = previous.diagnosis.hypotheses  # only the client impact needs rewording
+                hypotheses = previous.diagnosis.fault_hypotheses  # only the client impact needs rewording
             else:
                 continue
             start = self._known_starts.get(incident.id)
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, impact=impact)
+            previous_explanation = None if previous is None else previous.diagnosis.sql
+            explanation = choose_explanation(incident, self.cluster, hypotheses[0], previous_explanation)
+            diagnosis = apply_explanation(diagnosis, explanation, incident, impact)
             has_changed |= previous is None or (incident, diagnosis) != (previous.incident, previous.diagnosis)
             self._diagnosed_incidents[incident.id] = DiagnosedIncident(incident, diagnosis, impact)
         return has_changed
@@ -215,6 +219,8 @@ class DiagnosisPipeline:
             return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
 
         before = previous_result.diagnosis
+        if before.sql is not None:
+            return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
         is_over = previous_result.incident.cause_ended is not None and incident.cause_ended is not None
         if is_over and _list_evidence(incident) == _list_evidence(previous_result.incident):
             return before.hypotheses

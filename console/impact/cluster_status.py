@@ -137,6 +137,8 @@ def build_cluster_status(view: View) -> ClusterStatus:
     fault_times = list_fault_times(view.incidents, list_injected_spans(view.fault_records))
     impact = measure_impact(view.cluster, fault_times)
     client_state = None if is_unknown else _evaluate_clients(view.cluster, impact)
+    if view.cluster.application is None:
+        client_state = _evaluate_sql_clients(causes, client_state)
     transaction_state = None if is_unknown else _evaluate_transactions(view.cluster, impact, client_state)
     state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
 
@@ -244,6 +246,15 @@ def _evaluate_clients(cluster: Cluster, impact: ClientImpact) -> State | None:
             return State(level, value, f"reads {effect}")
         return State(level, value, f"clients {effect}", effect=effect)
     return None
+
+
+def _evaluate_sql_clients(causes: Sequence[OpenCause], measured: State | None) -> State | None:
+    """Report rejected requests as failures. By throughput alone, they look like a stall or a slowdown."""
+    for cause in causes:
+        if cause.diagnosis.sql is not None and cause.diagnosis.sql.is_rejection and not cause.is_over:
+            level = Impact.SLOWED if measured is None else measured.impact
+            return State(level, StateValue.FAILING.fill_impact(0.0), "clients failing", effect="failing")
+    return measured
 
 
 def _evaluate_application(cluster: Cluster, application: ApplicationState, client_impact: ClientImpact) -> State | None:

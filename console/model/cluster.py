@@ -22,6 +22,7 @@ from .load_tool import LoadToolState
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .reads import OwnReads
+from .sql_evidence import SqlEvidence
 from .vocabulary import ClientErrorKind
 
 REGION_LIST_KIND = "region-list"  # observation kind
@@ -444,6 +445,7 @@ class Cluster(Struct, frozen=True):
     region_list: RegionList = RegionList()  # fetched around incidents and while it is displayed
     workload: Workload = Workload()
     sql_traffic: SqlTraffic = SqlTraffic()
+    sql: SqlEvidence = SqlEvidence()
     reads: OwnReads = OwnReads()
     application: ApplicationState | None = None
     load_tool: LoadToolState | None = None  # if set, the only source of `workload`

@@ -8,6 +8,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from console.model.correct_diagnosis import format_answer_word
+from console.model.sql_causes import SqlExplanation
 
 RULES_AUTHOR = "rules"
 _DELAY_PATTERN = re.compile(r" [+-]\d+\.\d s:")
@@ -116,6 +117,16 @@ class Diagnosis(Struct, frozen=True):
     stalled_s: float | None = None  # longest client stall, from the best source; None if not measured
     domain: str = ""  # the failed zone or host, such as `zone:b`
     sections: DiagnosisSections | None = None  # None for a model's answer
+    sql: SqlExplanation | None = None  # set if the cause is on the SQL path, and `component` is then its layer
+
+    @property
+    def fault_hypotheses(self) -> tuple[Hypothesis, ...]:
+        """The hypotheses that name a fault signature. A SQL cause has none, so it counts as unknown."""
+        return self.hypotheses if self.sql is None else (Hypothesis("unknown", "cluster", 0.0),)
+
+    def describe_layer(self) -> dict[str, object]:
+        """Return the additional JSON keys of a SQL diagnosis."""
+        return {} if self.sql is None else {"layer": self.sql.layer, "ruled_out": list(self.sql.ruled_out)}
 
     @property
     def place(self) -> str:

@@ -17,20 +17,35 @@ _CODE = re.compile(rf"\d{{4,5}}|{TIMEOUT_CODE}|{OTHER_CODE}", re.ASCII)
 # Common codes of the MySQL client, the MySQL server and TiDB.
 _MEANING_BY_CODE = {
     "1040": "too many connections",
+    "1044": "database access denied",
     "1045": "access denied",
+    "1049": "unknown database",
     "1053": "server shutting down",
+    "1054": "unknown column",
     "1062": "duplicate key",
+    "1064": "syntax error",
+    "1142": "missing privilege",
+    "1146": "table does not exist",
     "1205": "lock wait timeout",
     "1213": "deadlock",
     "1317": "query interrupted",
+    "1406": "data too long",
+    "1836": "read-only mode",
     "2002": "cannot connect",
     "2003": "cannot connect",
     "2006": "server has gone away",
     "2013": "lost connection",
     "2026": "TLS error",
     "3024": "query timeout",
+    "8020": "table locked",
     "8027": "schema out of date",
     "8028": "schema changed",
+    "8121": "missing privilege",
+    "8175": "query memory limit",
+    "8176": "server memory limit",
+    "8252": "resource group quota exceeded",
+    "8253": "runaway query",
+    "8254": "quarantined as a runaway query",
     "9001": "PD timeout",
     "9002": "TiKV timeout",
     "9003": "TiKV busy",
@@ -79,11 +94,12 @@ def describe_error_codes(codes: ErrorCodes, stated_total: int | None = None) -> 
     named = tuple(pair for pair in codes if pair[0] != OTHER_CODE)
     shown = sum_error_codes([named[:MAX_DESCRIBED_CODES]], total=count_errors(codes))
     if len(shown) == 1 and count_errors(shown) == stated_total:
-        return _describe_code(shown[0][0])
-    return "; ".join(f"{count:,} × {_describe_code(code)}" for code, count in shown)
+        return describe_code(shown[0][0])
+    return "; ".join(f"{count:,} × {describe_code(code)}" for code, count in shown)
 
 
-def _describe_code(code: str) -> str:
+def describe_code(code: str) -> str:
+    """Return text such as `error 1062, duplicate key`."""
     if code in _MEANING_BY_CODE:
         return f"error {code}, {_MEANING_BY_CODE[code]}"
     return f"error {code}" if code.isdecimal() else code

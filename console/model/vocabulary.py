@@ -39,6 +39,7 @@ class Trait(Flag):
     INFERRED_FROM_PD = auto()  # if the source is PD: derived from its metrics or a failed request, not its report
     CLIENT_IMPACT = auto()
     STALL = auto()  # requests do not complete at all
+    SQL = auto()  # SQL clients are failing, as seen at TiDB or its endpoint
     SIDE_EFFECT = auto()  # the cluster's reaction to an earlier fault
 
 
@@ -138,6 +139,10 @@ class Symptom(StrEnum):
     CLIENT_SLOW = "client-slow", Trait.CLIENT_IMPACT
     UNSERVED = "unserved", Trait.CLIENT_IMPACT | Trait.STALL  # read probes are failing
     READS_SLOW = "reads-slow", Trait.DELAY
+    SQL_ERRORS = "sql-errors", Trait.CLIENT_IMPACT | Trait.SQL
+    SQL_LOGINS_FAIL = "sql-logins-fail", Trait.CLIENT_IMPACT | Trait.SQL
+    SQL_STUCK = "sql-stuck", Trait.CLIENT_IMPACT | Trait.SQL  # statements stay in flight
+    SQL_ENDPOINT_DOWN = "sql-endpoint-down", Trait.CLIENT_IMPACT | Trait.SQL
     NO_LINES = "no-lines"  # no client output, which means missing data rather than zero throughput
     VIOLATION = "violation"  # the consistency check found conflicting operations
     CLIENT_REFUSED = "client-refused"

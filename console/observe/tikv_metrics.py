@@ -7,9 +7,7 @@ scraped every 5s. A TiDB server with clients is scraped every second. A store th
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import re
-from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
@@ -20,13 +18,15 @@ from console.model.cluster import SQL_METRICS_KIND
 from console.model.component import Role
 from console.model.election_settings import RAFT_FIGURES
 from console.model.observation import NOT_FORWARDED_STATUSES, Observation
+from console.model.sql_evidence import SqlMetric
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
-from console.util.finite_number import is_in_counter_range, parse_int
+from console.util.finite_number import is_in_counter_range
 
 from .clock import Clock
 from .pace import FIXED_PACE, PERIODS, Pace, Poll
 from .supervised_source import Emit, HealthReporter, SourceError, repeat_every
+from .tidb_metrics import reduce_sql_metrics
 
 UNSERVED_PERIOD_S = 60.0
 SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that fast scrapes continue until a stall ends
@@ -150,72 +150,6 @@ def reduce_metrics(text: str) -> dict[str, float]:
             if is_in_counter_range(total):
                 totals[name] = total
     return totals
-
-
-# These start with a newline, because searching for a literal is much faster than trying `^` at every offset.
-_SQL_LINE = re.compile(
-    r"\n(process_start_time_seconds|tidb_server_query_total|tidb_server_handle_query_duration_seconds_(?:sum|count))"
-    r"(?:\{([^\n]*)\})? ([0-9.e+]{1,40})\r?$",
-    re.MULTILINE,
-)
-_LOCK_WAITS_LINE = re.compile(
-    r'\ntidb_tikvclient_lock_resolver_actions_total\{[^\n]{0,200}type="not_expired"[^\n]{0,200}\} ([0-9.e+]{1,40})\r?$',
-    re.MULTILINE,
-)
-_STORE_REQUESTS_LINE = re.compile(
-    r"\ntidb_tikvclient_request_seconds_count\{([^\n]*)\} ([0-9.e+]{1,40})\r?$", re.MULTILINE
-)
-_NAME_BY_SQL_SUFFIX = {"total": "sql_n", "sum": "sql_s", "count": "sql_timed_n"}
-_UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtClose", "StmtReset")
-
-
-def reduce_sql_metrics(text: str) -> dict[str, float]:
-    """Extract client statement counts, errors and total latency from TiDB's Prometheus text.
-
-    Labels differ by version, so all values of a series are summed.
-    """
-    text = f"\n{text}"
-    totals = dict.fromkeys(("sql_errors", *_NAME_BY_SQL_SUFFIX.values()), 0.0)
-    for series, labels, value in _SQL_LINE.findall(text):
-        if _read_label(labels, "sql_type") == "internal" or _read_label(labels, "type") in _UNCOUNTED_COMMANDS:
-            continue
-        _, _, suffix = series.rpartition("_")
-        name = _NAME_BY_SQL_SUFFIX.get(suffix, series)
-        names = (name, "sql_errors") if _read_label(labels, "result") == "Error" else (name,)
-        for each in names:
-            with contextlib.suppress(ValueError):
-                total = totals.get(each, 0.0) + float(value)
-                if is_in_counter_range(total):
-                    totals[each] = total
-
-    # TiDB counts this about once per second for each statement that waits for a lock.
-    match = _LOCK_WAITS_LINE.search(text)
-    if match:
-        lock_waits = _parse_count(match[1])
-        if lock_waits is not None:
-            totals["sql_lock_waits"] = lock_waits
-    return totals
-
-
-def count_store_requests(text: str) -> Counter[int]:
-    """Return the number of client requests that a TiDB server sent to each store, by store ID.
-
-    Internal requests, labeled `scope="true"`, are excluded.
-    """
-    counts = Counter[int]()
-    for labels, value in _STORE_REQUESTS_LINE.findall(f"\n{text}"):
-        store_id = parse_int(_read_label(labels, "store"))
-        if store_id is not None and _read_label(labels, "scope") != "true":
-            counts[store_id] += int(_parse_count(value) or 0)
-    return counts
-
-
-def _parse_count(text: str) -> float | None:
-    try:
-        count = float(text)
-    except ValueError:
-        return None
-    return count if is_in_counter_range(count) else None
 
 
 def _find_lines(text: str) -> Iterator[str]:
@@ -343,7 +277,8 @@ class StoreMetricsSource:
         """Scrape until canceled."""
         connections = HttpConnections(self._tls)
         try:
-            await self._clock.sleep(self._pace.choose_first_delay(Poll.STORE_METRICS))
+            if self._kind != SQL_METRICS_KIND:
+                await self._clock.sleep(self._pace.choose_first_delay(Poll.STORE_METRICS))
             await repeat_every(self._clock, self._get_period, lambda: self._observe_once(connections))
         finally:
             await connections.close()
@@ -354,9 +289,9 @@ class StoreMetricsSource:
             poll = Poll.SQL_METRICS
         return self._pace.get_period(poll, share=self._pace.get_share())
 
-    def _note_statements(self, statements: float) -> None:
+    def _note_statements(self, statements: float, in_flight: float) -> None:
         """Speed up the scrapes of all TiDB servers while one has clients."""
-        if statements and statements != self._statements:
+        if in_flight or (statements and statements != self._statements):
             self._pace.last_statement_at = self._clock.now()
         self._statements = statements
 
@@ -379,7 +314,7 @@ class StoreMetricsSource:
 
         values = self._reduce(text) if text else {}
         if self._kind == SQL_METRICS_KIND and values:
-            self._note_statements(values["sql_n"])
+            self._note_statements(values[SqlMetric.STATEMENTS], values.get(SqlMetric.IN_FLIGHT, 0.0))
         if values:
             self._emit(Observation(self._clock.now(), self.name, self._kind, values))
         self.health.period_s = self._get_period()

@@ -103,6 +103,7 @@ async def open_on_lab(
         embedded=lab.is_embedded,
         keeps_history=keeps_history,
         is_short=options.is_short,  # the command exits soon
+        monitors_sql=not options.own,
         load_command=options.load_command,
         closers=(*closers, db.close),
     )

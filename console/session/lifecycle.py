@@ -20,6 +20,8 @@ def start_background_tasks(parts: SessionParts) -> None:
     if has_sockets:
         parts.sources.start_load_log()
     parts.application.begin()
+    if parts.resources.monitors_sql:
+        parts.tasks.start("SQL monitor", parts.sql_monitor.run())
     if has_sockets and not parts.resources.is_short:
         parts.tasks.start("reads", parts.reading.run())
     if parts.resources.actor is not None and not parts.resources.embedded:

@@ -32,6 +32,7 @@ from .own_reads import ReadingSupervisor
 from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import Sinks
+from .sql_monitor import SqlMonitor
 from .stuck_client import ClientRestarter
 from .ticket_writer import TicketWriter
 from .timeline import Timeline
@@ -53,6 +54,7 @@ class SessionParts:
     ticket_writer: TicketWriter
     sources: Sources
     reading: ReadingSupervisor  # runs the read probes
+    sql_monitor: SqlMonitor
     usage: UsageHistory
     inspector: ComponentInspector
     tracker: FaultTracker

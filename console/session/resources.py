@@ -66,6 +66,7 @@ class SessionResources:
     embedded: bool = False  # the cluster is a simulation that runs in this process
     is_virtual: bool = False  # it runs in virtual time, and the simulator emits the observations
     keeps_history: bool = True  # write tickets; short commands leave that to the open console
+    monitors_sql: bool = True  # False in tests, where more connections would change the proxy's balancing
     is_short: bool = False  # short-lived, so read probes are not started
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process

@@ -28,6 +28,7 @@ from .records.impact import align_ended_incidents
 from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import LogSink, RecordSink, Sinks
+from .sql_monitor import SqlMonitor
 from .stuck_client import ClientRestarter
 from .ticket_writer import TicketWriter
 from .tickets import Tickets
@@ -78,6 +79,7 @@ def build_session(resources: SessionResources) -> Session:
         status_addresses=list_status_addresses,
         suspects=list_suspects,
     )
+    sql_monitor = SqlMonitor(resources, sources, feed, sinks.emit)
     usage = UsageHistory()
     inspector = ComponentInspector(resources.plan.instances, pipeline, usage)
 
@@ -140,6 +142,7 @@ def build_session(resources: SessionResources) -> Session:
         ticket_writer=ticket_writer,
         sources=sources,
         reading=ReadingSupervisor(resources, sources, feed),
+        sql_monitor=sql_monitor,
         usage=usage,
         inspector=inspector,
         tracker=tracker,

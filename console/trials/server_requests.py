@@ -9,7 +9,7 @@ from console.experiments.runs.harness import RunHarness
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
-from console.observe.tikv_metrics import count_store_requests, reduce_sql_metrics
+from console.observe.tidb_metrics import count_store_requests, reduce_sql_metrics
 
 METRICS_DEADLINE_S = 8.0
 

@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Any
 from urllib.parse import quote, unquote
 
+SQL_USER_VARIABLE = "CHAOS_CONSOLE_SQL_USER"
 SQL_PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_PASSWORD"  # noqa: S105 - a variable name, not a password
 MIN_SECRET_LENGTH = 4  # characters; redacting shorter values would corrupt unrelated text
 _KNOWN_SECRETS: set[str] = set()

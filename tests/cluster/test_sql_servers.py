@@ -17,7 +17,7 @@ from console.model.health.component_health import evaluate_components
 from console.model.health.health_problems import list_notes
 from console.model.measures import measure_cluster
 from console.model.observation import DOCKER, YCSB, Observation, build_instance_event
-from console.observe.tikv_metrics import reduce_sql_metrics
+from console.observe.tidb_metrics import reduce_sql_metrics
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, parse_pod
 from console.tikv.command_line import find_bound_port, find_program_role
 from console.tikv.pd_responses import reduce_sql_servers

@@ -40,7 +40,8 @@ from console.model.consistency import Model
 from console.model.scratch import ScratchSpecError, convert_config
 from console.observe.pd import LOCAL_POLLS, SLOW_POLLS, SQL_POLL, STORE_POLLS, VIEW_POLLS, reduce_response
 from console.observe.record import RecordError, read_record
-from console.observe.tikv_metrics import reduce_metrics, reduce_sql_metrics
+from console.observe.tidb_metrics import reduce_sql_metrics
+from console.observe.tikv_metrics import reduce_metrics
 from console.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.platforms.docker.engine.project import name_components

@@ -16,6 +16,7 @@ from .ports import IntermittentDetector, PortDetector
 from .round_trips import RoundTripDetector
 from .slow_score import SlowScoreDetector
 from .snapshots import SnapshotDetector
+from .sql import SqlEndpointDetector, SqlTrafficDetector
 from .store_links import StoreLinksDetector
 
 DETECTORS: tuple[type[Detector], ...] = (
@@ -25,6 +26,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, HotStoreDetector, ForeignLoadDetector),
     *(OwnReadsDetector, SnapshotDetector, SlowHoldDetector, ViolationDetector),
+    *(SqlTrafficDetector, SqlEndpointDetector),
 )
 # These detectors do not scan every store, so they run on every tick regardless of cluster size.
 PROMPT_DETECTORS = (
@@ -34,4 +36,6 @@ PROMPT_DETECTORS = (
     ClientLatencyDetector,
     ClientLogDetector,
     OwnReadsDetector,
+    SqlTrafficDetector,
+    SqlEndpointDetector,
 )

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from console.diagnose.narrative import diagnose
 from console.diagnose.pipeline import DiagnosedIncident, affects_clients
+from console.diagnose.sql.diagnosis import apply_explanation
 from console.impact.attribution import FaultSpan
 from console.impact.lag import (
     find_cluster_return,
@@ -168,7 +169,8 @@ def _reword_diagnosis(
     known_start = None
     if incident.began_before_session and original.onset != incident.began:
         known_start = original.onset
-    reworded = diagnose(incident, cluster, original.hypotheses, known_start=known_start, impact=impact)
+    reworded = diagnose(incident, cluster, original.fault_hypotheses, known_start=known_start, impact=impact)
+    reworded = apply_explanation(reworded, original.sql, incident, impact)
     diagnosis = replace(
         original,
         narrative=reworded.narrative,

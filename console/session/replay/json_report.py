@@ -59,6 +59,7 @@ def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
     return {
         "fault": diagnosis.fault,
         "component": diagnosis.component,
+        **diagnosis.describe_layer(),
         "began_s": round(incident.began, 2),
         "detected_s": {source: round(t, 2) for source, t in incident.find_detection_times().items()},
         "cause_over_s": _round_time(incident.cause_ended),

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.observation import CONSOLE, Observation
-from console.observe import direct_probe, pd, tikv, tikv_metrics
+from console.observe import direct_probe, pd, tidb_metrics, tikv, tikv_metrics
 from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
 from console.observe.supervised_source import HEALTH_REPEAT_S
 from console.sim.physics.engine.containers import SimContainer
@@ -280,7 +280,7 @@ class SimObserver:
 
     def _read_metrics(self, node: StoreNode | TidbServer) -> None:
         if isinstance(node, TidbServer):
-            kind, reduce, poll = SQL_METRICS_KIND, tikv_metrics.reduce_sql_metrics, Poll.SQL_METRICS
+            kind, reduce, poll = SQL_METRICS_KIND, tidb_metrics.reduce_sql_metrics, Poll.SQL_METRICS
         else:
             kind, reduce, poll = "metrics", tikv_metrics.reduce_metrics, Poll.STORE_METRICS
 

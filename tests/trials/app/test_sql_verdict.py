@@ -13,7 +13,7 @@ from console.model.cluster import SQL_METRICS_KIND, Cluster, SqlServer
 from console.model.observation import Observation
 from console.model.reads import READER, ROUND_KIND
 from console.model.sql_activity import SqlDriver
-from console.observe.tikv_metrics import count_store_requests, reduce_sql_metrics
+from console.observe.tidb_metrics import count_store_requests, reduce_sql_metrics
 from console.tikv.key_encoding import encode_table_range
 from console.trials.app.advice import list_advice
 from console.trials.app.faults import APPLICATION_FAULTS

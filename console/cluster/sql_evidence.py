@@ -1,0 +1,50 @@
+"""Folds TiDB scrapes, SQL probes and inspections into `Cluster.sql`. Invalid observations are ignored."""
+
+from __future__ import annotations
+
+import msgspec
+
+from console.model.cluster import Cluster, StoreMetrics
+from console.model.observation import Observation
+from console.model.sql_evidence import SqlEvidence, SqlInspection, SqlMetric, SqlProbeRound, SqlSample
+from console.util.finite_number import is_in_counter_range
+from console.util.structs import replace
+
+SAMPLE_RETENTION_S = 12.0
+MAX_SAMPLES = 2000
+MAX_ROUNDS = 6
+MIN_SAMPLE_S = 0.01
+
+
+def add_sample(evidence: SqlEvidence, server: str, before: StoreMetrics | None, after: StoreMetrics) -> SqlEvidence:
+    """Add what a server counted between two scrapes, unless it restarted in between."""
+    if before is None or not after.rates or after.seconds < MIN_SAMPLE_S:
+        return evidence
+    if not all(map(is_in_counter_range, (*before.values.values(), *after.values.values()))):
+        return evidence
+    sample = SqlSample(
+        t=after.at,
+        server=server,
+        seconds=after.seconds,
+        increases={name: max(0.0, value - before.values.get(name, 0.0)) for name, value in after.values.items()},
+        in_flight=after.values.get(SqlMetric.IN_FLIGHT, 0.0),
+        connections=after.values.get(SqlMetric.CONNECTIONS, 0.0),
+    )
+    recent = [each for each in evidence.samples[-MAX_SAMPLES:] if after.at - each.t < SAMPLE_RETENTION_S]
+    return replace(evidence, samples=(*recent, sample))
+
+
+def fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
+    try:
+        latest = replace(msgspec.convert(obs.data, SqlProbeRound), t=obs.t)
+    except msgspec.ValidationError:
+        return cluster
+    return replace(cluster, sql=replace(cluster.sql, rounds=(*cluster.sql.rounds, latest)[-MAX_ROUNDS:]))
+
+
+def fold_inspection(cluster: Cluster, obs: Observation) -> Cluster:
+    try:
+        inspection = replace(msgspec.convert(obs.data, SqlInspection), t=obs.t)
+    except msgspec.ValidationError:
+        return cluster
+    return replace(cluster, sql=replace(cluster.sql, inspection=inspection))

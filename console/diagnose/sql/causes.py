@@ -1,0 +1,252 @@
+"""Explains a SQL incident. The first rule whose evidence is present wins, and the last ones name only the layer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from console.model.cluster import Cluster
+from console.model.error_codes import OTHER_CODE, describe_code
+from console.model.incident import Incident
+from console.model.sql_causes import LIMIT_ERRORS, LOCK_ERRORS, Layer, SqlCause, SqlExplanation, find_error_group
+from console.model.sql_evidence import ConnectResult, OpenTransaction, SqlInspection, SqlMetric, SqlRates
+from console.model.vocabulary import Symptom, Trait
+from console.util.formatting import format_duration, pluralize
+from console.util.structs import replace
+
+from .hops import HopResult, check_hops
+
+MIN_BLOCKER_AGE_S = 3
+MAX_DDL_LEAD_S = 30.0  # A schema change is mentioned if it began at most this long before the incident.
+MIN_SHARE = 0.25  # A cause must account for this fraction of the statements, or of those in flight.
+_ACTION_BY_LAYER = {
+    Layer.PD: "Check the PD leader's load and log, and the network between TiDB and PD.",
+    Layer.STORES: "Check the stores' load and logs, and the network between TiDB and the stores.",
+    Layer.TIDB: "Check the TiDB servers' CPU, memory, logs and firewall rules.",
+}
+_NO_RATES = SqlRates(0.0, {}, 0.0, 0.0, 0.0, has_continuous_errors=False, without_timestamps=())
+
+
+class _Facts(NamedTuple):
+    cluster: Cluster
+    symptoms: frozenset[Symptom]  # those that are strong and active
+    rates: SqlRates
+    hops: Mapping[Layer, HopResult]
+    inspection: SqlInspection
+    age_s: float
+
+    @property
+    def top_error(self) -> str:
+        """The most frequent error code, if errors account for the incident. Routine errors rank last."""
+        share = self.rates.get(SqlMetric.ERRORS) / max(1.0, self.rates.get(SqlMetric.STATEMENTS))
+        if not share or (Symptom.SQL_ERRORS not in self.symptoms and (share < MIN_SHARE or self.rates.unfinished)):
+            return ""
+        codes = [code for code, _ in self.rates.list_by_label(SqlMetric.ERRORS_BY_CODE)]
+        return min(codes, key=lambda code: find_error_group(code).is_routine, default=OTHER_CODE)
+
+
+def is_sql_incident(incident: Incident, cluster: Cluster) -> bool:
+    """Return whether SQL clients are failing, and detection has found no server to blame."""
+    if incident.components or incident.facts or not (cluster.sql.samples or cluster.sql.rounds):
+        return False
+    symptoms = [finding.symptom for finding in incident.findings if finding.alone]
+    return any(symptom.has(Trait.SQL) or symptom in (Symptom.STALLED, Symptom.FALLEN) for symptom in symptoms)
+
+
+def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation:
+    """Explain an incident from the evidence at `cluster.t`."""
+    rates = cluster.sql.measure_rates(cluster.t)
+    inspection = cluster.sql.inspection
+    facts = _Facts(
+        cluster=cluster,
+        symptoms=frozenset(finding.symptom for finding in incident.findings if finding.alone and finding.active),
+        rates=rates or _NO_RATES,
+        hops=check_hops(cluster, rates),
+        inspection=inspection if inspection is not None and inspection.t >= incident.began else SqlInspection(),
+        age_s=cluster.t - incident.began,
+    )
+    unlocated = SqlExplanation(
+        None,
+        SqlCause.UNKNOWN,
+        "SQL clients are affected, and no layer accounts for it yet.",
+        "Check the client's own errors, and TiDB's slow query log.",
+    )
+    explanation = next(filter(None, (rule(facts) for rule in _RULES)), unlocated)
+    ruled_out = [hop.clause for layer, hop in facts.hops.items() if hop.is_healthy and layer is not explanation.layer]
+    evidence = explanation.evidence
+    if explanation.layer is not Layer.PROXY and facts.inspection.problem:
+        evidence += (f"Sessions and locks were not fully inspected: {facts.inspection.problem}.",)
+    return replace(explanation, ruled_out=tuple(ruled_out), evidence=evidence, successes=facts.rates.successes)
+
+
+def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
+    """Blame the proxy if new connections fail there, while the servers behind it are healthy."""
+    failed = [each for each in facts.cluster.sql.rounds if each.has_failed]
+    if Symptom.SQL_ENDPOINT_DOWN not in facts.symptoms or not failed:
+        return None
+    latest = failed[-1]
+    if latest.result is ConnectResult.REJECTED:
+        group = find_error_group(latest.code)
+        headline = f"TiDB rejects new connections with {describe_code(latest.code)}."
+        evidence = (f"The servers have {pluralize(int(facts.rates.connections), 'open connection')}.",)
+        return SqlExplanation(group.layer, group.cause, headline, group.action, evidence, is_rejection=True)
+
+    headline = f"The SQL endpoint {latest.endpoint} {latest.result}."
+    if latest.result is ConnectResult.LOGIN_HANGS:  # The greeting has passed through the proxy.
+        in_tidb = SqlExplanation(Layer.TIDB, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[Layer.TIDB])
+        return _explain_failed_hop(facts) or in_tidb
+    if Layer.TIDB in facts.hops and not facts.hops[Layer.TIDB].is_healthy:
+        return _explain_hop(facts, Layer.TIDB)
+    action = "Check the proxy's process, connection limit and backends, and the network path to it."
+    is_rejection = latest.result is not ConnectResult.SILENT
+    return SqlExplanation(Layer.PROXY, SqlCause.ENDPOINT_DOWN, headline, action, is_rejection=is_rejection)
+
+
+def _explain_throttling(facts: _Facts) -> SqlExplanation | None:
+    rates = facts.rates
+    min_waiting = max(1.0, MIN_SHARE * rates.in_flight)
+    if rates.throttled >= min_waiting:
+        group, waiting = rates.list_by_label(SqlMetric.THROTTLED_SECONDS)[0]
+        headline = f"Resource group {group} is throttling its clients."
+        action = f"Raise RU_PER_SEC of resource group {group}, or reduce its load."
+        evidence = (f"On average, {waiting:.1f} requests wait for its quota.", *_describe_ddl(facts))
+        return SqlExplanation(Layer.TIDB, SqlCause.THROTTLING, headline, action, evidence)
+    return None
+
+
+def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
+    """Blame a transaction that others wait for, unless it is itself waiting for a failed hop."""
+    if facts.top_error and find_error_group(facts.top_error) not in (LOCK_ERRORS, LIMIT_ERRORS):
+        return None
+    for blocker in facts.inspection.transactions:
+        is_blocking = blocker.waiters and blocker.age_s >= MIN_BLOCKER_AGE_S and blocker.state != "LockWaiting"
+        if is_blocking and (blocker.state == "Idle" or _explain_failed_hop(facts) is None):
+            return SqlExplanation(
+                Layer.TRANSACTIONS,
+                SqlCause.LOCK_WAIT,
+                f"Session {blocker.session} blocks others with its row locks on {blocker.table or 'a table'}.",
+                f"Ask its owner to commit or roll back. KILL {blocker.session} ends it, and discards its changes.",
+                (f"Its transaction {_describe_transaction(blocker)}.", *_describe_statements(facts)),
+                commands=(f"KILL {blocker.session};",),
+            )
+    return None
+
+
+def _explain_errors(facts: _Facts) -> SqlExplanation | None:
+    code = facts.top_error
+    if not code:
+        return None
+    group = find_error_group(code)
+    if (code == OTHER_CODE or group is LIMIT_ERRORS) and (failed_hop := _explain_failed_hop(facts)):
+        return failed_hop  # A timeout is an effect.
+    errors = facts.rates.get(SqlMetric.ERRORS)
+    statements = max(errors, facts.rates.get(SqlMetric.STATEMENTS))
+    reason = "errors that have no code in its metrics" if code == OTHER_CODE else describe_code(code)
+    evidence = (f"{errors:,.1f} of {statements:,.1f} statements per second fail.", *_describe_ddl(facts))
+    headline = f"TiDB fails statements with {reason}."
+    return SqlExplanation(group.layer, group.cause, headline, group.action, evidence, is_rejection=True)
+
+
+def _explain_failed_logins(facts: _Facts) -> SqlExplanation | None:
+    if Symptom.SQL_LOGINS_FAIL not in facts.symptoms:
+        return None
+    return SqlExplanation(
+        Layer.CLIENT,
+        SqlCause.FAILED_LOGINS,
+        "Clients reach TiDB, but their logins fail.",
+        "Check the app's password, account, database name and TLS settings. The TiDB log gives the reason.",
+        (f"{facts.rates.get(SqlMetric.FAILED_LOGINS):,.1f} logins per second fail.",),
+        is_rejection=True,
+    )
+
+
+def _explain_failed_hop(facts: _Facts) -> SqlExplanation | None:
+    for layer in _ACTION_BY_LAYER:  # Each of these depends on the ones before it.
+        if layer in facts.hops and not facts.hops[layer].is_healthy:
+            return _explain_hop(facts, layer)
+    return None
+
+
+def _explain_hop(facts: _Facts, layer: Layer) -> SqlExplanation:
+    headline = f"SQL clients are affected, and {facts.hops[layer].clause}."
+    return SqlExplanation(layer, SqlCause.UNKNOWN, headline, _ACTION_BY_LAYER[layer], _describe_statements(facts))
+
+
+def _explain_lock_waits(facts: _Facts) -> SqlExplanation | None:
+    rates = facts.rates
+    if not rates.min_in_flight or rates.get(SqlMetric.LOCK_WAITS) < MIN_SHARE * rates.in_flight:
+        return None
+    oldest = [
+        f"The oldest transaction, in session {each.session}, {_describe_transaction(each)}."
+        for each in facts.inspection.transactions[:1]
+    ]
+    return SqlExplanation(
+        Layer.TRANSACTIONS,
+        SqlCause.LOCK_WAIT,
+        "Statements are waiting for row locks.",
+        "Find the blocking transaction in information_schema.data_lock_waits and cluster_tidb_trx.",
+        (*_describe_statements(facts), *oldest),
+    )
+
+
+def _explain_slow_statements(facts: _Facts) -> SqlExplanation | None:
+    is_queued = facts.rates.get(SqlMetric.TOKEN_WAIT_US) >= 1e6
+    if Symptom.SQL_STUCK not in facts.symptoms and not is_queued:
+        return None
+    queue = ("More statements are queued at TiDB's token-limit.",) if is_queued else ()
+    return SqlExplanation(
+        Layer.TIDB,
+        SqlCause.UNKNOWN,
+        "Statements stay in flight in TiDB, with no lock waits or throttling.",
+        "Check their execution plans, TiDB's CPU usage, and the network between TiDB and the stores.",
+        (*_describe_statements(facts), *queue, *_describe_ddl(facts)),
+    )
+
+
+def _explain_missing_requests(facts: _Facts) -> SqlExplanation | None:
+    """Blame the client side if TiDB is idle, although new connections have worked throughout the incident."""
+    rounds = [each for each in facts.cluster.sql.rounds if facts.cluster.t - each.t + each.seconds < facts.age_s]
+    is_reachable = len(rounds) > 2 and not any(each.has_failed for each in rounds)
+    if not is_reachable or SqlMetric.IN_FLIGHT not in facts.rates.rates or facts.rates.in_flight >= 1:
+        return None
+    return SqlExplanation(
+        Layer.CLIENT,
+        SqlCause.UNKNOWN,
+        "The client's requests are not reaching TiDB.",
+        "Check the client's log and connection pool, and whether a proxy or firewall drops its open connections.",
+        ("TiDB has no backlog of statements.",),
+    )
+
+
+def _describe_transaction(transaction: OpenTransaction) -> str:
+    age = format_duration(transaction.age_s)
+    return f"has been open for {age} (user {transaction.user}, {transaction.state.lower()})"
+
+
+def _describe_statements(facts: _Facts) -> tuple[str, ...]:
+    for each in facts.inspection.statements[:1]:
+        running = f"In flight for up to {format_duration(each.age_s)}: {pluralize(each.count, 'statement')}"
+        return (f"{running} of user {each.user}{f', {each.text}' if each.text else ''}.",)
+    count = round(facts.rates.in_flight)
+    return (f"TiDB has {pluralize(count, 'statement')} in flight.",) if count else ()
+
+
+def _describe_ddl(facts: _Facts) -> tuple[str, ...]:
+    incident_age_s = facts.age_s - (facts.cluster.t - facts.inspection.t)
+    for job in facts.inspection.ddl_jobs:
+        if job.age_s <= incident_age_s + MAX_DDL_LEAD_S or job.state == "running":
+            return (f"Latest schema change: {job.type} {job.target} ({job.state}).",)
+    return ()
+
+
+_RULES: tuple[Callable[[_Facts], SqlExplanation | None], ...] = (
+    _explain_endpoint,
+    _explain_throttling,
+    _explain_blocker,
+    _explain_errors,
+    _explain_failed_logins,
+    _explain_failed_hop,
+    _explain_lock_waits,
+    _explain_slow_statements,
+    _explain_missing_requests,
+)

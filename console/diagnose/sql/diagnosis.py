@@ -1,0 +1,111 @@
+"""Turns the explanation of a SQL incident into its diagnosis."""
+
+from __future__ import annotations
+
+from console.diagnose.severity import MIN_CERTAIN_CONFIDENCE
+from console.impact.words import list_impact_sentences
+from console.model.cluster import Cluster
+from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis
+from console.model.impact_summary import ImpactSummary
+from console.model.incident import Incident
+from console.model.sql_causes import Layer, SqlCause, SqlExplanation
+from console.model.vocabulary import FaultWord, Symptom, Trait
+from console.util.formatting import format_duration
+from console.util.structs import replace
+
+from .causes import explain_sql_incident, is_sql_incident
+
+# These only rank the diagnosis. Unlike the confidence of a fault signature, they are not calibrated.
+NAMED_CAUSE_CONFIDENCE = 0.9
+UNKNOWN_CAUSE_CONFIDENCE = 0.5
+RECOVERY_RATIO = 1.3
+_LAYER_NAMES = {
+    Layer.CLIENT: "the client",
+    Layer.PROXY: "the proxy",
+    Layer.TIDB: "TiDB",
+    Layer.TRANSACTIONS: "transactions",
+    Layer.PD: "PD",
+    Layer.STORES: "the stores",
+}
+
+
+def choose_explanation(
+    incident: Incident, cluster: Cluster, best_fault: Hypothesis, previous: SqlExplanation | None
+) -> SqlExplanation | None:
+    """Return the SQL explanation of an incident, or None if a fault signature explains it better."""
+    if not is_sql_incident(incident, cluster):
+        return None
+    if incident.cause_ended is not None:
+        return previous
+    explanation = explain_sql_incident(incident, cluster)
+    if previous is not None and _has_faded(previous, explanation):
+        explanation = previous
+    is_fault_certain = best_fault.fault != FaultWord.UNKNOWN and best_fault.confidence >= MIN_CERTAIN_CONFIDENCE
+    return None if is_fault_certain and explanation.layer in (None, Layer.STORES, Layer.PD) else explanation
+
+
+def _has_faded(previous: SqlExplanation, current: SqlExplanation) -> bool:
+    """Return whether to keep the previous explanation. The last seconds of an incident show only its recovery."""
+    is_recovering = current.successes > RECOVERY_RATIO * previous.successes + 1
+    has_found_blocker = bool(current.commands) and not previous.commands
+    if is_recovering and previous.layer is not None and not has_found_blocker:
+        return True
+    return _rank_specificity(previous) > _rank_specificity(current)
+
+
+def _rank_specificity(explanation: SqlExplanation) -> tuple[bool, ...]:
+    """The client and TiDB are blamed by elimination, so a failed test of a lower layer outranks them."""
+    if explanation.cause is not SqlCause.UNKNOWN:
+        return True, bool(explanation.commands)
+    layer = explanation.layer
+    return False, layer in (Layer.PD, Layer.STORES), layer is Layer.TIDB, layer is not None
+
+
+def apply_explanation(
+    diagnosis: Diagnosis, explanation: SqlExplanation | None, incident: Incident, impact: ImpactSummary
+) -> Diagnosis:
+    """Replace the cause, text and advice of a diagnosis with those of a SQL explanation, if there is one."""
+    if explanation is None:
+        return diagnosis
+    is_known = explanation.cause is not SqlCause.UNKNOWN
+    cause = explanation.cause.replace("-", " ").capitalize().replace("Sql", "SQL")
+    layer = f" Layer: {_LAYER_NAMES[explanation.layer]}." if explanation.layer else ""
+    ruled_out = [f"Ruled out: {'; '.join(explanation.ruled_out)}."] if explanation.ruled_out else []
+    headline = explanation.headline
+    evidence = (*explanation.evidence, *ruled_out)
+    if incident.cause_ended is not None:
+        evidence = (f"At the time: {headline}", *evidence)
+        headline = f"SQL clients were affected for {format_duration(incident.cause_ended - incident.began)}."
+    clients = _describe_clients(explanation, incident, impact)
+
+    hypothesis = Hypothesis(
+        fault=explanation.cause.value,
+        component=explanation.layer.value if explanation.layer else incident.component,
+        confidence=NAMED_CAUSE_CONFIDENCE if is_known else UNKNOWN_CAUSE_CONFIDENCE,
+        supporting=(explanation.headline, *explanation.evidence, *ruled_out),
+    )
+    is_endpoint_down = any(finding.symptom is Symptom.SQL_ENDPOINT_DOWN for finding in incident.findings)
+    severity = "warning" if is_known and diagnosis.severity == "info" else diagnosis.severity
+    return replace(
+        diagnosis,
+        fault=hypothesis.fault,
+        component=hypothesis.component,
+        confidence=hypothesis.confidence,
+        hypotheses=(hypothesis,),
+        narrative=" ".join((headline, *evidence, *clients)),
+        sections=DiagnosisSections(headline, (f"{cause}.{layer}",), evidence, clients),
+        action=explanation.action,
+        commands=explanation.commands,
+        severity="critical" if is_endpoint_down else severity,
+        risks=(),
+        ambiguity=None,
+        sql=explanation,
+    )
+
+
+def _describe_clients(explanation: SqlExplanation, incident: Incident, impact: ImpactSummary) -> tuple[str, ...]:
+    """Prefer the symptoms if requests are rejected, which is no stall, or if there was no baseline to compare with."""
+    symptoms = [finding.text for finding in incident.findings if finding.symptom.has(Trait.SQL)]
+    if symptoms and (explanation.is_rejection or not impact.periods):
+        return tuple(f"{text[:1].upper()}{text[1:]}." for text in symptoms)
+    return tuple(list_impact_sentences(impact, is_open=incident.ended is None))

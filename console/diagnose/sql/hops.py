@@ -1,0 +1,87 @@
+"""Tests each hop of the SQL path. A hop that was not measured is neither blamed nor ruled out."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from console.model.cluster import Cluster
+from console.model.component import Role, format_names
+from console.model.health.component_health import evaluate_components
+from console.model.sql_causes import Layer
+from console.model.sql_evidence import ConnectResult, SqlMetric, SqlRates
+
+MIN_WAITING = 2.0  # concurrent requests
+MIN_WAITING_SHARE = 0.5  # of the statements in flight
+
+
+class HopResult(NamedTuple):
+    """The state of one hop, with a clause that describes it."""
+
+    is_healthy: bool
+    clause: str
+
+
+def check_hops(cluster: Cluster, rates: SqlRates | None) -> dict[Layer, HopResult]:
+    """Return the measured hops, from the stores up to the endpoint."""
+    results = {
+        Layer.STORES: _check_stores(cluster, rates),
+        Layer.PD: _check_pd(cluster, rates),
+        Layer.TIDB: _check_sql_servers(cluster),
+        Layer.PROXY: _check_endpoint(cluster),
+    }
+    return {layer: result for layer, result in results.items() if result is not None}
+
+
+def _check_servers(cluster: Cluster, role: Role, healthy_clause: str) -> HopResult | None:
+    servers = evaluate_components(cluster, role)
+    for server in servers:
+        if not server.well:
+            return HopResult(is_healthy=False, clause=f"{server.name} is {server.condition.label}: {server.why}")
+    return HopResult(is_healthy=True, clause=healthy_clause) if servers else None
+
+
+def _is_waiting_for(metric: SqlMetric, rates: SqlRates | None) -> bool:
+    """Return whether a hop accounts for most of the time that statements spend in flight."""
+    if rates is None or rates.min_in_flight < MIN_WAITING:
+        return False
+    # Request latency includes the wait for a resource group's quota.
+    return rates.get(metric) - rates.throttled >= max(MIN_WAITING, MIN_WAITING_SHARE * rates.in_flight)
+
+
+def _check_stores(cluster: Cluster, rates: SqlRates | None) -> HopResult | None:
+    reads = cluster.reads.find_present_round(cluster.t)
+    if reads is not None and reads.is_stall:
+        return HopResult(is_healthy=False, clause=f"{len(reads.stalled)} sampled regions do not serve reads")
+    if _is_waiting_for(SqlMetric.STORE_SECONDS, rates):
+        return HopResult(is_healthy=False, clause="statements spend most of their time on store requests")
+    return _check_servers(cluster, Role.STORE, "the stores respond")
+
+
+def _check_pd(cluster: Cluster, rates: SqlRates | None) -> HopResult | None:
+    reads = cluster.reads.find_present_round(cluster.t)
+    if reads is not None and reads.is_timestamp_stall:
+        return HopResult(is_healthy=False, clause="PD issues no timestamps")
+    if rates is not None and rates.without_timestamps:
+        return HopResult(is_healthy=False, clause=f"no PD timestamps reach {format_names(rates.without_timestamps)}")
+    if _is_waiting_for(SqlMetric.PD_SECONDS, rates):
+        return HopResult(is_healthy=False, clause="statements spend most of their time waiting for PD")
+    return _check_servers(cluster, Role.PD, "PD responds")
+
+
+def _check_sql_servers(cluster: Cluster) -> HopResult | None:
+    latest = cluster.sql.find_round(cluster.t)
+    if latest is None or not latest.servers:
+        return _check_servers(cluster, Role.TIDB, "TiDB's status ports respond")
+    for name, result in latest.servers.items():
+        if result is not ConnectResult.ACCEPTED:
+            return HopResult(is_healthy=False, clause=f"the SQL port of {name} {result}")
+    subjects = {1: "the TiDB server accepts", 2: "both TiDB servers accept"}
+    subject = subjects.get(len(latest.servers), f"{len(latest.servers)} TiDB servers accept")
+    return HopResult(is_healthy=True, clause=f"{subject} connections")
+
+
+def _check_endpoint(cluster: Cluster) -> HopResult | None:
+    latest = cluster.sql.find_round(cluster.t)
+    if latest is None:
+        return None
+    return HopResult(not latest.has_failed, f"the endpoint {latest.result}")

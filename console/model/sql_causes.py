@@ -1,0 +1,120 @@
+"""The layers of the SQL path, the causes that the console can name in them, and the meaning of error codes."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+
+class Layer(StrEnum):
+    """A hop on the path of a SQL request. The value is the `component` of a diagnosis."""
+
+    CLIENT = "client"
+    PROXY = "proxy"
+    TIDB = "tidb"
+    TRANSACTIONS = "transactions"
+    PD = "pd"
+    STORES = "stores"
+
+
+class SqlCause(StrEnum):
+    """The `fault` of a SQL diagnosis. None of these can be injected."""
+
+    UNKNOWN = "unknown"  # at most the layer is known
+    ENDPOINT_DOWN = "endpoint-down"
+    CONNECTION_LIMIT = "connection-limit"
+    FAILED_LOGINS = "failed-logins"
+    READ_ONLY = "read-only"
+    SCHEMA_MISMATCH = "schema-mismatch"
+    SQL_ERRORS = "sql-errors"
+    LOCK_WAIT = "lock-wait"
+    THROTTLING = "throttling"
+
+
+class SqlExplanation(Struct, frozen=True):
+    """Where SQL requests fail, and why. Every text is made of complete sentences."""
+
+    layer: Layer | None
+    cause: SqlCause
+    headline: str
+    action: str
+    evidence: tuple[str, ...] = ()
+    ruled_out: tuple[str, ...] = ()  # clauses
+    commands: tuple[str, ...] = ()  # for the user to copy; never run
+    is_rejection: bool = False  # requests fail immediately, instead of waiting
+    successes: float = 0.0  # statements per second at the time
+
+
+class ErrorGroup(Struct, frozen=True):
+    """MySQL error codes that have the same layer and the same next step."""
+
+    codes: str  # separated by spaces
+    layer: Layer
+    action: str
+    cause: SqlCause = SqlCause.SQL_ERRORS
+    is_routine: bool = False  # healthy apps get these at any rate
+    is_never_normal: bool = False  # these reflect the state of the cluster, not the statement
+
+
+OTHER_ERRORS = ErrorGroup(
+    "", Layer.TIDB, "Find this error in the TiDB log, and check for recent configuration changes."
+)
+LIMIT_ERRORS = ErrorGroup(
+    "1317 3024 8175 8176 8253 8254 8004 8025",
+    Layer.TIDB,
+    "Check TiDB's execution time, memory and transaction size limits, and runaway query rules.",
+)
+LOCK_ERRORS = ErrorGroup("1205 3572 9004", Layer.TRANSACTIONS, "Shorten the transactions that hold these locks.")
+# Based on "Error Codes and Troubleshooting" in the TiDB documentation.
+ERROR_GROUPS = (
+    LIMIT_ERRORS,
+    LOCK_ERRORS,
+    ErrorGroup(
+        "1040 1203 1226",
+        Layer.TIDB,
+        "Look for a connection leak in the clients, or raise the connection limit (max_connections).",
+        SqlCause.CONNECTION_LIMIT,
+        is_never_normal=True,
+    ),
+    ErrorGroup(
+        "1290 1836",
+        Layer.TIDB,
+        "Check why tidb_super_read_only or tidb_restricted_read_only is on before you turn it off.",
+        SqlCause.READ_ONLY,
+        is_never_normal=True,
+    ),
+    ErrorGroup(
+        "1049 1054 1136 1146 1176 1364 1526",
+        Layer.TIDB,
+        "Compare the schema with what the app expects. ADMIN SHOW DDL JOBS lists recent changes.",
+        SqlCause.SCHEMA_MISMATCH,
+    ),
+    ErrorGroup("1044 1142 1143 1227 1820 8121", Layer.TIDB, "Check the app's account with SHOW GRANTS."),
+    ErrorGroup("8252", Layer.TIDB, "Raise the resource group's RU_PER_SEC, or reduce its load.", SqlCause.THROTTLING),
+    ErrorGroup("8020 1099 1100", Layer.TRANSACTIONS, "Find the session that ran LOCK TABLES, and release its lock."),
+    ErrorGroup(
+        "1213 8002 8022 8028 9007",
+        Layer.TRANSACTIONS,
+        "Reduce contention on the same rows, and retry failed transactions.",
+        is_routine=True,
+    ),
+    ErrorGroup("1046 1064 1305", Layer.CLIENT, "The statements are invalid. Check the app's latest deployment."),
+    ErrorGroup(
+        "1048 1062 1264 1265 1292 1366 1406 1451 1452 1690 3819",
+        Layer.TIDB,
+        "The values violate the table's definition. Check recent changes to the app and the schema.",
+        is_routine=True,
+    ),
+    ErrorGroup("9001", Layer.PD, "Check the PD leader, and the network between TiDB and PD.", is_never_normal=True),
+    ErrorGroup(
+        "9002 9003 9005 9008 9010 9011",
+        Layer.STORES,
+        "Check the stores' load and logs, and the network between TiDB and the stores.",
+        is_never_normal=True,
+    ),
+)
+
+
+def find_error_group(code: str) -> ErrorGroup:
+    return next((group for group in ERROR_GROUPS if code in group.codes.split()), OTHER_ERRORS)

@@ -1,0 +1,194 @@
+"""What the console knows about the SQL path: recent TiDB metrics, connection probes, and inspected sessions."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from enum import StrEnum
+from statistics import fmean
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+SQL_MONITOR = "sql monitor"  # source name; the space keeps it distinct from component names
+PROBE_KIND = "probe"
+INSPECTION_KIND = "inspection"
+WINDOW_S = 4.0  # Rates are averaged over this long.
+MAX_EVIDENCE_AGE_S = 8.0
+MAX_ITEMS = 16
+Text = Annotated[str, Meta(max_length=400)]
+Count = Annotated[int, Meta(ge=0, le=10**12)]
+
+
+class SqlMetric(StrEnum):
+    """The names of TiDB metrics in observations. A name that ends in `/` is followed by a label value."""
+
+    STATEMENTS = "sql_n"
+    ERRORS = "sql_errors"
+    SECONDS = "sql_s"  # the total latency of finished statements
+    TIMED = "sql_timed_n"
+    LOCK_WAITS = "sql_lock_waits"  # rises about once per second for each statement that waits for a lock
+    IN_FLIGHT = "sql_in_flight"
+    CONNECTIONS = "sql_connections"
+    FAILED_LOGINS = "sql_failed_logins"
+    TIMESTAMPS = "sql_timestamps"  # received from PD; even an idle server requests several per second
+    PD_SECONDS = "sql_pd_s"
+    STORE_SECONDS = "sql_store_s"  # spent on store requests and their retries
+    TOKEN_WAIT_US = "sql_token_wait_us"  # noqa: S105 - time queued at `token-limit`
+    ERRORS_BY_CODE = "sql_error/"
+    THROTTLED_SECONDS = "sql_throttled_s/"  # by resource group
+
+
+class SqlSample(Struct, frozen=True):
+    """The activity of one TiDB server between two scrapes."""
+
+    t: float
+    server: str
+    seconds: float
+    increases: Mapping[str, float]
+    in_flight: float
+    connections: float
+
+
+class SqlRates(Struct, frozen=True):
+    """The activity of all TiDB servers over the last few seconds."""
+
+    began: float
+    rates: Mapping[str, float]  # per second
+    in_flight: float  # the mean
+    min_in_flight: float
+    connections: float
+    has_continuous_errors: bool  # as opposed to one burst
+    without_timestamps: tuple[str, ...]  # the servers that received no timestamp from PD
+
+    def get(self, metric: SqlMetric) -> float:
+        return self.rates.get(metric, 0.0)
+
+    def list_by_label(self, prefix: SqlMetric) -> list[tuple[str, float]]:
+        """Return the nonzero rates of a labeled metric, highest first."""
+        pairs = [(name.removeprefix(prefix), rate) for name, rate in self.rates.items() if name.startswith(prefix)]
+        return sorted((pair for pair in pairs if pair[1]), key=lambda pair: -pair[1])
+
+    @property
+    def successes(self) -> float:
+        return max(0.0, self.get(SqlMetric.STATEMENTS) - self.get(SqlMetric.ERRORS))
+
+    @property
+    def unfinished(self) -> float:
+        """The statements in flight that the finished ones do not account for, by Little's law."""
+        return max(0.0, self.min_in_flight - self.get(SqlMetric.SECONDS))
+
+    @property
+    def throttled(self) -> float:
+        """The mean number of requests that wait for a resource group's quota."""
+        return sum(rate for _, rate in self.list_by_label(SqlMetric.THROTTLED_SECONDS))
+
+
+class ConnectResult(StrEnum):
+    """How a connection attempt ended. The value completes a sentence about the server."""
+
+    ACCEPTED = "accepts connections"
+    REFUSED = "refuses connections"
+    SILENT = "does not respond"
+    CLOSED = "closes new connections"
+    LOGIN_HANGS = "does not complete logins"
+    REJECTED = "rejects logins"  # with an error that is not about the credentials
+
+
+class SqlProbeRound(Struct, frozen=True, omit_defaults=True):
+    """One connection attempt through the SQL endpoint, and during an incident, one to each TiDB server."""
+
+    endpoint: Text
+    result: ConnectResult
+    seconds: Annotated[float, Meta(ge=0, le=3600)] = 0.0
+    code: Text = ""  # the MySQL error code of a rejected login
+    servers: Annotated[dict[Text, ConnectResult], Meta(max_length=MAX_ITEMS)] = {}  # only those ever reached
+    t: float = 0.0
+
+    @property
+    def has_failed(self) -> bool:
+        return self.result is not ConnectResult.ACCEPTED
+
+
+class OpenTransaction(Struct, frozen=True):
+    """A long-running transaction."""
+
+    session: Annotated[str, Meta(pattern=r"^[0-9]{1,20}\Z")]  # the ID for `KILL`
+    user: Text
+    age_s: Count
+    state: Text
+    waiters: Count = 0  # statements that wait for its locks
+    table: Text = ""  # on which they wait
+
+
+class RunningStatements(Struct, frozen=True):
+    """The running statements with one digest."""
+
+    text: Text  # normalized by TiDB, so it has no literals; empty if the statement has never finished
+    user: Text
+    count: Count
+    age_s: Count  # of the oldest
+
+
+class DdlJob(Struct, frozen=True):
+    """A recent or running schema change."""
+
+    type: Text
+    target: Text
+    state: Text
+    age_s: Count
+
+
+class SqlInspection(Struct, frozen=True, omit_defaults=True):
+    """What TiDB's system tables showed during an incident."""
+
+    transactions: Annotated[tuple[OpenTransaction, ...], Meta(max_length=MAX_ITEMS)] = ()  # blockers first
+    statements: Annotated[tuple[RunningStatements, ...], Meta(max_length=MAX_ITEMS)] = ()
+    ddl_jobs: Annotated[tuple[DdlJob, ...], Meta(max_length=MAX_ITEMS)] = ()
+    problem: Text = ""  # why it is incomplete, and what to do about it
+    t: float = 0.0
+
+
+class SqlEvidence(Struct, frozen=True):
+    """The recent evidence about the SQL path, oldest first."""
+
+    samples: tuple[SqlSample, ...] = ()
+    rounds: tuple[SqlProbeRound, ...] = ()
+    inspection: SqlInspection | None = None
+
+    def find_round(self, now: float) -> SqlProbeRound | None:
+        """Return the latest probe round, or None if it is stale."""
+        return self.rounds[-1] if self.rounds and now - self.rounds[-1].t <= MAX_EVIDENCE_AGE_S else None
+
+    def measure_rates(self, now: float) -> SqlRates | None:
+        """Sum the servers that have at least two recent samples, or return None if there are none."""
+        samples_by_server = defaultdict[str, list[SqlSample]](list)
+        for sample in reversed(self.samples):
+            newer = samples_by_server[sample.server]
+            if len(newer) < 2 or newer[0].t - sample.t < WINDOW_S - 0.5:
+                newer.append(sample)
+        series = [each for each in samples_by_server.values() if len(each) > 1 and now - each[0].t < MAX_EVIDENCE_AGE_S]
+        if not series:
+            return None
+
+        rates = defaultdict[str, float](float)
+        failures_by_age = Counter[int]()
+        for samples in series:
+            seconds = sum(sample.seconds for sample in samples)
+            for age, sample in enumerate(samples):
+                failures_by_age[age] += any(map(sample.increases.get, (SqlMetric.ERRORS, SqlMetric.FAILED_LOGINS)))
+                for name, increase in sample.increases.items():
+                    rates[name] += increase / seconds
+        return SqlRates(
+            began=min(samples[-1].t - samples[-1].seconds for samples in series),
+            rates=rates,
+            in_flight=sum(fmean(sample.in_flight for sample in samples) for samples in series),
+            min_in_flight=sum(min(sample.in_flight for sample in samples) for samples in series),
+            connections=sum(samples[0].connections for samples in series),
+            has_continuous_errors=all(failures_by_age.values()),
+            without_timestamps=tuple(sorted(samples[0].server for samples in series if _lacks_timestamps(samples))),
+        )
+
+
+def _lacks_timestamps(samples: list[SqlSample]) -> bool:
+    return all(sample.increases.get(SqlMetric.TIMESTAMPS) == 0 for sample in samples)

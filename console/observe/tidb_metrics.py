@@ -1,0 +1,112 @@
+"""Extracts the values that the console uses from a TiDB server's Prometheus text."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+from console.model.error_codes import OTHER_CODE
+from console.model.sql_evidence import SqlMetric
+from console.util.finite_number import is_in_counter_range, parse_int
+
+MAX_VALUES = 200  # Error codes and resource groups each add one.
+MAX_LABEL_LENGTH = 64
+_QUERIES = "tidb_server_query_total"
+_DURATION_COUNT = "tidb_server_handle_query_duration_seconds_count"
+_ERRORS = "tidb_server_execute_error_total"
+_THROTTLING = "resource_manager_client_request_success_sum"
+_BACKOFF = "tidb_tikvclient_backoff_seconds_sum"
+_REQUEST_SECONDS = "tidb_tikvclient_request_seconds_sum"
+_SETTINGS = "settings"  # SET statements
+# By series and `type` label. An empty type matches any.
+_METRIC_BY_SERIES: dict[tuple[str, str], str] = {
+    ("process_start_time_seconds", ""): "process_start_time_seconds",
+    (_QUERIES, ""): SqlMetric.STATEMENTS,
+    (_DURATION_COUNT, ""): SqlMetric.TIMED,
+    ("tidb_server_handle_query_duration_seconds_sum", ""): SqlMetric.SECONDS,
+    ("tidb_server_tokens", ""): SqlMetric.IN_FLIGHT,
+    ("tidb_server_connections", ""): SqlMetric.CONNECTIONS,
+    ("tidb_server_handshake_error_total", ""): SqlMetric.FAILED_LOGINS,
+    ("tidb_server_get_token_duration_seconds_sum", ""): SqlMetric.TOKEN_WAIT_US,  # Despite its name.
+    ("tidb_tikvclient_lock_resolver_actions_total", "not_expired"): SqlMetric.LOCK_WAITS,
+    ("pd_client_cmd_handle_cmds_duration_seconds_count", "wait"): SqlMetric.TIMESTAMPS,
+    ("pd_client_cmd_handle_cmds_duration_seconds_sum", "wait"): SqlMetric.PD_SECONDS,
+    (_BACKOFF, "pdRPC"): SqlMetric.PD_SECONDS,
+    **{
+        (_BACKOFF, reason): SqlMetric.STORE_SECONDS
+        for reason in ("regionMiss", "regionScheduling", "serverBusy", "tikvDiskFull", "tikvRPC")
+    },
+    # PessimisticLock is left out, because its latency includes the wait for other transactions.
+    **{(_REQUEST_SECONDS, request): SqlMetric.STORE_SECONDS for request in ("Get", "BatchGet", "Prewrite", "Commit")},
+}
+_UNCOUNTED_COMMANDS = ("Ping", "Quit", "Sleep", "InitDB", "StmtPrepare", "StmtClose", "StmtReset")
+_LABEL = re.compile(r'(?:^|,)(\w+)="([^"]*)"')
+_ERROR_CODE = re.compile(r":([0-9]{4,5})\Z")
+
+
+def _compile_lines(*series: str) -> re.Pattern[str]:
+    # A leading newline is much faster to find than `^`.
+    return re.compile(rf"\n({'|'.join(series)})(?:\{{([^\n]*)\}})? ([0-9.e+-]{{1,40}})\r?$", re.MULTILINE)
+
+
+_USED_LINES = _compile_lines(*sorted({series for series, _ in _METRIC_BY_SERIES}), _ERRORS, _THROTTLING)
+_STORE_REQUEST_LINES = _compile_lines("tidb_tikvclient_request_seconds_count")
+
+
+def reduce_sql_metrics(text: str) -> dict[str, float]:
+    """Return the values of `SqlMetric`. Labels differ by version, so all values of a series are summed.
+
+    SET statements are not counted as traffic. Drivers send them after each login, even while every query fails.
+    """
+    counters = (SqlMetric.ERRORS, SqlMetric.STATEMENTS, SqlMetric.SECONDS, SqlMetric.TIMED)
+    totals = {metric.value: 0.0 for metric in counters}
+    for series, labels, value in _read_client_series(_USED_LINES, text):
+        for name in map(str, _list_metrics(series, labels)):
+            total = totals.get(name, 0.0) + value
+            has_room = name in totals or "/" not in name or (value > 0 and len(totals) < MAX_VALUES)
+            if has_room and is_in_counter_range(total):
+                totals[name] = total
+    totals[SqlMetric.STATEMENTS] = max(0.0, totals[SqlMetric.STATEMENTS] - totals.pop(_SETTINGS, 0.0))
+    return totals
+
+
+def _list_metrics(series: str, labels: dict[str, str]) -> Iterator[str]:
+    """Yield the metrics that one series adds to."""
+    type_label = labels.get("type", "")
+    if labels.get("sql_type") == "Set":
+        if series == _DURATION_COUNT:
+            yield _SETTINGS
+    elif series == _ERRORS:
+        code = _ERROR_CODE.search(type_label)
+        yield SqlMetric.ERRORS_BY_CODE + (code[1] if code else OTHER_CODE)
+    elif series == _THROTTLING:
+        yield SqlMetric.THROTTLED_SECONDS + labels.get("resource_group", labels.get("name", ""))[:MAX_LABEL_LENGTH]
+    elif metric := _METRIC_BY_SERIES.get((series, type_label)) or _METRIC_BY_SERIES.get((series, "")):
+        yield metric
+        if labels.get("result") == "Error":
+            yield SqlMetric.ERRORS
+
+
+def count_store_requests(text: str) -> Counter[int]:
+    """Return the number of client requests that a TiDB server sent to each store, by store ID."""
+    counts = Counter[int]()
+    for _, labels, value in _read_client_series(_STORE_REQUEST_LINES, text):
+        if (store_id := parse_int(labels.get("store", ""))) is not None:
+            counts[store_id] += int(value)
+    return counts
+
+
+def _read_client_series(lines: re.Pattern[str], text: str) -> Iterator[tuple[str, dict[str, str], float]]:
+    """Yield the name, labels and value of each valid series, except for TiDB's internal work."""
+    for series, label_text, value_text in lines.findall(f"\n{text}"):
+        labels = dict(_LABEL.findall(label_text))
+        is_internal = labels.get("sql_type") == "internal" or labels.get("scope") == "true"
+        if is_internal or labels.get("type") in _UNCOUNTED_COMMANDS:
+            continue
+        try:
+            value = float(value_text)
+        except ValueError:
+            continue
+        if value >= 0 and is_in_counter_range(value):
+            yield series, labels, value
