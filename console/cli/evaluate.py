@@ -97,8 +97,10 @@ def evaluate(
     out: Path | None,
 ) -> int:
     """Simulate scenarios and controls, diagnose them, and score the results against ground truth."""
+    from console.session.simulation.sql_evaluation import score_sql_outage
     from console.sim.evaluate import eval_report, harness
     from console.sim.evaluate.flight import DETECTION_MODES
+    from console.sim.evaluate.sql_outages import SQL_OUTAGES
 
     if records:
         return _score_records(records, blind, as_json)
@@ -115,8 +117,10 @@ def evaluate(
     except harness.FlightError as error:
         raise CommandError(str(error), ExitCode.CHECK_FAILED) from error
     result = harness.build_result(flights, modes, chosen_seeds)
+    is_partial_run = ids or blind or style
+    if not is_partial_run:
+        result["sql_outages"] = [score_sql_outage(name, each) for name in SQL_OUTAGES for each in chosen_seeds]
     if sequence_count is None:
-        is_partial_run = ids or blind or style
         sequence_count = 0 if is_partial_run else SEQUENCES_PER_SEED * seed_count
     if sequence_count:
         first = seed * SEQUENCES_PER_SEED

@@ -29,7 +29,9 @@ class _InstantSelector(selectors.DefaultSelector):
         self.stopped_until: list[float] = []  # real deadlines of the blocks that have stopped the clock
 
     def select(self, timeout: float | None = None) -> ReadyKeys:
-        if self.stopped_until and timeout != 0:
+        if timeout == 0:  # Tasks are ready. Signals can wait until the clock advances.
+            return []
+        if self.stopped_until:
             remaining_s = min(self.stopped_until) - time.monotonic()
             if remaining_s > 0:
                 return super().select(min(remaining_s, MAX_BLOCK_S))

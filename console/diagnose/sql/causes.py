@@ -88,7 +88,8 @@ def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
     if latest.result is ConnectResult.REJECTED:
         group = find_error_group(latest.code)
         headline = f"TiDB rejects new connections with {describe_code(latest.code)}."
-        evidence = (f"The servers have {pluralize(int(facts.rates.connections), 'open connection')}.",)
+        count = int(facts.rates.connections)
+        evidence = (f"The servers have {pluralize(count, 'open connection')}.",) if count else ()
         return SqlExplanation(group.layer, group.cause, headline, group.action, evidence, is_rejection=True)
 
     headline = f"The SQL endpoint {latest.endpoint} {latest.result}."

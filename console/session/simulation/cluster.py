@@ -19,7 +19,7 @@ from console.util.structs import replace
 if TYPE_CHECKING:
     from console.application.probes import Application
 
-MAX_SQL_RATE = 30  # ops/s of the built-in workload, because each statement is simulated in the console's process
+MAX_SQL_RATE = 20  # ops/s of the built-in workload, because each statement is simulated in the console's process
 
 
 def build_cluster_spec(options: Options) -> ClusterSpec:

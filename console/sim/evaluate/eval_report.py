@@ -15,6 +15,7 @@ from .figures import (
     EvalResult,
     ModeFigures,
     SequenceFigures,
+    SqlOutageScore,
     TimeFigures,
 )
 
@@ -51,6 +52,11 @@ def list_violations(result: EvalResult) -> list[str]:
         violations += _check_limits(
             "sequences", result["sequences"], SEQUENCE_FLOOR_BY_METRIC, SEQUENCE_CEILING_BY_METRIC
         )
+    for score in result.get("sql_outages", ()):
+        if not score["is_correct"]:
+            violations.append(
+                f"SQL outages: {score['name']} gave {score['diagnosis']} (detected: {score['detected_s']})"
+            )
     return violations
 
 
@@ -93,6 +99,8 @@ def render_markdown(result: EvalResult, took_s: float | None = None) -> str:
         lines += [f"## {mode}, on a busy host", "", *_format_headline(metrics), "", *_format_calibration(metrics), ""]
     if "sequences" in result:
         lines += ["## Sequences, host-aware", "", *_format_sequences(result["sequences"]), ""]
+    if "sql_outages" in result:
+        lines += ["## SQL outages and controls", "", *_format_sql_outages(result["sql_outages"]), ""]
     if result["baselines"]:
         lines += ["## Simple baselines on the same runs", "", *_format_baselines(result["baselines"]), ""]
     for mode, metrics in result["modes"].items():
@@ -162,6 +170,16 @@ def _format_sequences(metrics: SequenceFigures) -> list[str]:
         ("confident diagnoses revised", str(metrics["renamed"]), "0"),
     ]
     return [*_format_table(rows), "", *(f"- {line}" for line in metrics["mistakes"])]
+
+
+def _format_sql_outages(scores: Sequence[SqlOutageScore]) -> list[str]:
+    rows = [("Case", "Seed", "Diagnosis", "Time to detect", "Correct"), ("---",) * 5]
+    for score in scores:
+        detected = "-" if score["detected_s"] is None else _format_seconds(score["detected_s"])
+        rows.append(
+            (score["name"], str(score["seed"]), score["diagnosis"], detected, "yes" if score["is_correct"] else "no")
+        )
+    return _format_table(rows)
 
 
 def _format_times(metrics: ModeFigures) -> list[str]:

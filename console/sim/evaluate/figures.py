@@ -90,6 +90,16 @@ class SequenceFigures(TypedDict):
     mistakes: list[str]
 
 
+class SqlOutageScore(TypedDict):
+    """The result of one case in `sql_outages.py`."""
+
+    name: str
+    seed: int
+    diagnosis: str
+    detected_s: float | None
+    is_correct: bool
+
+
 class EvalResult(TypedDict):
     """The complete result of a simulator evaluation."""
 
@@ -100,6 +110,7 @@ class EvalResult(TypedDict):
     busy: dict[str, ModeFigures]  # metrics for runs on a busy host, by mode
     baselines: dict[str, BaselineFigures]
     flights: list[Mapping[str, Any]]  # each `FlightScore` with its mode
+    sql_outages: NotRequired[list[SqlOutageScore]]
     sequences: NotRequired[SequenceFigures]
     model: NotRequired[dict[str, Any]]  # request and token usage of model-based diagnosis
 

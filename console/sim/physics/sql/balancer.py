@@ -40,6 +40,7 @@ class LoadBalancer:
 
     def __init__(self, kernel: SimKernel) -> None:
         self._kernel = kernel
+        self.is_frozen = False
         self._backends: list[_Backend] = []  # least recently chosen first
 
     def add_server(self, server: TidbServer) -> None:
@@ -60,7 +61,7 @@ class LoadBalancer:
         chosen = min(healthy, key=lambda backend: len(backend.connections))
         self._backends.remove(chosen)
         self._backends.append(chosen)
-        connection = SqlConnection(self._kernel, chosen.server)
+        connection = SqlConnection(self._kernel, chosen.server, lambda: self.is_frozen)
         chosen.connections.append(connection)
         return connection
 

@@ -19,7 +19,10 @@ LOCK_TTL_S = 20.0  # of a pessimistic lock, which its TiDB server renews while t
 class SqlConnection:
     """A connection to a TiDB server. It has no timeout, so it hangs for as long as the server does."""
 
-    def __init__(self, kernel: SimKernel, server: TidbServer) -> None:
+    def __init__(
+        self, kernel: SimKernel, server: TidbServer, is_proxy_frozen: Callable[[], bool] = lambda: False
+    ) -> None:
+        self._is_proxy_frozen = is_proxy_frozen
         self._kernel = kernel
         self._generation = server.generation
         self.server = server
@@ -40,7 +43,9 @@ class SqlConnection:
 
     async def exchange_packets(self) -> None:
         """Wait until the client and the server can reach each other. Raises SqlError if the connection is lost."""
-        await self.wait_until(lambda: self.server.check_port(SQL_PORT) is ConnectionState.OK)
+        await self.wait_until(
+            lambda: self.server.check_port(SQL_PORT) is ConnectionState.OK and not self._is_proxy_frozen()
+        )
 
     async def wait_until(
         self, is_ready: Callable[[], bool], timeout_s: float = math.inf, error: ErrorCode = ErrorCode.CONNECTION_LOST

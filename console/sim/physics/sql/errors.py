@@ -6,8 +6,10 @@ from enum import Enum
 
 
 class ErrorCode(Enum):
-    """A MySQL error number, with the class that TiDB's metrics prefix it with. Client-side errors have no class."""
+    """A MySQL error number, with the class that TiDB's metrics prefix it with. Connection errors have no class."""
 
+    TOO_MANY_CONNECTIONS = 1040, "", "Too many connections"
+    READ_ONLY = 1836, "planner", "Running in read-only mode"
     NO_SUCH_TABLE = 1146, "schema", "Table doesn't exist"
     LOCK_WAIT_TIMEOUT = 1205, "tikv", "Lock wait timeout exceeded; try restarting transaction"
     NOT_SUPPORTED = 1235, "planner", "The simulator does not support this statement"

@@ -58,6 +58,9 @@ class SqlLayer:
         except BaseException:
             connection.is_closed = True
             raise
+        if self.shared.is_at_connection_limit:
+            connection.is_closed = True
+            raise SqlError(ErrorCode.TOO_MANY_CONNECTIONS)
         return TidbSession(self.shared, connection)
 
     def _connect_directly(self, host: str) -> SqlConnection:
@@ -88,6 +91,8 @@ class SqlLayer:
         try:
             handler, match = find_handler(text)
             statement = Statement(session, match, values)
+            if statement.table_name:
+                await session.wait_for_quota()
             rows = await handler(statement)
             await TimelineWait(session.latency_s)
         except SqlError as error:

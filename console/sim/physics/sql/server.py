@@ -32,6 +32,8 @@ class SqlCounters:
     statements: int = 0
     seconds: float = 0.0
     in_flight: int = 0
+    lock_wait_s: float = 0.0
+    throttled_s: float = 0.0
     errors: Counter[ErrorCode] = field(default_factory=Counter)
     store_requests: Counter[int] = field(default_factory=Counter)
     summary: Counter[tuple[str, str]] = field(default_factory=Counter)  # executions by statement and table

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field
 
 from console.sim.physics.network.fabric import ConnectionState, draw_wire_delay
@@ -11,7 +12,7 @@ from console.sim.physics.store.numbers import STORE_PORT
 from console.sim.physics.store.raw_data import AWAKE_S, SERVICE_S, RawData
 from console.sim.physics.store.region import Region
 
-from .connection import SqlConnection
+from .connection import POLL_S, SqlConnection
 from .errors import ErrorCode, SqlError
 from .server import TidbServer
 from .tables import Catalog
@@ -31,6 +32,12 @@ class SharedState:
     catalog: Catalog
     servers: dict[str, TidbServer] = field(default_factory=dict)
     locks: dict[bytes, TidbSession] = field(default_factory=dict)
+    lock_waits: dict[TidbSession, bytes] = field(default_factory=dict)  # the key that each session waits for
+    last_session_id: int = 0
+    is_read_only: bool = False
+    is_at_connection_limit: bool = False
+    quota_per_s: float = math.inf  # row statements that the resource group allows
+    quota_used_until: float = 0.0
 
 
 class TidbSession:
@@ -40,6 +47,8 @@ class TidbSession:
     """
 
     def __init__(self, shared: SharedState, connection: SqlConnection) -> None:
+        shared.last_session_id += 1
+        self.id = shared.last_session_id
         self.shared = shared
         self.connection = connection
         self.lock_wait_timeout_s = LOCK_WAIT_TIMEOUT_S
@@ -72,11 +81,22 @@ class TidbSession:
 
     async def lock(self, key: bytes) -> None:
         """Lock a row until the transaction ends."""
+        if self.shared.is_read_only:
+            raise SqlError(ErrorCode.READ_ONLY)
         await self.fetch_timestamp()
         await self._request_region(self._raft.find_region(key), is_write=True)
-        await self.connection.wait_until(
-            lambda: self.find_blocker(key) is None, self.lock_wait_timeout_s, ErrorCode.LOCK_WAIT_TIMEOUT
-        )
+
+        def is_unlocked() -> bool:
+            is_blocked = self.find_blocker(key) is not None
+            if is_blocked:
+                self._server.counters.lock_wait_s += POLL_S
+            return not is_blocked
+
+        self.shared.lock_waits[self] = key
+        try:
+            await self.connection.wait_until(is_unlocked, self.lock_wait_timeout_s, ErrorCode.LOCK_WAIT_TIMEOUT)
+        finally:
+            del self.shared.lock_waits[self]
         self.shared.locks[key] = self
         self._locked_keys.append(key)
 
@@ -113,6 +133,13 @@ class TidbSession:
         self._locked_keys = []
         self._writes = {}
         self.began_at = None
+
+    async def wait_for_quota(self) -> None:
+        shared = self.shared
+        now = self._kernel.now
+        granted_at = shared.quota_used_until = max(now, shared.quota_used_until + 1 / shared.quota_per_s)
+        await self.connection.wait_until(lambda: self._kernel.now >= granted_at)
+        self._server.counters.throttled_s += granted_at - now
 
     async def fetch_timestamp(self) -> None:
         pd = self.shared.pd

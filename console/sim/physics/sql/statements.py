@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -59,6 +60,7 @@ async def _set_lock_wait_timeout(statement: Statement) -> None:
 
 
 @_answers(r"SET SESSION |CREATE DATABASE |SELECT tidb_partition_id |SELECT DISTINCT attr_value ")
+@_answers(r"SELECT /\*.*information_schema\.(?:cluster_processlist|ddl_jobs)")
 async def _return_no_rows(_statement: Statement) -> None:
     pass
 
@@ -158,6 +160,22 @@ async def _show_regions(statement: Statement) -> Rows:
     await statement.session.fetch_timestamp()
     regions = statement.session.shared.catalog.list_regions(statement.table.prefix, statement.table.end)
     return [(region.id, "", "", 0, region.reported_leader) for region in regions]
+
+
+@_answers(r"SELECT /\*.*information_schema\.data_lock_waits")
+async def _list_blockers(statement: Statement) -> Rows:
+    shared = statement.session.shared
+    waiters = Counter[tuple[TidbSession, str]]()
+    for session, key in shared.lock_waits.items():
+        tables = [name for name, table in shared.catalog.tables.items() if key.startswith(table.prefix)]
+        if tables and (blocker := session.find_blocker(key)):
+            waiters[blocker, tables[0]] += 1
+    now = shared.pd.kernel.now
+    rows: Rows = []
+    for (blocker, table), count in waiters.items():
+        state = "LockWaiting" if blocker in shared.lock_waits else "Idle"
+        rows.append((blocker.id, "root", now - (blocker.began_at or now), state, count, table))
+    return rows
 
 
 @_answers("SHOW GRANTS")

@@ -1,0 +1,57 @@
+"""Scores the diagnosis of simulated SQL outages. Unlike other cases, they need a session, which probes and inspects."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from console.observe.supervised_source import run_meanwhile
+from console.session.factory import open_session
+from console.session.live import Session
+from console.session.options import SIMULATED_SQL_SERVERS, Options
+from console.sim.evaluate.figures import SqlOutageScore
+from console.sim.evaluate.sql_outages import SQL_OUTAGES, OutsideClient
+from console.util.virtual_time import run_in_virtual_time
+
+from .world_lab import WorldLab
+
+BASELINE_S = 30.0
+OUTAGE_S = 20.0
+MAX_DETECTION_S = 10.0
+
+
+async def run_sql_outage(name: str, seed: int, home: Path) -> tuple[Session, float]:
+    """Run one case in virtual time. Return the closed session, and the time at which the outage began."""
+    session = await open_session(Options(sim=True, tidb=SIMULATED_SQL_SERVERS, seed=seed, home=home))
+    try:
+        await session.start()
+        assert session.actor is not None
+        lab = session.actor.lab
+        assert isinstance(lab, WorldLab)
+        client = OutsideClient(lab.world, lab.run_in_world)
+        async with run_meanwhile("client", client.run()):
+            await asyncio.sleep(BASELINE_S)
+            began = session.now()
+            await SQL_OUTAGES[name].begin(client)
+            await asyncio.sleep(OUTAGE_S)
+    finally:
+        await session.close("evaluation finished")
+    return session, began
+
+
+def score_sql_outage(name: str, seed: int) -> SqlOutageScore:
+    """A case is correct if it gives exactly the expected incident in time, or none for a control."""
+    with TemporaryDirectory(prefix="chaos-eval-") as home:
+        session, began = run_in_virtual_time(run_sql_outage(name, seed, Path(home)))
+    expected = SQL_OUTAGES[name].expected
+    found = [(each.diagnosis.fault, each.diagnosis.component) for each in session.diagnosed]
+    detected_s = min((round(each.incident.opened - began, 1) for each in session.diagnosed), default=None)
+    is_in_time = detected_s is None or 0 <= detected_s <= MAX_DETECTION_S
+    return {
+        "name": name,
+        "seed": seed,
+        "diagnosis": ", ".join(f"{fault} on {component}" for fault, component in found) or "no incident",
+        "detected_s": detected_s,
+        "is_correct": is_in_time and found == ([] if expected is None else [expected]),
+    }

@@ -1,0 +1,126 @@
+"""SQL outages that the console cannot inject, and harmless controls, with the diagnosis that each should get."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import aiomysql
+
+from console.model.sql_causes import Layer, SqlCause
+from console.sim.physics.sql.layer import BALANCER_HOST
+from console.sim.physics.sql.tables import APP_TABLE
+from console.sim.physics.world import World
+from console.sim.sql_driver import SimulatedConnection, WorldRunner
+
+CONNECTIONS = 8
+THINK_S = (0.2, 0.6)
+ROWS = 50
+_WRITE = f"UPDATE {APP_TABLE} SET v = %s WHERE k = %s"  # noqa: S608
+_READ = f"SELECT v FROM {APP_TABLE} WHERE k = %s"  # noqa: S608
+
+
+@dataclass
+class OutsideClient:
+    """A user's client, which the console sees only through TiDB. It has no timeouts, and reconnects after errors."""
+
+    world: World
+    run_in_world: WorldRunner
+    is_idle: bool = False
+    has_hot_row: bool = False
+    invalid_share: float = 0.1  # of its statements, which always fail
+
+    async def run(self) -> None:
+        await asyncio.gather(*(self._keep_connected() for _ in range(CONNECTIONS)))
+
+    async def connect(self) -> SimulatedConnection:
+        return await SimulatedConnection.open(self.run_in_world, BALANCER_HOST)
+
+    async def _keep_connected(self) -> None:
+        while True:
+            with contextlib.suppress(aiomysql.Error), contextlib.closing(await self.connect()) as connection:
+                while True:
+                    await self._send_request(connection)
+            await asyncio.sleep(THINK_S[0])
+
+    async def _send_request(self, connection: SimulatedConnection) -> None:
+        rng = self.world.kernel.chance("outside client")
+        await asyncio.sleep(rng.uniform(*THINK_S))
+        if self.is_idle:
+            return
+        if rng.random() < self.invalid_share:
+            await connection.execute("INVALID")
+        elif self.has_hot_row:
+            await connection.execute("BEGIN")
+            await connection.execute(_WRITE, ("order", 0))
+            await asyncio.sleep(THINK_S[0] / 2)
+            await connection.execute("COMMIT")
+        elif rng.random() < 0.5:
+            await connection.execute(_WRITE, ("order", rng.randrange(ROWS)))
+        else:
+            await connection.execute(_READ, (rng.randrange(ROWS),))
+
+
+async def _hold_locks(client: OutsideClient) -> None:
+    connection = await client.connect()
+    await connection.execute("BEGIN")
+    for row in range(ROWS):
+        await connection.execute(_WRITE, ("uncommitted", row))
+
+
+async def _freeze_proxy(client: OutsideClient) -> None:
+    client.world.sql.balancer.is_frozen = True
+
+
+async def _make_read_only(client: OutsideClient) -> None:
+    client.world.sql.shared.is_read_only = True
+
+
+async def _exhaust_connections(client: OutsideClient) -> None:
+    client.world.sql.shared.is_at_connection_limit = True
+
+
+async def _throttle(client: OutsideClient) -> None:
+    client.world.sql.shared.quota_per_s = 3.0
+
+
+async def _rename_table(client: OutsideClient) -> None:
+    tables = client.world.sql.shared.catalog.tables
+    tables[f"{APP_TABLE}_old"] = tables.pop(APP_TABLE)
+
+
+async def _go_idle(client: OutsideClient) -> None:
+    client.is_idle = True
+
+
+async def _contend_for_one_row(client: OutsideClient) -> None:
+    client.has_hot_row = True
+
+
+async def _hold_unused_locks(client: OutsideClient) -> None:
+    connection = await client.connect()
+    await connection.execute("BEGIN")
+    await connection.execute(_WRITE, ("uncommitted", ROWS))
+
+
+class SqlOutage(NamedTuple):
+    """One evaluation case. A control expects no incident."""
+
+    begin: Callable[[OutsideClient], Awaitable[None]]
+    expected: tuple[SqlCause, Layer] | None = None
+
+
+SQL_OUTAGES = {
+    "blocking transaction": SqlOutage(_hold_locks, (SqlCause.LOCK_WAIT, Layer.TRANSACTIONS)),
+    "frozen proxy": SqlOutage(_freeze_proxy, (SqlCause.ENDPOINT_DOWN, Layer.PROXY)),
+    "read-only mode": SqlOutage(_make_read_only, (SqlCause.READ_ONLY, Layer.TIDB)),
+    "connection limit": SqlOutage(_exhaust_connections, (SqlCause.CONNECTION_LIMIT, Layer.TIDB)),
+    "resource quota": SqlOutage(_throttle, (SqlCause.THROTTLING, Layer.TIDB)),
+    "renamed table": SqlOutage(_rename_table, (SqlCause.SCHEMA_MISMATCH, Layer.TIDB)),
+    "idle client": SqlOutage(_go_idle),
+    "hot row": SqlOutage(_contend_for_one_row),
+    "harmless open transaction": SqlOutage(_hold_unused_locks),
+}

@@ -1,0 +1,137 @@
+"""Test the detection and diagnosis of SQL outages that the console did not inject."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.impact.cluster_status import build_cluster_status
+from console.model.observation import Observation
+from console.model.sql_evidence import SQL_MONITOR
+from console.observe.record import read_record
+from console.observe.tidb_metrics import reduce_sql_metrics
+from console.session.simulation.sql_evaluation import run_sql_outage
+from console.util.virtual_time import run_in_virtual_time
+
+NORMAL = {"sql_n": 100, "sql_s": 1, "sql_in_flight": 1, "sql_timestamps": 100}
+IDLE = {"sql_n": 0, "sql_s": 0, "sql_in_flight": 0}
+HUNG = {**IDLE, "sql_in_flight": 8}
+
+
+def failing(code: int, percent: int) -> dict:
+    return {"sql_errors": percent, f"sql_error/{code}": percent}
+
+
+def diagnose_change(before: dict, after: dict, *, probe: dict | None = None, seconds: int = 10) -> list[str]:
+    """Feed 30s of one TiDB server's per-second metrics and then `seconds` of others, and return the diagnoses."""
+    pipeline = DiagnosisPipeline()
+    pipeline.feed(
+        Observation(0.1, "pd0", "sql-servers", {"status": 200, "body": [{"addr": "tidb0:4000", "alive": True}]})
+    )
+    totals = Counter()
+    for t in range(1, 45):
+        has_changed = 30 < t <= 30 + seconds
+        second = NORMAL | (after if has_changed else before)
+        totals.update(second)
+        pipeline.feed(Observation(t, "tidb0", "status", {"status": 200, "rtt_ms": 1}))
+        pipeline.feed(Observation(t, "tidb0", "sql-metrics", {**totals, "sql_in_flight": second["sql_in_flight"]}))
+        result = probe if probe and has_changed else {"result": "accepts connections"}
+        pipeline.feed(Observation(t + 0.5, SQL_MONITOR, "probe", {"endpoint": "lb:3390", **result}))
+    return [f"{each.diagnosis.fault} on {each.diagnosis.component}" for each in pipeline.diagnosed]
+
+
+@pytest.mark.parametrize(
+    ("after", "diagnosis"),
+    [
+        (failing(1836, percent=5), "read-only on tidb"),
+        (failing(1146, percent=20), "schema-mismatch on tidb"),
+        (failing(9005, percent=20), "sql-errors on stores"),
+        (failing(1064, percent=50), "sql-errors on client"),
+        (failing(4242, percent=50), "sql-errors on tidb"),
+        (failing(1062, percent=100), "sql-errors on tidb"),
+        (IDLE | {"sql_failed_logins": 20}, "failed-logins on client"),
+        (HUNG | {"sql_lock_waits": 8}, "lock-wait on transactions"),
+        ({"sql_in_flight": 6, "sql_lock_waits": 5}, "lock-wait on transactions"),
+        (HUNG | {"sql_throttled_s/batch": 8, "sql_store_s": 8}, "throttling on tidb"),
+        (HUNG | {"sql_store_s": 8}, "unknown on stores"),
+        (HUNG | {"sql_timestamps": 0}, "unknown on pd"),
+        (HUNG, "unknown on tidb"),
+    ],
+)
+def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
+    assert diagnose_change({}, after) == [diagnosis]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        pytest.param({}, IDLE, id="client finishes"),
+        pytest.param(IDLE, failing(1062, percent=100), id="client starts with duplicate keys"),
+        pytest.param({}, failing(1062, percent=50), id="more duplicate keys"),
+        pytest.param(failing(1146, percent=20), failing(1146, percent=30), id="normal errors"),
+        pytest.param({}, {"sql_n": 20, "sql_in_flight": 8, "sql_s": 8, "sql_lock_waits": 20}, id="hot rows"),
+        pytest.param({"sql_in_flight": 4}, IDLE | {"sql_in_flight": 3}, id="long reports outlast the client"),
+        pytest.param({"sql_failed_logins": 5}, IDLE | {"sql_failed_logins": 5}, id="health checks"),
+    ],
+)
+def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
+    assert diagnose_change(before, after) == []
+
+
+def test_brief_failures_open_no_incident() -> None:
+    assert diagnose_change({}, failing(9005, percent=100), probe={"result": "refuses connections"}, seconds=2) == []
+
+
+@pytest.mark.parametrize(
+    ("probe", "diagnosis"),
+    [
+        ({"result": "does not respond", "servers": {"tidb0": "accepts connections"}}, "endpoint-down on proxy"),
+        ({"result": "closes new connections", "servers": {"tidb0": "refuses connections"}}, "unknown on tidb"),
+        ({"result": "does not complete logins"}, "unknown on tidb"),
+        ({"result": "rejects logins", "code": "1040"}, "connection-limit on tidb"),
+    ],
+)
+def test_proxy_is_blamed_only_if_the_servers_behind_it_work(probe: dict, diagnosis: str) -> None:
+    assert diagnose_change({}, IDLE, probe=probe) == [diagnosis]
+
+
+def test_recorded_session_id_cannot_extend_the_suggested_command() -> None:
+    pipeline = DiagnosisPipeline()
+    for session, is_kept in (("1; DROP DATABASE shop", False), ("17", True)):
+        transaction = {"session": session, "user": "app", "age_s": 9, "state": "Idle"}
+        pipeline.feed(Observation(1, SQL_MONITOR, "inspection", {"transactions": [transaction]}))
+        assert (pipeline.cluster.sql.inspection is not None) == is_kept
+
+
+def test_session_setup_is_not_traffic() -> None:
+    values = reduce_sql_metrics(
+        'tidb_server_execute_error_total{db="",type="schema:1146"} 7\n'
+        'tidb_server_handle_query_duration_seconds_count{sql_type="Set"} 7\n'
+        'tidb_server_query_total{result="Error",type="Query"} 7\n'
+        'tidb_server_query_total{result="OK",type="Query"} 7\n'
+    )
+    assert (values["sql_n"], values["sql_errors"], values["sql_error/1146"]) == (7, 7, 7)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("outage", "header", "text"),
+    [
+        ("blocking transaction", "clients stalled", "row locks on shop.orders. Its transaction has been open for "),
+        ("frozen proxy", "clients stalled", "the stores respond; PD responds; both TiDB servers accept connections."),
+        ("renamed table", "clients failing", "error 1146, table does not exist"),
+    ],
+)
+def test_replay_gives_the_live_diagnosis(tmp_path: Path, outage: str, header: str, text: str) -> None:
+    session, _ = run_in_virtual_time(run_sql_outage(outage, 1, tmp_path))
+    replay = DiagnosisPipeline()
+    for observation in read_record(session.recording.path).observations:
+        replay.feed(observation)
+
+    (live,), (replayed,) = session.diagnosed, replay.diagnosed
+    assert replayed.diagnosis == live.diagnosis
+    assert text in live.diagnosis.narrative
+    assert build_cluster_status(session.view()).state.summary.startswith(header)
