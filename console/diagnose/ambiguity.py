@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
 from console.model.vocabulary import FaultWord
+from console.util.structs import replace
 
 from .signatures import load_signatures
 
@@ -49,7 +50,12 @@ def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Ambiguity | None:
         return None
     by_rules = Hypothesis(rules.fault, rules.component, rules.confidence)
     by_model = Hypothesis(model.fault, model.component, model.confidence)
-    return _build_ambiguity(by_rules, by_model, first_prefix="rules: ", second_prefix="model: ")
+    ambiguity = _build_ambiguity(by_rules, by_model, first_prefix="rules: ", second_prefix="model: ")
+    if rules.sql is None:
+        return ambiguity
+    # The built-in tests examine one server, so they cannot confirm a cause in a SQL layer.
+    test = next((each.test for each in model.hypotheses if each.test), "Compare the evidence for both diagnoses.")
+    return replace(ambiguity, test=test, probe="")
 
 
 def _build_ambiguity(

@@ -61,6 +61,16 @@ def map_locations(domain_type: DomainType, instances: Iterable[LocatedInstance],
     return zones
 
 
+def map_zones(cluster: Cluster) -> dict[str, str]:
+    """Map components to zones, using PD's store labels and any locations that the platform reports."""
+    zones = {
+        name: normalize_domain_name(DomainType.ZONE, store.pd.zone)
+        for name, store in cluster.stores.items()
+        if store.pd is not None and store.pd.zone
+    }
+    return zones | map_locations(DomainType.ZONE, cluster.instances.values(), cluster)
+
+
 def _read_own_zone(instance: LocatedInstance, cluster: Cluster) -> str:
     zone = instance.zone
     store = cluster.stores.get(instance.service)

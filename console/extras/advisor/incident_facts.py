@@ -182,6 +182,8 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
     subject = _find_incident(request) if request.cluster_view is not None else None
     kinds = request.question.faults
     if not kinds and subject is not None:
+        if subject.diagnosis.sql is not None:  # Runbooks cover only server faults.
+            return describe_action(request)
         kinds = (subject.diagnosis.fault,)
     return [_build_runbook(kind) for kind in kinds[:MOST_INCIDENTS] if kind in load_signatures()]
 

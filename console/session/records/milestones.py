@@ -50,7 +50,7 @@ def build_observed_record(diagnosed: DiagnosedIncident) -> FaultRecord:
     incident = diagnosed.incident
     title = f"{diagnosed.diagnosis.fault} {diagnosed.diagnosis.place}"
     if diagnosed.diagnosis.fault == FaultWord.UNKNOWN:
-        title = f"incident on {incident.component}"
+        title = f"incident on {diagnosed.diagnosis.component if diagnosed.diagnosis.sql else incident.component}"
     record = FaultRecord(title, incident.began, ended=incident.cause_ended, before=incident.opened <= STARTUP_S)
     return _add_incidents(record, [diagnosed])
 
@@ -76,6 +76,7 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
     signatures = load_signatures()
     diagnosed_word = best.diagnosis.fault if best is not None else ""
     signature = signatures.get(find_answer_word(record.kind)) or signatures.get(diagnosed_word)
+    is_sql_outage = not record.injections and best is not None and best.diagnosis.sql is not None
 
     is_misdiagnosed = False
     if best is not None:
@@ -84,7 +85,7 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
     return replace(
         _add_detection_times(record, own),
         incidents=tuple(RecordedIncident(each.incident, each.diagnosis) for each in ranked),
-        pd_sees=signature is None or signature.pd_sees,
+        pd_sees=not is_sql_outage and (signature is None or signature.pd_sees),
         is_misdiagnosed=is_misdiagnosed,
         running=record.is_active or any(each.incident.ended is None for each in own),
     )

@@ -10,13 +10,12 @@ from console.impact.cluster_status import ClusterStatus, build_cluster_status, e
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
-from console.model.domains import DomainType, normalize_domain_name
 from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.health.component_status import UNSEEN, ComponentStatus
 from console.model.health.membership import list_components, list_plain_servers
 from console.model.health.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
 from console.model.impact_periods import ImpactType, Source
-from console.model.locations import map_locations
+from console.model.locations import map_zones
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
@@ -25,6 +24,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_part
 from console.ui.vantage_words import choose_status_glyph, choose_status_tone
 from console.util.formatting import pluralize
 
+from .endpoint import describe_endpoint
 from .nodes import (
     APPLICATION_TITLE,
     EMPTY_CELL,
@@ -65,7 +65,7 @@ class MapReader:
         self._cluster = view.cluster
         self._status = build_cluster_status(view)
         self._selected = selected
-        self._zones = _map_zones(view.cluster)
+        self._zones = map_zones(view.cluster)
 
         self._injected: set[str] = set()
         partitions: set[frozenset[str]] = set()
@@ -91,11 +91,14 @@ class MapReader:
         if self._regions is not None:
             leaderless_count = sum(health.leader is None for health in self._regions)
         application = self._describe_application()
+        servers = [self._build_label(name, None) for name in list_plain_servers(cluster)]
+        if endpoint := describe_endpoint(self._view):
+            servers.append(Label("", endpoint.label, None, is_notable=True))  # It has no name, so it is not selectable.
         return MapContent(
             pd_title=line(("PD ", "strong"), (pd_warning, "bad")),
             members=tuple(self._build_label(health.name, health) for health in members),
             nodes=tuple(self._build_nodes(max_nodes)),
-            servers=tuple(self._build_label(name, None) for name in list_plain_servers(cluster)),
+            servers=tuple(servers),
             sql_nodes=tuple(map(self._build_sql_node, list_components(cluster, Role.TIDB))),
             clients=self._describe_clients() if application is None else self._draw_application(application),
             transactions=self._describe_transactions(),
@@ -406,16 +409,6 @@ def _describe_leaders(count: int | None) -> str:
 def _rank_status(component_status: ComponentStatus) -> tuple[bool, bool, int]:
     """Return a sort key that puts the most severe status first: ongoing, then confirmed, then the worst link state."""
     return component_status.is_over, not component_status.is_sure, component_status.link_state.value
-
-
-def _map_zones(cluster: Cluster) -> dict[str, str]:
-    """Map store names to zones, using PD's store labels and any locations that the platform reports."""
-    zones = {
-        name: normalize_domain_name(DomainType.ZONE, store.pd.zone)
-        for name, store in cluster.stores.items()
-        if store.pd is not None and store.pd.zone
-    }
-    return zones | map_locations(DomainType.ZONE, cluster.instances.values(), cluster)
 
 
 def _group_stores(cluster: Cluster, stores: Sequence[str], zones: Mapping[str, str]) -> Mapping[str, list[str]]:

@@ -14,6 +14,7 @@ from console.model.health.membership import list_components
 from console.ui.cluster_map.box_plan import plan_boxes
 from console.ui.cluster_map.boxes import draw_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
+from console.ui.cluster_map.endpoint import describe_endpoint
 from console.ui.cluster_map.map_reader import MapReader
 from console.ui.cluster_map.nodes import (
     FOLLOWER_CELL,
@@ -169,6 +170,8 @@ class Topology(TopologyTable):
             problems = find_health_problems(self.view.cluster)
             if problems:
                 parts.append(line(("▲ ", "warn"), (problems[0].text, "t")))
+        if (endpoint := describe_endpoint(self.view)) and endpoint.is_failing:
+            parts.insert(0, endpoint.detail[:-1])  # Drop the address.
         parts += [line(glyph, (f" {word}", "dim")) for glyph, word in _list_legend(content)]
         return join_parts(parts, self.body_width - 2, ("  ", "t"))
 

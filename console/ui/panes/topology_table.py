@@ -15,6 +15,7 @@ from console.model.health.membership import list_components
 from console.model.observation import Reach
 from console.model.view import View
 from console.tikv.names import find_role
+from console.ui.cluster_map.endpoint import describe_endpoint
 from console.ui.formatting import (
     CPU_NOISE,
     FLOW_NOISE,
@@ -226,6 +227,8 @@ class TopologyTable(Pane):
         if rows and store_rows:
             rows.append(Row(EMPTY_LINE))
         rows += store_rows
+        if (endpoint := describe_endpoint(self.view)) and not self.filter_text:
+            rows.insert(0, Row(endpoint.detail))
         if not rows:
             rows.append(Row(line(("no row matches the filter", "dim"))))
         return [*rows, Row(EMPTY_LINE), *self._build_health_rows(hosts, columns)]

@@ -205,7 +205,7 @@ class IncidentAlerts:
         self, key: str, diagnosed: DiagnosedIncident, phase: Phase, wall: float, injected_faults: Sequence[str]
     ) -> Alert:
         diagnosis = diagnosed.diagnosis
-        component = diagnosed.incident.component or "the cluster"
+        component = diagnosis.component if diagnosis.sql else diagnosed.incident.component
         phase_label = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
         lines = [
             diagnosis.narrative,

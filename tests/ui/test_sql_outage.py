@@ -1,0 +1,60 @@
+"""Test how the SQL endpoint and a diagnosis that names a layer are shown."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.diagnose.ambiguity import compare_diagnoses
+from console.diagnose.pipeline import DiagnosedIncident
+from console.model.component import Role
+from console.model.diagnosis import Diagnosis
+from console.model.incident import Finding, Incident, Vantage
+from console.model.sql_causes import Layer, SqlCause, SqlExplanation
+from console.model.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound
+from console.model.view import View
+from console.model.vocabulary import Symptom
+from console.session.records.milestones import build_observed_record
+from console.ui.cluster_map.endpoint import describe_endpoint
+from console.util.structs import replace
+
+from . import fakes, parts
+from .driving import open_app
+
+BEGAN = parts.NOW - 9
+FINDING = Finding(Vantage.PROBE, Symptom.SQL_ENDPOINT_DOWN, None, BEGAN, BEGAN + 4, "no response")
+INCIDENT = Incident("i1", BEGAN, BEGAN + 4, (FINDING,), ())
+EXPLANATION = SqlExplanation(Layer.PROXY, SqlCause.ENDPOINT_DOWN, "The proxy hangs.", "Check the proxy.")
+DIAGNOSIS = Diagnosis("endpoint-down", "proxy", 0.9, EXPLANATION.headline, (), EXPLANATION.action, sql=EXPLANATION)
+
+
+def build_view(result: ConnectResult, age_s: float = 0) -> View:
+    view = fakes.build_view()
+    servers = {name: replace(parts.build_container(name), role=Role.TIDB) for name in ("tidb0", "tidb1")}
+    sql = SqlEvidence(rounds=(SqlProbeRound("lb:4000", result, t=view.cluster.t - age_s),))
+    view = replace(view, cluster=replace(view.cluster, instances={**view.cluster.instances, **servers}, sql=sql))
+    return (
+        view if result is ConnectResult.ACCEPTED else replace(view, incidents=(INCIDENT,), verdicts={"i1": DIAGNOSIS})
+    )
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+@pytest.mark.parametrize(
+    ("result", "label"), [(ConnectResult.ACCEPTED, "● endpoint"), (ConnectResult.SILENT, "✖ endpoint ─")]
+)
+async def test_map_and_table_show_the_endpoint(size: tuple[int, int], result: ConnectResult, label: str) -> None:
+    async with open_app(view=build_view(result), size=size) as d:
+        assert label in d.read_text("#topology")
+        await d.press("1", "v")
+        assert f"endpoint {result}" in d.read_text("#topology")
+
+
+def test_endpoint_failure_is_a_warning_until_confirmed_and_hidden_when_stale() -> None:
+    view = build_view(ConnectResult.SILENT)
+    assert (" endpoint", "bad") in describe_endpoint(view).label
+    assert ("▲", "warn") in describe_endpoint(replace(view, incidents=())).label
+    assert describe_endpoint(build_view(ConnectResult.SILENT, age_s=60)) is None
+
+
+def test_sql_outage_does_not_wait_for_pd_or_offer_a_server_test() -> None:
+    assert not build_observed_record(DiagnosedIncident(INCIDENT, DIAGNOSIS)).pd_sees
+    assert not compare_diagnoses(DIAGNOSIS, replace(DIAGNOSIS, fault="pause", sql=None)).probe
