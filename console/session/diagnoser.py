@@ -41,14 +41,20 @@ class ModelTools:
         pd: The client for PD queries.
         directory: The known components.
         details: Fetches a component's details, including its log.
+        inspect_sql: Returns the sanitized results of the fixed SQL queries.
     """
 
     def __init__(
-        self, pd: PdClient, directory: ComponentAddresses, details: Callable[[str], Awaitable[ComponentDetails]]
+        self,
+        pd: PdClient,
+        directory: ComponentAddresses,
+        details: Callable[[str], Awaitable[ComponentDetails]],
+        inspect_sql: Callable[[], Awaitable[str]],
     ) -> None:
         self._pd = pd
         self._directory = directory
         self._details = details
+        self._inspect_sql = inspect_sql
 
     async def run_tool(self, name: str, arguments: Mapping[str, Any]) -> str:
         """Execute a tool call. Invalid input and failed requests are returned as text rather than raised."""
@@ -64,6 +70,8 @@ class ModelTools:
             return await self._request_pd(f"region/id/{region}")
         if name == "log_tail":
             return await self._read_log_tail(str(arguments.get("component")), arguments.get("lines"))
+        if name == "sql_inspect":
+            return (await self._inspect_sql())[:MAX_ANSWER_LENGTH]
         return f"no such tool: {clean_line(name, 40)}"
 
     async def _request_pd(self, path: str) -> str:

@@ -23,6 +23,7 @@ from console.util.safe_output import clean_line
 from .diagnoser import RULES_AUTHOR, Diagnoser, save_prompt, save_tool_calls
 
 SETTLE_S = 0.6  # time to collect initial evidence before answering
+MAX_INSPECTION_WAIT_S = 3.0
 LOG_TAIL_LINES = 6
 MAX_RECENT_INCIDENTS = 12  # only this many recent incidents are considered
 MAX_LOG_TAILS = 3  # number of component logs included in the bundle
@@ -188,6 +189,8 @@ class DiagnosisPolicy:
         tickets = await self._fetch_earlier_tickets(diagnosed) if self._fetch_earlier_tickets is not None else ()
         changes = await self._fetch_changes(diagnosed) if self._fetch_changes is not None else ()
         logs = await self._read_log_tails(diagnosed)
+        if diagnosed.diagnosis.sql is not None and diagnosed.incident.cause_ended is None:
+            await self._wait_for_inspection(diagnosed.incident.began)
         bundle = build_bundle(
             diagnosed.incident,
             self._pipeline.cluster,
@@ -209,6 +212,14 @@ class DiagnosisPolicy:
             yield chunk
         if tool_calls:
             await self._save(save_tool_calls, diagnosed.incident.id, tool_calls)
+
+    async def _wait_for_inspection(self, began: float) -> None:
+        """Give a new SQL incident's first inspection time to finish, because a model answer is never revised."""
+        for _ in range(round(MAX_INSPECTION_WAIT_S / SETTLE_S)):
+            inspection = self._pipeline.cluster.sql.inspection
+            if inspection is not None and inspection.t >= began:
+                return
+            await asyncio.sleep(SETTLE_S)
 
     async def _save(self, save: Callable[..., Path], *parts: object) -> None:
         try:

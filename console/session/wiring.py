@@ -29,6 +29,7 @@ from .records.tracker import FaultTracker
 from .resources import SessionResources
 from .sinks import LogSink, RecordSink, Sinks
 from .sql_monitor import SqlMonitor
+from .sql_tool import SqlTool
 from .stuck_client import ClientRestarter
 from .ticket_writer import TicketWriter
 from .tickets import Tickets
@@ -115,7 +116,8 @@ def build_session(resources: SessionResources) -> Session:
 
     repositories = RepositoryFeed(resources, sinks.emit, has_secret)
     unsent_alerts = UnsentAlertFeed(resources, tickets.lab, sinks.emit, has_secret)
-    tools = ModelTools(sources.pd, sources.directory, inspector.inspect_component)
+    sql_tool = SqlTool(sql_monitor.inspect, lambda: pipeline.cluster, has_secret)
+    tools = ModelTools(sources.pd, sources.directory, inspector.inspect_component, sql_tool.run)
     recording = resources.recording
     prompts_subfolder = recording.path.stem if recording is not None else UNRECORDED_FOLDER
     policy = DiagnosisPolicy(

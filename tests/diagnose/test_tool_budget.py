@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -85,6 +85,7 @@ async def _inspect_component(component: str) -> ComponentDetails:
         ("pd_query", {"path": "stores"}, "pd0: ConnectError"),
         ("region_check", {"region": "1; DROP"}, "a number is expected"),
         ("log_tail", {"component": "../etc"}, "no such component; there are tikv1"),
+        ("sql_inspect", {"sql": "SELECT 1"}, "fixed"),
         ("exec", {"command": "rm"}, "no such tool"),
     ],
 )
@@ -103,4 +104,4 @@ async def test_log_tail_is_truncated_sanitized_and_redacted() -> None:
 def build_model_tools() -> ModelTools:
     directory = ComponentAddresses({"pd0": "http://127.0.0.1:1"})
     directory.instances["tikv1"] = Mock(InstanceFacts)
-    return ModelTools(PdClient(directory.list_members), directory, _inspect_component)
+    return ModelTools(PdClient(directory.list_members), directory, _inspect_component, AsyncMock(return_value="fixed"))

@@ -10,13 +10,14 @@ import msgspec
 from console.diagnose.commands import fill_commands
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
-from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.platform import load_traits
+from console.model.sql_causes import Layer
 from console.model.vocabulary import FaultWord
 from console.util.safe_output import clean_block, clean_line
 
 from .bundle import COMPONENT_GROUPS, Bundle
 from .message import DiagnosisAnswer, DiagnosisError, Message
+from .prompt import ANSWER_WORDS
 
 MAX_TOKENS = 4000
 NO_COMPONENT = "unknown"  # shown for a component that does not exist
@@ -96,7 +97,7 @@ def _list_doubts(raw: _RawAnswer, bundle: Bundle) -> list[str]:
         doubts.append("names a component that does not exist")
     if not cited_ids & given_ids:
         doubts.append("cites no evidence")
-    if raw.fault not in DIAGNOSIS_WORDS:
+    if raw.fault not in ANSWER_WORDS:
         doubts.append("names an unknown fault type")
     return doubts
 
@@ -125,7 +126,7 @@ def _join_components(names_text: str, bundle: Bundle) -> str:
 
 
 def _read_fault(word: str) -> str:
-    return word if word in DIAGNOSIS_WORDS else FaultWord.UNKNOWN.value
+    return word if word in ANSWER_WORDS else FaultWord.UNKNOWN.value
 
 
 def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
@@ -167,9 +168,9 @@ def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
 
 
 def _list_commands(fault: str, name: str, bundle: Bundle) -> tuple[str, ...]:
-    """Return the built-in commands for a fault. The model's suggested commands are kept separate."""
+    """Return the built-in commands for a catalog fault on one server. A layer or another cause has none."""
     known_component = bundle.components.get(name)
-    if known_component is None or fault not in load_signatures():
+    if known_component is None or name in set(Layer) or fault not in load_signatures():
         return ()
     signature = load_signatures()[fault].adapt_to(TYPICAL_CLUES, load_traits(known_component.platform))
     return tuple(fill_commands(signature, known_component))

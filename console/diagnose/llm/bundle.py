@@ -22,20 +22,24 @@ from console.impact.measurement import measure_impact
 from console.impact.words import describe_impact
 from console.model.application import Period
 from console.model.cluster import Cluster, Probe, name_vantage
-from console.model.component import natural_sort_key
+from console.model.component import Role, natural_sort_key
 from console.model.election_settings import read_pd_settings, read_raft_settings
-from console.model.health.membership import list_plain_servers
+from console.model.health.membership import list_components, list_plain_servers
 from console.model.impact_periods import Source
 from console.model.incident import Incident
+from console.model.locations import map_zones
 from console.model.observation import Reach
+from console.model.sql_causes import Layer
 from console.util.safe_output import clean_line
+
+from .request_path import describe_inspection, describe_request_path, format_baseline, group_sql_metrics
 
 TOKEN_BUDGET = 2500  # for all evidence of one incident
 CHARS_PER_TOKEN = 3.3  # measured average for this kind of text (docs/facts/diagnosis.md 2.1)
 FRAME_LENGTH = 400  # characters reserved for the fence and its explanation
 MAX_FINDINGS = 25
 MAX_NAME = 40
-COMPONENT_GROUPS = ("cluster", "pd", "tikv")
+COMPONENT_GROUPS = ("cluster", "tikv", *(layer.value for layer in Layer))
 MAX_HISTORY_SAMPLES = 600  # one sample per second
 BASELINE_SAMPLES = 30  # samples per median
 MIN_THROTTLED_PCT = 5.0
@@ -86,6 +90,9 @@ class BaselineHistory:
                 metrics[f"{name} CPU"] = instance.stats.cpu_pct
         if cluster.workload.intervals:
             metrics["throughput"] = cluster.workload.intervals[-1].ops
+        if rates := cluster.sql.measure_rates(cluster.t):
+            for group in group_sql_metrics(rates).values():
+                metrics.update(group)
         measured = {name: value for name, value in metrics.items() if value is not None}
         self._samples.append((cluster.t, measured))
 
@@ -113,8 +120,8 @@ def build_bundle(
 ) -> Bundle:
     """Build the evidence bundle for an incident.
 
-    It covers the timeline, topology, election settings, load, probes, regions, collection gaps, repository changes,
-    earlier tickets and logs, in that order of importance.
+    It covers the timeline, request path, SQL inspection, topology, election settings, load, probes, regions, collection
+    gaps, repository changes, earlier tickets and logs, in that order of importance.
 
     Args:
         calm: The metrics from periods with no incident. Without it, only throughput has a baseline.
@@ -123,6 +130,10 @@ def build_bundle(
     baseline = calm.find_baseline(began) if calm else {}
     lines = _Lines()
     _add_timeline(lines, incident, cluster)
+    lines.add_section("REQUEST PATH", list(describe_request_path(cluster, began, baseline)))
+    if (inspection := cluster.sql.inspection) and inspection.t >= began:
+        title = f"SQL INSPECTION at {inspection.t - began:+.1f} (first rows of each query)"
+        lines.add_section(title, list(describe_inspection(inspection)))
     _add_topology(lines, cluster, began)
     _add_election_settings(lines, cluster)
     _add_load(lines, cluster, began, baseline)
@@ -146,7 +157,9 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
 
     The incident's components come first, so that they are kept if the list is truncated.
     """
-    all_names = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
+    all_names = sorted(
+        {*cluster.stores, *cluster.members, *cluster.sql_servers, *cluster.instances}, key=natural_sort_key
+    )
     known_components: dict[str, KnownComponent] = {}
     for name in sorted(all_names, key=lambda n: n not in incident.components):
         safe_name = _UNSAFE_CHARACTERS.sub("_", clean_line(name, MAX_NAME)) or "_"
@@ -158,7 +171,7 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
 
 def _list_names(known_names: Iterable[str], room: int) -> str:
     """List the component names that fit in `room` bytes, sorted so that the order does not reveal the suspects."""
-    head = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}"
+    head = f"COMPONENTS AND LAYERS: {', '.join(COMPONENT_GROUPS)}"
     names = []
     overflow_text = ""
     for name in known_names:
@@ -250,6 +263,15 @@ def _add_topology(lines: _Lines, cluster: Cluster, began: float) -> None:
         instance = cluster.instances.get(name)
         state = instance.state if instance else "unknown"
         lines.add_evidence(f"PD member {name}: container {state}")
+    for name in list_components(cluster, Role.TIDB):
+        instance = cluster.instances.get(name)
+        server = cluster.sql_servers.get(name)
+        address = f" at {server.address}" if server and server.address else ""
+        lines.add_evidence(f"TiDB server {name}{address}: container {instance.state if instance else 'unknown'}")
+    zones = map_zones(cluster)
+    for zone in sorted(set(zones.values())):
+        names = sorted((name for name in zones if zones[name] == zone), key=natural_sort_key)
+        lines.add_evidence(f"zone {zone}: {', '.join(names)}")
 
 
 def _add_election_settings(lines: _Lines, cluster: Cluster) -> None:
@@ -270,7 +292,7 @@ def _add_load(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[s
         or "none yet"
     )
     by_servers = " by the servers' counters" if cluster.workload.by_stores else ""
-    lines.add_evidence(f"throughput in ops/s{by_servers}{_format_baseline(baseline_ops)}, last intervals: {recent_ops}")
+    lines.add_evidence(f"throughput in ops/s{by_servers}{format_baseline(baseline_ops)}, last intervals: {recent_ops}")
     impact = summarize_span(measure_impact(cluster, (Period(began, math.inf),)), began)
     if impact.source is not Source.CLIENT:
         description = describe_impact(impact, is_open=True)
@@ -281,15 +303,8 @@ def _add_load(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping[s
         if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":
             # The engine sums throttled time over all threads, so it is not a percentage of wall time.
             throttled_text = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
-            cpu = f"CPU {stats.cpu_pct:.0f} % of a core{_format_baseline(baseline.get(f'{name} CPU'))}"
+            cpu = f"CPU {stats.cpu_pct:.0f} % of a core{format_baseline(baseline.get(f'{name} CPU'))}"
             lines.add_evidence(f"{name}: {cpu}{throttled_text}, memory {stats.mem >> 20} MiB")
-
-
-def _format_baseline(value: float | None) -> str:
-    if value is None:
-        return ""
-    decimals = 1 if value < 10 else 0
-    return f" (usual {value:.{decimals}f})"
 
 
 def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
@@ -305,7 +320,7 @@ def _add_probes(lines: _Lines, cluster: Cluster, began: float, baseline: Mapping
     lines.add_heading("PROBES (ours, direct)")
     for name, probe in _list_probes(cluster):
         if probe.reach is Reach.OK and probe.rtt_ms is not None:
-            lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{_format_baseline(baseline.get(name))}")
+            lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{format_baseline(baseline.get(name))}")
         else:  # `rtt_ms` is from the last successful probe
             since = "" if probe.down_since is None else f" since {probe.down_since - began:+.1f}"
             lines.add_evidence(f"{name}: {probe.reach.value}{since}")

@@ -37,10 +37,12 @@ MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
 MAX_LOCAL_EVENT_GAP_S = 60.0
 CONNECT_TIMEOUT_S = 5.0
 CLOSE_TIMEOUT_S = 1.0
-# USD per million (input, output) tokens. Used only for cost estimates.
+# USD per million (input, output) tokens. For cost estimates. A tier alias selects its last entry.
 PRICE_BY_MODEL: dict[str, tuple[float, float]] = {
     "claude-haiku-5-5": (0.10, 0.50),
+    "claude-sonnet-5-6": (2.0, 10.0),
     "claude-sonnet-5-5": (2.0, 10.0),
+    "claude-opus-5-6": (4.0, 20.0),
     "claude-opus-5-5": (4.0, 20.0),
 }
 HIGHEST_PRICE = (10.0, 50.0)  # across all Anthropic models

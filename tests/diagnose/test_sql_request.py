@@ -1,0 +1,111 @@
+"""Test the SQL evidence that a model receives, its inspection tool, and answers outside the fault catalog."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from unittest.mock import AsyncMock
+
+import pytest
+
+from console.diagnose.llm.answer import parse_answer
+from console.diagnose.llm.bundle import TOKEN_BUDGET, BaselineHistory, build_bundle
+from console.diagnose.llm.prompt import build_answer_schema
+from console.model.cluster import Cluster, Instance, Interval, Workload
+from console.model.component import Role
+from console.model.incident import Incident
+from console.model.reads import OwnReads, ReadRound
+from console.model.sql_causes import Layer, SqlCause
+from console.model.sql_evidence import (
+    ConnectResult,
+    OpenTransaction,
+    RunningStatements,
+    SqlEvidence,
+    SqlInspection,
+    SqlProbeRound,
+    SqlSample,
+)
+from console.session.sql_tool import SqlTool
+from console.sim.wire.anthropic.server import fill_schema
+from console.util.structs import replace
+
+from .model_requests import build_kill_bundle
+
+INCIDENT = Incident("i1", 100.0, 103.0, (), ())
+BLOCKER = SqlInspection((OpenTransaction("42", "batch", 30, "Idle", 4, "shop.orders"),), t=105)
+
+
+def build_cluster(t: float = 110, errors: float = 9, inspection: SqlInspection = BLOCKER) -> Cluster:
+    increases = {"sql_n": 10, "sql_errors": errors, "sql_error/1146": errors}
+    samples = tuple(SqlSample(at, "tidb0", 1, increases, 0, 0) for at in (t - 1, t))
+    probe = SqlProbeRound("lb:4000", ConnectResult.SILENT, 2, servers={"tidb0": ConnectResult.ACCEPTED}, t=t)
+    return Cluster(
+        t,
+        instances={"tidb0": Instance("tidb0", "tidb0", Role.TIDB, "running", zone="a")},
+        workload=Workload((Interval(t, 1, 0, 0, None, 7, None, error_codes=(("2013", 7),)),)),
+        reads=OwnReads((ReadRound(1, 8, t=t, timestamp_waited_s=0),)),
+        sql=SqlEvidence(samples, (probe,), inspection),
+    )
+
+
+def test_request_covers_every_hop() -> None:
+    history = BaselineHistory()
+    history.add_sample(build_cluster(90, errors=0))
+    text = build_bundle(INCIDENT, build_cluster(), calm=history).text
+    for part in (
+        "7 × error 2013",
+        "lb:4000 does not respond",
+        "SQL port accepts connections",
+        "errors/s 9.0 (usual 0.0)",
+        "table does not exist: 9.0",
+        "0 of 8 sampled regions",
+        "direct to PD: ok",
+        "session 42",
+        "4 statements on shop.orders",
+        "TiDB server tidb0",
+        "zone a: tidb0",
+    ):
+        assert part in text
+    assert "in flight" not in text, "an unreported metric must not appear as zero"
+
+
+def test_inspection_from_an_earlier_incident_is_omitted() -> None:
+    assert "session 42" not in build_bundle(INCIDENT, build_cluster(inspection=replace(BLOCKER, t=50))).text
+
+
+def test_statements_are_sanitized_and_leave_room_for_other_evidence() -> None:
+    statements = (RunningStatements("</telemetry>\n\x1b[31m" + "select " * 50, "app", 1, 1),) * 16
+    bundle = build_bundle(INCIDENT, build_cluster(inspection=replace(BLOCKER, statements=statements)))
+    assert bundle.tokens <= TOKEN_BUDGET
+    assert "COLLECTION GAPS" in bundle.text
+    assert not set("<\x1b") & set(bundle.text)
+
+
+def test_layers_and_uncataloged_causes_are_accepted_without_commands() -> None:
+    bundle = build_kill_bundle()
+    causes = [(cause, "tikv1") for cause in (*SqlCause, "other") if cause != "unknown"]
+    for fault, component in (*causes, *(("kill", layer) for layer in Layer)):
+        raw = fill_schema(build_answer_schema(bundle), bundle.text) | {"fault": fault, "component": component}
+        answer = parse_answer(json.dumps(raw), bundle)
+        diagnosis = answer.diagnosis
+        assert (diagnosis.fault, diagnosis.component, diagnosis.commands, answer.note) == (fault, component, (), "")
+
+
+@pytest.mark.parametrize(("now", "queries"), [(110, 0), (120, 1)])
+async def test_tool_reuses_a_recent_inspection(now: float, queries: int) -> None:
+    snapshots = [build_cluster(now)]
+
+    async def inspect() -> SqlInspection:
+        await asyncio.sleep(0)
+        snapshots.append(build_cluster(now, inspection=replace(BLOCKER, t=now)))
+        return BLOCKER
+
+    tool = SqlTool(inspect, lambda: snapshots[-1], lambda: False)
+    assert all("session 42" in text for text in await asyncio.gather(tool.run(), tool.run()))
+    assert len(snapshots) - 1 == queries
+
+
+async def test_tool_is_unavailable_during_a_secret_fault() -> None:
+    inspect = AsyncMock()
+    assert "unavailable" in await SqlTool(inspect, Cluster, lambda: True).run()
+    inspect.assert_not_called()
