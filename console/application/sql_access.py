@@ -27,7 +27,8 @@ _RESULT_BY_CODE = {
     sql_errors.CONNECTION_LOST_CODE: ConnectResult.CLOSED,
     sql_errors.CANNOT_CONNECT_CODE: ConnectResult.REFUSED,
 }
-_OVERLOAD_CODES = ("1040", "1053", "1105", "9001", "9002", "9003", "9005")  # These say nothing about the credentials.
+# These say nothing about the credentials.
+_OVERLOAD_CODES = ("1040", "1053", "1105", "1203", "1226", "8027", "9001", "9002", "9003", "9005")
 
 
 class SqlAccess:
@@ -49,6 +50,7 @@ class SqlAccess:
         self._has_logged_in = False
         self._is_cluster_verified = False
         self._lacks_grant = False
+        self.is_wrong_cluster = False
         self.login_problem = ""  # why the console no longer logs in
 
     async def read_greeting(self, address: str) -> ConnectResult:
@@ -105,6 +107,7 @@ class SqlAccess:
                 await verify_cluster(session, self._pd)
         except sql_errors.SqlSetupError as error:
             self.login_problem = str(error)
+            self.is_wrong_cluster = True
             raise
         self._is_cluster_verified = True
 

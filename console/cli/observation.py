@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
-from console.model.sql_evidence import SqlMetric
+from console.model.sql_evidence import WINDOW_S, SqlMetric
 from console.util.safe_output import clean_line
 
 from .common import CommandError
@@ -96,13 +96,15 @@ async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_
     await session.wait_until(is_evaluated, timeout_s)
 
 
-async def wait_for_sql_verdict(session: Session) -> None:
+async def wait_for_sql_verdict(session: Session, timeout_s: float = MAX_SQL_VERDICT_S) -> None:
     """On a cluster with TiDB, wait until the SQL path looks healthy, or an incident on it has been explained."""
     from console.model.traffic_source import has_tidb
 
     def is_decided() -> bool:
         cluster = session.cluster
         sql = cluster.sql
+        if not has_tidb(cluster) and not sql.rounds:
+            return not session.sql_monitor.endpoint or cluster.t > SETTLED_S
         for each in session.diagnosed:
             if each.diagnosis.sql is not None:
                 return sql.inspection is not None and cluster.t - sql.inspection.t > EVALUATION_PERIOD_S
@@ -110,14 +112,16 @@ async def wait_for_sql_verdict(session: Session) -> None:
             return False
         scrapes = [server.metrics for server in cluster.sql_servers.values() if server.metrics is not None]
         if not scrapes:
-            return not has_tidb(cluster) or cluster.t > SETTLED_S
+            return cluster.t > SETTLED_S
+        if sql.samples and cluster.t - sql.samples[0].t > WINDOW_S + 2 * EVALUATION_PERIOD_S:
+            return True
         has_had_errors = any(each.values.get(SqlMetric.ERRORS) for each in scrapes)
         if has_had_errors and not sql.samples:
             return False
         has_errors = any(sample.increases.get(SqlMetric.ERRORS) for sample in sql.samples)
         return not has_errors and not any(each.values.get(SqlMetric.IN_FLIGHT) for each in scrapes)
 
-    await session.wait_until(is_decided, MAX_SQL_VERDICT_S)
+    await session.wait_until(is_decided, min(timeout_s, MAX_SQL_VERDICT_S))
 
 
 def check_answered(view: View) -> None:

@@ -184,7 +184,13 @@ def apply_to_simulator(options: Options, lab_args: LabArgs) -> Options:
         raft, pd = read_election_settings(spec)
     except ScratchSpecError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
-    return replace(options, simulated_raft=raft, simulated_pd=pd, has_http_health_check=spec.has_http_health_check)
+    return replace(
+        options,
+        simulated_raft=raft,
+        simulated_pd=pd,
+        has_http_health_check=spec.has_http_health_check,
+        simulated_settings=spec.settings,
+    )
 
 
 def request_own_lab(experiment: Experiment, options: Options, lab_args: LabArgs) -> ScratchRequest | None:

@@ -105,7 +105,7 @@ async def _observe_cluster(options: Options, least_s: float, timeout_s: float, w
         if complete := await wait_until_observed(session, timeout_s):
             await wait_until_evaluated(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
         await _wait_for_engines(session)
-        await wait_for_sql_verdict(session)
+        await wait_for_sql_verdict(session, 2 * timeout_s)  # An endpoint is down after two timeouts.
         if workload:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), _WORKLOAD_WAIT_S)
         return session.view(), complete

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any
 
@@ -19,7 +18,7 @@ from console.util.structs import replace
 
 from . import revert_procedure
 from .apply import has_answered
-from .lab import Lab
+from .lab import Lab, read_loop_time
 from .own_load import find_kind
 from .registry import Registry
 
@@ -76,7 +75,7 @@ class RevertScheduler:
 
     def _poll_injection(self, injection: Injection) -> bool:
         """Advance one injection's timer, and return whether the injection is due for a revert."""
-        now = time.monotonic()
+        now = read_loop_time()
         match injection.state:
             case InjectionState.PARTIAL | InjectionState.FAILED:
                 return False  # requires manual intervention
@@ -166,7 +165,7 @@ class RevertScheduler:
         result = await revert_procedure.revert_one(
             self._lab, self._registry.journal, injection, reason, on_undone=on_undone, pace=self._choose_pace()
         )
-        self._next_action_at[injection.id] = time.monotonic() + RETRY_DELAY_S
+        self._next_action_at[injection.id] = read_loop_time() + RETRY_DELAY_S
         if call is not None and not call.done():
             self._start_task(self._revert_after_landing(call, injection))
         self._landed_ids.discard(injection.id)

@@ -42,6 +42,7 @@ class SqlExplanation(Struct, frozen=True):
     evidence: tuple[str, ...] = ()
     ruled_out: tuple[str, ...] = ()  # clauses
     commands: tuple[str, ...] = ()  # for the user to copy; never run
+    blocker: str = ""  # the ID of the session that others wait for
     is_rejection: bool = False  # requests fail immediately, instead of waiting
     successes: float = 0.0  # statements per second at the time
 
@@ -65,7 +66,7 @@ LIMIT_ERRORS = ErrorGroup(
     Layer.TIDB,
     "Check TiDB's execution time, memory and transaction size limits, and runaway query rules.",
 )
-LOCK_ERRORS = ErrorGroup("1205 3572 9004", Layer.TRANSACTIONS, "Shorten the transactions that hold these locks.")
+LOCK_ERRORS = ErrorGroup("1205 9004", Layer.TRANSACTIONS, "Shorten the transactions that hold these locks.")
 # Based on "Error Codes and Troubleshooting" in the TiDB documentation.
 ERROR_GROUPS = (
     LIMIT_ERRORS,
@@ -94,7 +95,7 @@ ERROR_GROUPS = (
     ErrorGroup("8252", Layer.TIDB, "Raise the resource group's RU_PER_SEC, or reduce its load.", SqlCause.THROTTLING),
     ErrorGroup("8020 1099 1100", Layer.TRANSACTIONS, "Find the session that ran LOCK TABLES, and release its lock."),
     ErrorGroup(
-        "1213 8002 8022 8028 9007",
+        "1213 3572 8002 8022 8028 9007",
         Layer.TRANSACTIONS,
         "Reduce contention on the same rows, and retry failed transactions.",
         is_routine=True,

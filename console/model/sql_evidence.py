@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Mapping
 from enum import StrEnum
 from statistics import fmean
@@ -15,6 +15,8 @@ PROBE_KIND = "probe"
 INSPECTION_KIND = "inspection"
 WINDOW_S = 4.0  # Rates are averaged over this long.
 MAX_EVIDENCE_AGE_S = 8.0
+MIN_SUSTAINED_SAMPLES = 3
+MIN_SUSTAINED_S = 2.5  # from the first of these samples to the last
 MAX_ITEMS = 16
 Text = Annotated[str, Meta(max_length=400)]
 Count = Annotated[int, Meta(ge=0, le=10**12)]
@@ -58,7 +60,6 @@ class SqlRates(Struct, frozen=True):
     in_flight: float  # the mean
     min_in_flight: float
     connections: float
-    has_continuous_errors: bool  # as opposed to one burst
     without_timestamps: tuple[str, ...]  # the servers that received no timestamp from PD
 
     def get(self, metric: SqlMetric) -> float:
@@ -160,6 +161,17 @@ class SqlEvidence(Struct, frozen=True):
         """Return the latest probe round, or None if it is stale."""
         return self.rounds[-1] if self.rounds and now - self.rounds[-1].t <= MAX_EVIDENCE_AGE_S else None
 
+    def is_sustained(self, metric: str) -> bool:
+        """Return whether a counter has kept rising on some server, as opposed to one burst."""
+        times_by_server = defaultdict[str, list[float]](list)
+        for sample in self.samples:
+            if sample.increases.get(metric):
+                times_by_server[sample.server].append(sample.t)
+        return any(
+            len(times) >= MIN_SUSTAINED_SAMPLES and times[-1] - times[0] >= MIN_SUSTAINED_S
+            for times in times_by_server.values()
+        )
+
     def measure_rates(self, now: float) -> SqlRates | None:
         """Sum the servers that have at least two recent samples, or return None if there are none."""
         samples_by_server = defaultdict[str, list[SqlSample]](list)
@@ -172,11 +184,9 @@ class SqlEvidence(Struct, frozen=True):
             return None
 
         rates = defaultdict[str, float](float)
-        failures_by_age = Counter[int]()
         for samples in series:
             seconds = sum(sample.seconds for sample in samples)
-            for age, sample in enumerate(samples):
-                failures_by_age[age] += any(map(sample.increases.get, (SqlMetric.ERRORS, SqlMetric.FAILED_LOGINS)))
+            for sample in samples:
                 for name, increase in sample.increases.items():
                     rates[name] += increase / seconds
         return SqlRates(
@@ -185,7 +195,6 @@ class SqlEvidence(Struct, frozen=True):
             in_flight=sum(fmean(sample.in_flight for sample in samples) for samples in series),
             min_in_flight=sum(min(sample.in_flight for sample in samples) for samples in series),
             connections=sum(samples[0].connections for samples in series),
-            has_continuous_errors=all(failures_by_age.values()),
             without_timestamps=tuple(sorted(samples[0].server for samples in series if _lacks_timestamps(samples))),
         )
 

@@ -224,15 +224,18 @@ async def _open_pd_only(options: Options) -> Session:
 async def _open_in_virtual_time(options: Options) -> Session:
     from console.sim.physics.world import World
 
-    from .simulation.cluster import adapt_settings, build_cluster_spec
+    from .simulation.cluster import adapt_settings, build_cluster_spec, list_simulator_options
     from .simulation.virtual import SETTLE_S, attach_world, build_world_lab, keep_advancing
 
     # A whole number of seconds keeps the rounding of timestamps, and so the result, independent of the start time.
     spec = replace(build_cluster_spec(options), epoch=int(time.time()) - SETTLE_S)
     lab = build_world_lab(World(spec), is_stored=True)
     options = replace(options, seed=spec.seed, settings=adapt_settings(options.settings, spec))
+    if options.settings.diagnose.auto == "model":  # A real request would time out immediately.
+        options.settings.diagnose = replace(options.settings.diagnose, auto="rules")
     session = await open_on_lab(options, lab, lab.clock)
     session.resources.is_virtual = True
+    session.resources.simulator_options = list_simulator_options(options)
     attach_world(session, lab)
     session.start_task("world", keep_advancing(lab))
     await asyncio.sleep(HEALTH_REPEAT_S)  # By then, every simulated source has reported.
@@ -243,7 +246,7 @@ async def _open_simulated(options: Options, fallback_reason: str) -> Session:
     from console.sim.physics.world import World
     from console.sim.server import SimServer
 
-    from .simulation.cluster import adapt_settings, build_cluster_spec, connect_world
+    from .simulation.cluster import adapt_settings, build_cluster_spec, connect_world, list_simulator_options
 
     platform = choose_platform(options.wanted_address)
     spec = build_cluster_spec(options)
@@ -280,6 +283,7 @@ async def _open_simulated(options: Options, fallback_reason: str) -> Session:
     lab.simulated_at = address
     settings = adapt_settings(options.settings, spec)
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
+    session.resources.simulator_options = list_simulator_options(options)
     connect_world(session.resources, call_world, server.run_in_world)
     if spec.tidb:
         from .simulation.in_process import run_clients_in_process

@@ -32,6 +32,7 @@ class Options(Struct, frozen=True):
     is_speed_given: bool = False
     simulated_raft: RaftSettings = RaftSettings()
     simulated_pd: PdSettings = PdSettings()
+    simulated_settings: tuple[str, ...] = ()  # the `--set` values that the fields above come from
     blind: bool = False
     read_only: bool = False
     detached: bool = False  # injected faults outlive this process, and the watchdog reverts them

@@ -64,6 +64,7 @@ class SessionResources:
     db: Database | None = None
     experiments: Experiments | None = None
     embedded: bool = False  # the cluster is a simulation that runs in this process
+    simulator_options: tuple[str, ...] = ()  # the command-line options that describe the simulated cluster
     is_virtual: bool = False  # it runs in virtual time, and the simulator emits the observations
     keeps_history: bool = True  # write tickets; short commands leave that to the open console
     monitors_sql: bool = True  # False in tests, where more connections would change the proxy's balancing

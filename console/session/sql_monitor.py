@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 PROBE_PERIOD_S = 1.5
 INCIDENT_CHECK_S = 0.5
 INSPECTION_PERIOD_S = 10.0  # `data_lock_waits` queries every store, and the statements count as TiDB traffic.
-NO_LOGIN = "no SQL login is configured; pass --sql HOST:PORT, and set `user` and `password` under [sql]"
+NO_LOGIN = "there is no SQL endpoint to log in to; pass --sql HOST:PORT, and set `user` and `password` under [sql]"
 
 
 class SqlMonitor:
@@ -92,7 +92,7 @@ class SqlMonitor:
         self.endpoint = await self._find_endpoint()
         has_failed = False
         reported_problem = ""
-        while self.endpoint:
+        while self.endpoint and not self._access.is_wrong_cluster:
             began = self._clock.now()
             (result, code), servers = await asyncio.gather(
                 self._access.probe_endpoint(self.endpoint),
@@ -100,7 +100,10 @@ class SqlMonitor:
             )
             latest = SqlProbeRound(self.endpoint, result, round(self._clock.now() - began, 2), code, servers)
             has_failed = latest.has_failed
-            self._record(PROBE_KIND, latest)
+            cluster = self._resources.pipeline.cluster
+            # Otherwise, the configured endpoint probably belongs to another cluster.
+            if not has_failed or cluster.sql.rounds or has_tidb(cluster):
+                self._record(PROBE_KIND, latest)
             if self._access.login_problem != reported_problem:
                 reported_problem = self._access.login_problem
                 self._emit(Noted(self._clock.now(), "console", f"probing without a login: {reported_problem}", "warn"))
@@ -146,8 +149,10 @@ class SqlMonitor:
         has_variable = any(os.environ.get(name) for name in (SQL_PASSWORD_VARIABLE, SQL_USER_VARIABLE))
         has_login = has_variable or self._settings != SqlSettings()
         address = self.endpoint
-        if not address and has_login and self._lab is not None and (servers := self._list_servers()):
-            address = await self._find_address(servers[0])
+        latest = self._resources.pipeline.cluster.sql.find_round(self._clock.now())
+        needs_server = not address or (latest is not None and latest.has_failed)
+        if needs_server and has_login and self._lab is not None and (servers := self._list_servers()):
+            address = await self._find_address(servers[0]) or address
         inspection = await self._access.inspect(address) if address else SqlInspection(problem=NO_LOGIN)
         self._record(INSPECTION_KIND, inspection)
         return inspection

@@ -52,6 +52,7 @@ def diagnose_change(before: dict, after: dict, *, probe: dict | None = None, sec
         (failing(1064, percent=50), "sql-errors on client"),
         (failing(4242, percent=50), "sql-errors on tidb"),
         (failing(1062, percent=100), "sql-errors on tidb"),
+        (failing(1062, percent=99) | {"sql_error/1146": 1}, "sql-errors on tidb"),
         (IDLE | {"sql_failed_logins": 20}, "failed-logins on client"),
         (HUNG | {"sql_lock_waits": 8}, "lock-wait on transactions"),
         ({"sql_in_flight": 6, "sql_lock_waits": 5}, "lock-wait on transactions"),
@@ -74,6 +75,8 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
         pytest.param(failing(1146, percent=20), failing(1146, percent=30), id="normal errors"),
         pytest.param({}, {"sql_n": 20, "sql_in_flight": 8, "sql_s": 8, "sql_lock_waits": 20}, id="hot rows"),
         pytest.param({"sql_in_flight": 4}, IDLE | {"sql_in_flight": 3}, id="long reports outlast the client"),
+        pytest.param({"sql_lock_waits": 3}, {"sql_lock_waits": 3, "sql_in_flight": 4}, id="reports beside hot rows"),
+        pytest.param({}, failing(3572, percent=30), id="NOWAIT"),
         pytest.param({"sql_failed_logins": 5}, IDLE | {"sql_failed_logins": 5}, id="health checks"),
     ],
 )
@@ -83,6 +86,7 @@ def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
 
 def test_brief_failures_open_no_incident() -> None:
     assert diagnose_change({}, failing(9005, percent=100), probe={"result": "refuses connections"}, seconds=2) == []
+    assert diagnose_change(failing(1062, percent=5), failing(9005, percent=100), seconds=2) == []
 
 
 @pytest.mark.parametrize(
@@ -90,6 +94,7 @@ def test_brief_failures_open_no_incident() -> None:
     [
         ({"result": "does not respond", "servers": {"tidb0": "accepts connections"}}, "endpoint-down on proxy"),
         ({"result": "closes new connections", "servers": {"tidb0": "refuses connections"}}, "unknown on tidb"),
+        ({"result": "does not respond"}, "endpoint-down on cluster"),
         ({"result": "does not complete logins"}, "unknown on tidb"),
         ({"result": "rejects logins", "code": "1040"}, "connection-limit on tidb"),
     ],

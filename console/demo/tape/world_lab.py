@@ -1,5 +1,5 @@
 """Keeps the released import path of `WorldLab`."""
 
-from console.session.simulation.world_lab import WorldLab
+from console.session.simulation.world_lab import WorldLab, _WorldControl
 
-__all__ = ["WorldLab"]
+__all__ = ["WorldLab", "_WorldControl"]

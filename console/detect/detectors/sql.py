@@ -12,7 +12,7 @@ from console.detect.ledger import Detector, Ledger
 from console.impact.thresholds import DEGRADED_SHARE, ERROR_RATE_RATIO, MIN_CLIENT_OPS, UNEXPLAINED_SHARE
 from console.model.cluster import Cluster
 from console.model.sql_causes import OTHER_ERRORS, ErrorGroup, find_error_group
-from console.model.sql_evidence import WINDOW_S, SqlMetric, SqlRates
+from console.model.sql_evidence import WINDOW_S, SqlEvidence, SqlMetric, SqlRates
 from console.model.vocabulary import Symptom
 
 EVALUATION_PERIOD_S = 0.9
@@ -20,6 +20,7 @@ BASELINE_WINDOWS = 60
 RECENT_WINDOWS = 8  # These are not in the baseline yet, because they may show the start of an outage.
 MIN_BASELINE_WINDOWS = 5
 CLEAR_AFTER_S = 3.0
+MIN_ERROR_RATE = 0.7  # per second
 # The fraction of statements that must fail:
 MIN_ABNORMAL_SHARE = 0.02  # with errors that are never normal
 MIN_INCREASED_SHARE = 0.1  # if the errors are new
@@ -46,7 +47,8 @@ class SqlTrafficDetector(Detector):
         self._evaluated_at = cluster.t
         rates = cluster.sql.measure_rates(cluster.t)
         if rates is not None and cluster.t - rates.began >= WINDOW_S - 0.5:
-            for symptom, value in self._measure_symptoms(rates).items():
+            baseline = self._list_baseline()
+            for symptom, value in _measure_symptoms(cluster.sql, rates, baseline).items():
                 if value:
                     self._last_seen[symptom] = cluster.t
                     ledger.report(symptom, None, rates.began, value=round(value, 1))
@@ -57,16 +59,18 @@ class SqlTrafficDetector(Detector):
                 ledger.clear(symptom, None, seen)
                 del self._last_seen[symptom]
 
-    def _measure_symptoms(self, rates: SqlRates) -> dict[Symptom, float]:
-        """Return the value to report for each symptom, or 0 if it is absent."""
+    def _list_baseline(self) -> list[SqlRates]:
         baseline = [each for each in list(self._history)[:-RECENT_WINDOWS] if _has_traffic(each)]
-        if len(baseline) < MIN_BASELINE_WINDOWS:
-            baseline = []
-        return {
-            Symptom.SQL_ERRORS: 100 * _measure_abnormal_errors(rates, baseline),
-            Symptom.SQL_LOGINS_FAIL: _measure_failed_logins(rates, baseline),
-            Symptom.SQL_STUCK: rates.in_flight if _is_stuck(rates, baseline) else 0.0,
-        }
+        return baseline if len(baseline) >= MIN_BASELINE_WINDOWS else []
+
+
+def _measure_symptoms(evidence: SqlEvidence, rates: SqlRates, baseline: list[SqlRates]) -> dict[Symptom, float]:
+    """Return the value to report for each symptom, or 0 if it is absent."""
+    return {
+        Symptom.SQL_ERRORS: 100 * _measure_abnormal_errors(evidence, rates, baseline),
+        Symptom.SQL_LOGINS_FAIL: _measure_failed_logins(evidence, rates, baseline),
+        Symptom.SQL_STUCK: rates.in_flight if _is_stuck(rates, baseline) else 0.0,
+    }
 
 
 def _has_traffic(rates: SqlRates) -> bool:
@@ -86,9 +90,11 @@ def _map_error_shares(rates: SqlRates) -> dict[ErrorGroup, float]:
     return shares or {OTHER_ERRORS: rates.get(SqlMetric.ERRORS) / statements}  # Older recordings have no codes.
 
 
-def _measure_abnormal_errors(rates: SqlRates, baseline: list[SqlRates]) -> float:
-    if not rates.has_continuous_errors:
+def _measure_abnormal_errors(evidence: SqlEvidence, rates: SqlRates, baseline: list[SqlRates]) -> float:
+    if rates.get(SqlMetric.ERRORS) < MIN_ERROR_RATE or not evidence.is_sustained(SqlMetric.ERRORS):
         return 0.0
+    codes = [code for code, _ in rates.list_by_label(SqlMetric.ERRORS_BY_CODE)]
+    sustained = {find_error_group(code) for code in codes if evidence.is_sustained(SqlMetric.ERRORS_BY_CODE + code)}
     normal_shares = [_map_error_shares(each) for each in baseline]
     total = 0.0
     for group, share in _map_error_shares(rates).items():
@@ -100,14 +106,14 @@ def _measure_abnormal_errors(rates: SqlRates, baseline: list[SqlRates]) -> float
             is_abnormal = is_new and share >= MIN_OUTAGE_SHARE and _has_fallen(rates, baseline, UNEXPLAINED_SHARE)
         else:
             is_abnormal = is_new and share >= (MIN_INCREASED_SHARE if baseline else MIN_OUTAGE_SHARE)
-        if is_abnormal:
+        if is_abnormal and (group in sustained or not codes):
             total += share
     return min(1.0, total)
 
 
-def _measure_failed_logins(rates: SqlRates, baseline: list[SqlRates]) -> float:
+def _measure_failed_logins(evidence: SqlEvidence, rates: SqlRates, baseline: list[SqlRates]) -> float:
     """Health checks and port scans also fail to log in, so the failures must be new, and replace traffic."""
-    if not rates.has_continuous_errors or not _has_fallen(rates, baseline, DEGRADED_SHARE):
+    if not evidence.is_sustained(SqlMetric.FAILED_LOGINS) or not _has_fallen(rates, baseline, DEGRADED_SHARE):
         return 0.0
     normal = median(each.get(SqlMetric.FAILED_LOGINS) for each in baseline)
     failed = rates.get(SqlMetric.FAILED_LOGINS)
@@ -116,20 +122,23 @@ def _measure_failed_logins(rates: SqlRates, baseline: list[SqlRates]) -> float:
 
 def _is_stuck(rates: SqlRates, baseline: list[SqlRates]) -> bool:
     normal_in_flight = median(each.in_flight for each in baseline) if baseline else 0.0
+    normal_unfinished = median(each.unfinished for each in baseline) if baseline else 0.0
+    normal_lock_waits = median(each.get(SqlMetric.LOCK_WAITS) for each in baseline) if baseline else 0.0
     is_slow = rates.min_in_flight >= MIN_STUCK_LATENCY_S * rates.successes
     has_fallen = _has_fallen(rates, baseline, UNEXPLAINED_SHARE)
 
     # Statements on hot rows also wait for locks, but they keep finishing.
     min_blocked = 1 if has_fallen and is_slow else MIN_STUCK_STATEMENTS
-    blocked = rates.unfinished if rates.get(SqlMetric.LOCK_WAITS) >= rates.unfinished / 4 else 0.0
-    if round(blocked) >= max(min_blocked, rates.in_flight / 2):
+    unfinished = rates.unfinished - normal_unfinished
+    lock_waits = rates.get(SqlMetric.LOCK_WAITS) - (0.0 if has_fallen else normal_lock_waits)
+    blocked = unfinished if lock_waits >= unfinished / 4 else 0.0
+    if round(blocked) >= max(min_blocked, (rates.in_flight - normal_unfinished) / 2):
         return True
     if rates.min_in_flight < MIN_STUCK_STATEMENTS:
         return False
     if rates.throttled >= rates.in_flight / 4:
         return _has_fallen(rates, baseline, DEGRADED_SHARE) or (is_slow and not baseline)
     # If a client only finishes, the remaining statements are slow too, but there are fewer of them than before.
-    normal_unfinished = median(each.unfinished for each in baseline) if baseline else 0.0
     has_piled_up = rates.min_in_flight >= max(normal_in_flight - 1, normal_unfinished + MIN_STUCK_STATEMENTS)
     return is_slow and has_fallen and has_piled_up
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from console.detect.detectors.sql import MIN_OUTAGE_SHARE
 from console.model.cluster import Cluster
 from console.model.error_codes import OTHER_CODE, describe_code
 from console.model.incident import Incident
@@ -19,12 +20,13 @@ from .hops import HopResult, check_hops
 MIN_BLOCKER_AGE_S = 3
 MAX_DDL_LEAD_S = 30.0  # A schema change is mentioned if it began at most this long before the incident.
 MIN_SHARE = 0.25  # A cause must account for this fraction of the statements, or of those in flight.
+MIN_CODE_SHARE = 0.05  # of the statements, once the errors as a whole are known to be abnormal
 _ACTION_BY_LAYER = {
     Layer.PD: "Check the PD leader's load and log, and the network between TiDB and PD.",
     Layer.STORES: "Check the stores' load and logs, and the network between TiDB and the stores.",
     Layer.TIDB: "Check the TiDB servers' CPU, memory, logs and firewall rules.",
 }
-_NO_RATES = SqlRates(0.0, {}, 0.0, 0.0, 0.0, has_continuous_errors=False, without_timestamps=())
+_NO_RATES = SqlRates(0.0, {}, 0.0, 0.0, 0.0, without_timestamps=())
 
 
 class _Facts(NamedTuple):
@@ -37,12 +39,21 @@ class _Facts(NamedTuple):
 
     @property
     def top_error(self) -> str:
-        """The most frequent error code, if errors account for the incident. Routine errors rank last."""
-        share = self.rates.get(SqlMetric.ERRORS) / max(1.0, self.rates.get(SqlMetric.STATEMENTS))
-        if not share or (Symptom.SQL_ERRORS not in self.symptoms and (share < MIN_SHARE or self.rates.unfinished)):
+        """The code of the errors that account for the incident, if any. Routine errors rank last."""
+        has_error_symptom = Symptom.SQL_ERRORS in self.symptoms
+        if not self.rates.get(SqlMetric.ERRORS) or (self.rates.unfinished and not has_error_symptom):
             return ""
-        codes = [code for code, _ in self.rates.list_by_label(SqlMetric.ERRORS_BY_CODE)]
-        return min(codes, key=lambda code: find_error_group(code).is_routine, default=OTHER_CODE)
+        by_code = self.rates.list_by_label(SqlMetric.ERRORS_BY_CODE) or [(OTHER_CODE, self.rates.get(SqlMetric.ERRORS))]
+        statements = max(1.0, self.rates.get(SqlMetric.STATEMENTS))
+        for code, rate in sorted(by_code, key=lambda pair: find_error_group(pair[0]).is_routine):
+            group = find_error_group(code)
+            if has_error_symptom:
+                min_share = 0.0 if group.is_never_normal else MIN_CODE_SHARE
+            else:
+                min_share = MIN_OUTAGE_SHARE if group.is_routine else MIN_SHARE
+            if rate >= min_share * statements:
+                return code
+        return ""
 
 
 def is_sql_incident(incident: Incident, cluster: Cluster) -> bool:
@@ -74,7 +85,7 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
     explanation = next(filter(None, (rule(facts) for rule in _RULES)), unlocated)
     ruled_out = [hop.clause for layer, hop in facts.hops.items() if hop.is_healthy and layer is not explanation.layer]
     evidence = explanation.evidence
-    if explanation.layer is not Layer.PROXY and facts.inspection.problem:
+    if explanation.cause is not SqlCause.ENDPOINT_DOWN and facts.inspection.problem:
         evidence += (f"Sessions and locks were not fully inspected: {facts.inspection.problem}.",)
     return replace(explanation, ruled_out=tuple(ruled_out), evidence=evidence, successes=facts.rates.successes)
 
@@ -100,6 +111,9 @@ def _explain_endpoint(facts: _Facts) -> SqlExplanation | None:
         return _explain_hop(facts, Layer.TIDB)
     action = "Check the proxy's process, connection limit and backends, and the network path to it."
     is_rejection = latest.result is not ConnectResult.SILENT
+    if not any(each.servers for each in facts.cluster.sql.rounds):
+        evidence = ("The console cannot reach TiDB's own SQL ports, so the cause may be in the proxy or in TiDB.",)
+        return SqlExplanation(None, SqlCause.ENDPOINT_DOWN, headline, action, evidence, is_rejection=is_rejection)
     return SqlExplanation(Layer.PROXY, SqlCause.ENDPOINT_DOWN, headline, action, is_rejection=is_rejection)
 
 
@@ -119,6 +133,9 @@ def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
     """Blame a transaction that others wait for, unless it is itself waiting for a failed hop."""
     if facts.top_error and find_error_group(facts.top_error) not in (LOCK_ERRORS, LIMIT_ERRORS):
         return None
+    waiters = sum(each.waiters for each in facts.inspection.transactions)  # Waiters can block others in turn.
+    if waiters < MIN_SHARE * facts.rates.in_flight and _explain_lock_waits(facts) is None:
+        return None
     for blocker in facts.inspection.transactions:
         is_blocking = blocker.waiters and blocker.age_s >= MIN_BLOCKER_AGE_S and blocker.state != "LockWaiting"
         if is_blocking and (blocker.state == "Idle" or _explain_failed_hop(facts) is None):
@@ -129,6 +146,7 @@ def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
                 f"Ask its owner to commit or roll back. KILL {blocker.session} ends it, and discards its changes.",
                 (f"Its transaction {_describe_transaction(blocker)}.", *_describe_statements(facts)),
                 commands=(f"KILL {blocker.session};",),
+                blocker=blocker.session,
             )
     return None
 
@@ -198,7 +216,7 @@ def _explain_slow_statements(facts: _Facts) -> SqlExplanation | None:
     return SqlExplanation(
         Layer.TIDB,
         SqlCause.UNKNOWN,
-        "Statements stay in flight in TiDB, with no lock waits or throttling.",
+        "Statements stay in flight in TiDB. Lock waits and throttling do not account for them.",
         "Check their execution plans, TiDB's CPU usage, and the network between TiDB and the stores.",
         (*_describe_statements(facts), *queue, *_describe_ddl(facts)),
     )

@@ -8,7 +8,7 @@ from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
-from console.model.sql_causes import Layer, SqlCause, SqlExplanation
+from console.model.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplanation
 from console.model.vocabulary import FaultWord, Symptom, Trait
 from console.util.formatting import format_duration
 from console.util.structs import replace
@@ -36,27 +36,34 @@ def choose_explanation(
     if not is_sql_incident(incident, cluster):
         return None
     if incident.cause_ended is not None:
-        return previous
+        return previous and _drop_advice(previous)
     explanation = explain_sql_incident(incident, cluster)
     if previous is not None and _has_faded(previous, explanation):
-        explanation = previous
+        explanation = previous if explanation.commands == previous.commands else _drop_advice(previous)
     is_fault_certain = best_fault.fault != FaultWord.UNKNOWN and best_fault.confidence >= MIN_CERTAIN_CONFIDENCE
     return None if is_fault_certain and explanation.layer in (None, Layer.STORES, Layer.PD) else explanation
+
+
+def _drop_advice(explanation: SqlExplanation) -> SqlExplanation:
+    """Stop suggesting KILL for a session that is no longer known to block others."""
+    return replace(explanation, action=LOCK_ERRORS.action, commands=()) if explanation.commands else explanation
 
 
 def _has_faded(previous: SqlExplanation, current: SqlExplanation) -> bool:
     """Return whether to keep the previous explanation. The last seconds of an incident show only its recovery."""
     is_recovering = current.successes > RECOVERY_RATIO * previous.successes + 1
-    has_found_blocker = bool(current.commands) and not previous.commands
+    has_found_blocker = bool(current.blocker) and not previous.blocker
     if is_recovering and previous.layer is not None and not has_found_blocker:
         return True
+    if current.cause not in (SqlCause.UNKNOWN, previous.cause):
+        return False
     return _rank_specificity(previous) > _rank_specificity(current)
 
 
 def _rank_specificity(explanation: SqlExplanation) -> tuple[bool, ...]:
     """The client and TiDB are blamed by elimination, so a failed test of a lower layer outranks them."""
     if explanation.cause is not SqlCause.UNKNOWN:
-        return True, bool(explanation.commands)
+        return True, bool(explanation.blocker)
     layer = explanation.layer
     return False, layer in (Layer.PD, Layer.STORES), layer is Layer.TIDB, layer is not None
 

@@ -77,6 +77,8 @@ def _check_sql_servers(cluster: Cluster) -> HopResult | None:
             return HopResult(is_healthy=False, clause=f"the SQL port of {name} {result}")
     subjects = {1: "the TiDB server accepts", 2: "both TiDB servers accept"}
     subject = subjects.get(len(latest.servers), f"{len(latest.servers)} TiDB servers accept")
+    if len(latest.servers) < len(cluster.sql_servers):
+        subject = f"the tested TiDB servers ({len(latest.servers)} of {len(cluster.sql_servers)}) accept"
     return HopResult(is_healthy=True, clause=f"{subject} connections")
 
 

@@ -57,7 +57,9 @@ def list_cluster_options(
         in_file: The lab described in the experiment file, which needs no options.
     """
     if harness.is_embedded:
-        return ["--sim", *_build_seed_option(harness), f"--speed {harness.clock.speed:g}"]
+        resources = harness.session.resources
+        speed = [] if resources.is_virtual else [f"--speed {harness.clock.speed:g}"]
+        return ["--sim", *resources.simulator_options, *_build_seed_option(harness), *speed]
     if scratch is not None and scratch.is_temporary:
         base = in_file or ScratchSpec()
         settings = [f"--set {shlex.quote(setting)}" for setting in scratch.spec.settings[len(base.settings) :]]

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import shlex
 from functools import partial
 from typing import TYPE_CHECKING
 
+from console.faults.scratch.evidence import list_size_options
 from console.model.application import SimulatedKind
 from console.model.election_settings import RaftSettings
-from console.session.options import Options
+from console.model.scratch import ScratchSpec
+from console.session.options import SIMULATED_STORES, Options
 from console.session.resources import SessionResources
 from console.settings import Settings, SqlSettings, remove_cluster_settings
 from console.sim.application import SimulatedApplication, WorldCall
@@ -33,6 +36,12 @@ def build_cluster_spec(options: Options) -> ClusterSpec:
         raft=options.simulated_raft,
         pd=options.simulated_pd,
     )
+
+
+def list_simulator_options(options: Options) -> tuple[str, ...]:
+    size = ScratchSpec(stores=options.stores, tidb=options.tidb, zones=options.zones)
+    settings = (f"--set {shlex.quote(setting)}" for setting in options.simulated_settings)
+    return *list_size_options(size, ScratchSpec(stores=SIMULATED_STORES)), *settings
 
 
 def adapt_settings(settings: Settings, spec: ClusterSpec) -> Settings:

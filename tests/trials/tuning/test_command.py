@@ -132,7 +132,7 @@ def test_a_candidate_that_crashes_a_store_is_unsafe_although_later_steps_are_ref
     page = tmp_path / "tune.html"
     code = run(["experiment", "tune", "domain-n-1", "--set", TICK, "--set", LEASE, "--html", str(page)])
     assert (code, len(labs)) == (1, 1)
-    assert "Unsafe: a server crashed" in capsys.readouterr().out
+    assert "Unsafe on the simulator: a server crashed" in capsys.readouterr().out
     assert "Unsafe" in page.read_text()
 
 
