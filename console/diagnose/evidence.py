@@ -16,6 +16,7 @@ from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
 from console.impact.thresholds import MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.component import Role
+from console.model.health.cluster_level import is_host_busy
 from console.model.health.component_health import is_waiting_for_scrape
 from console.model.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
@@ -30,6 +31,9 @@ MIN_FLAPS = 3
 MIN_FRESH_S = 16.0  # a missed heartbeat is visible within this time
 MIN_STAYED_S = 25.0  # leaders move off a failed store within this time
 HEALTHY_THROUGHPUT = 0.9  # fraction of the baseline above which there is no client impact
+MAX_CONTENTION_MS = 1000.0  # host contention causes shorter delays; scores and percentages are always lower
+MIN_STALLING_DELAY_MS = 200.0  # shorter delays slow clients down, but cannot stop them
+_MEASURED_DELAYS = (Symptom.SLOW, Symptom.READS_SLOW, Symptom.DISK_WAITS, Symptom.COMMIT_WAITS, Symptom.CPU_WAITS)
 _NOISY_SIGNALS = (Signal.WAITS, Signal.SCORES, Signal.LINKS, Signal.HEARTBEATS)  # unreliable on a busy host
 _SILENCE_SYMPTOMS = (Symptom.SILENT, Symptom.UNREACHABLE)
 _OUTAGE_SYMPTOMS = (*_SILENCE_SYMPTOMS, Symptom.REFUSED, Symptom.CLOSED)
@@ -50,6 +54,7 @@ class Evidence:
     signals: set[Signal] = field(default_factory=set)
     impossible: set[str] = field(default_factory=set)  # clues that cannot appear despite an available signal
     platform: str = DOCKER  # display name of the platform source
+    impact_mismatch: str = ""  # why the clues cannot account for the client impact; empty if they can
 
     def add_clue(self, clue: str, line: str = "") -> None:
         """Add a clue. If it is already present, keep the existing line."""
@@ -157,6 +162,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     _weaken_approximate_cap(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
     _add_throughput_pattern(evidence, incident, cluster, incident.began + evidence.elapsed)
+    evidence.impact_mismatch = _find_impact_mismatch(incident, cluster, component)
 
     # Some clues make others meaningless, so those count neither as present nor as missing.
     for clue, outranked_clues in load_tables()["outranks"].items():
@@ -165,6 +171,37 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
                 evidence.clues.pop(other_clue, None)
                 evidence.impossible.add(other_clue)
     return evidence
+
+
+def may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
+    """Return whether the only evidence against a component is small delays on an overloaded host."""
+    findings = [f for f in list_findings(incident, component) if f.alone and f.component == component]
+    are_small_delays = all(f.symptom.has(Trait.DELAY) and (f.value or 0.0) < MAX_CONTENTION_MS for f in findings)
+    return is_host_busy(cluster) and bool(findings) and are_small_delays
+
+
+def _find_impact_mismatch(incident: Incident, cluster: Cluster, component: str) -> str:
+    """Return why a component's delays do not match the client impact, or an empty string.
+
+    Healthy servers have short delays too, so delays alone identify a cause only if clients are affected in proportion.
+    """
+    findings = list_findings(incident, component)
+    own = [finding for finding in findings if finding.component == component]
+    deciding = [finding for finding in own if finding.alone] or own
+    if not deciding or any(finding.symptom not in _MEASURED_DELAYS for finding in deciding):
+        return ""
+
+    delay_ms = max(finding.value or 0.0 for finding in deciding)
+    impacts = [finding for finding in findings if finding.symptom.has(Trait.CLIENT_IMPACT)]
+    stalls = [finding for finding in impacts if finding.symptom.has(Trait.STALL) and not finding.is_left_over]
+    is_stalled = any((stall.cleared or cluster.t) - stall.onset > MOMENT_S for stall in stalls)
+    if is_stalled and delay_ms < MIN_STALLING_DELAY_MS:
+        return f"a {delay_ms:.0f}ms delay does not account for a stall"
+
+    is_indirect = all(SYMPTOMS[finding.symptom].strength is EvidenceStrength.SHARED_EFFECT for finding in deciding)
+    if not impacts and is_indirect and may_be_contention(incident, cluster, component):
+        return f"the overloaded host accounts for a {delay_ms:.0f}ms delay"
+    return ""
 
 
 def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float) -> None:

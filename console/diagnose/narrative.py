@@ -32,6 +32,7 @@ from .response_words import MAX_NAMED, describe_response, was_pd_leader
 from .severity import MIN_CERTAIN_CONFIDENCE, evaluate_severity
 from .signatures import Signature, load_signatures
 
+MIN_CAUSE_CONFIDENCE = 0.5  # below this, a hypothesis is more likely wrong than right
 MAX_REASONS = 2  # sentences of evidence
 MAX_ALTERNATIVES = 2
 MAX_NAMED_PER_ROLE = 2  # if a zone or host has more affected servers of one role, they are only counted
@@ -97,18 +98,24 @@ def diagnose(
 ) -> Diagnosis:
     """Build the diagnosis of an incident at `cluster.t` from its ranked hypotheses.
 
+    If the best hypothesis has low confidence, the diagnosis is `unknown` and lists it only as a possibility.
+
     Args:
         known_start: The start time of an incident that predates the session.
         impact: The client impact. By default, it is measured as if there were no other incidents.
     """
     best, *lower_ranked = hypotheses
+    is_guess = best.confidence < MIN_CAUSE_CONFIDENCE
+    # A quorum loss is observed. Its confidence is that of the underlying fault.
+    if is_guess and best.fault != FaultWord.QUORUM_LOSS:
+        best = Hypothesis(FaultWord.UNKNOWN, incident.component, best.confidence)
     affected_names = sorted(incident.components, key=natural_sort_key) or [best.component]
     # The text covers every affected component, but may quote the evidence of only one.
     quoted_names = _choose_explained(best, affected_names, incident, cluster)
     clues = read_findings(incident, cluster, quoted_names[0]).clues
     # A fault on an unknown component is shown as unknown, and the best hypothesis becomes one of the alternatives.
     shown_fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
-    shown_alternatives = lower_ranked if shown_fault == best.fault else hypotheses
+    shown_alternatives = hypotheses if shown_fault == FaultWord.UNKNOWN else lower_ranked
     signature = load_signatures()[shown_fault].adapt_to(clues, cluster.traits)
     if impact is None:
         measured = measure_impact(cluster, list_fault_times([incident]))
@@ -140,6 +147,8 @@ def diagnose(
         commands = _list_commands(signature, affected_names, cluster)
         domain = "" if incident.domain is None else incident.domain.selector
 
+    # A server that is down is no less severe because the reason is uncertain.
+    rated = load_signatures()[hypotheses[0].fault].adapt_to(clues, cluster.traits) if incident.components else signature
     onset = incident.began if known_start is None else known_start
     is_over = incident.cause_ended is not None
     ambiguity = None if is_over else find_ambiguity(hypotheses)
@@ -151,8 +160,8 @@ def diagnose(
         narrative=sentences.write_narrative(),
         hypotheses=hypotheses,
         action=signature.action.format(**placeholders),
-        commands=commands,
-        severity=evaluate_severity(best, incident, cluster, impact, signature.severity),
+        commands=() if is_guess else commands,
+        severity=evaluate_severity(hypotheses[0], incident, cluster, impact, rated.severity),
         risks=signature.risks,
         affected=incident.components,
         onset=onset,

@@ -16,10 +16,9 @@ from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.model.cluster import Cluster
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Hypothesis
-from console.model.health.cluster_level import is_host_busy
 from console.model.health.membership import list_components
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Symptom, Trait
+from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.names import find_role
 from console.util.structs import replace
 
@@ -30,6 +29,7 @@ from .evidence import (
     gather_evidence,
     list_candidates,
     list_findings,
+    may_be_contention,
     read_findings,
 )
 from .signatures import Clue, Signature, load_signatures
@@ -53,7 +53,6 @@ HOST_COMPONENT = "host"  # component name for the busy-host diagnosis
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
-MAX_CONTENTION_MS = 1000.0  # host contention causes shorter delays; scores and percentages are always lower
 _THIN_LINK_FAULTS = (FaultWord.LOSS, FaultWord.BANDWIDTH)  # both leave a low and nearly constant rate
 _OUTAGE_FAULTS = (
     FaultWord.KILL,
@@ -115,13 +114,6 @@ def _find_evidence_cap(incident: Incident, *, may_be_contention: bool) -> float:
     if is_conclusive or source_count >= len(_CAP_BY_SOURCE_COUNT):
         return _CAP_BY_SOURCE_COUNT[-1]
     return _CAP_BY_SOURCE_COUNT[source_count]
-
-
-def _may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
-    """Return whether the only evidence against a component is small delays on an overloaded host."""
-    findings = [f for f in list_findings(incident, component) if f.alone and f.component == component]
-    are_small_delays = all(f.symptom.has(Trait.DELAY) and (f.value or 0.0) < MAX_CONTENTION_MS for f in findings)
-    return is_host_busy(cluster) and bool(findings) and are_small_delays
 
 
 class ScoredSignature(Struct, frozen=True):
@@ -199,7 +191,7 @@ def _explain_components(
             weight / total_weight,
             incident,
             is_settled=not is_open_to_change,
-            may_be_contention=_may_be_contention(incident, cluster, scored.evidence.component),
+            may_be_contention=may_be_contention(incident, cluster, scored.evidence.component),
         )
         hypotheses.append(_build_hypothesis(scored, confidence, cluster))
     alternatives = [h for h in hypotheses[1:] if h.confidence >= MIN_SHOWN_CONFIDENCE]
@@ -311,6 +303,9 @@ def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature
         score = min(score, 0.0)
     weighted_lines = [(evidence.clues[clue], weight) for clue, weight in present.items()]
     weighted_lines.extend(missing_clues.items())
+    if evidence.impact_mismatch and score > 0:
+        weighted_lines.append((evidence.impact_mismatch, -score))
+        score = 0.0
     weighted_lines.sort(key=lambda pair: -abs(pair[1]))
     supporting_lines = dict.fromkeys(line for line, weight in weighted_lines if weight > 0)
     against = dict.fromkeys(line for line, weight in weighted_lines if weight < 0)

@@ -171,14 +171,15 @@ def test_flat_throughput_is_diagnosed_as_cap_on_only_serving_store() -> None:
     assert recorder.get_diagnosis() == ("bandwidth", "tikv2")
 
 
-def test_trickling_link_is_loss_and_not_partition() -> None:
+def test_trickling_link_suggests_loss_and_not_partition() -> None:
     recorder, stream, sent = Recorder(), Stream(), dict[str, float]()
     stream.ops = 5000
     recorder.feed(add_shared_stats(stream.run(0, 40), ONE_SERVES, sent))
     for second in range(40, 62):
         stream.ops = 40 + 17 * (second % 3)
         recorder.feed(add_shared_stats(stream.run(second, second + 1), ONE_SERVES, sent, load=stream.ops / 5000))
-    assert recorder.get_diagnosis() == ("loss", "tikv2")
+    assert recorder.get_diagnosis() == ("unknown", "cluster"), "the throughput pattern is the only evidence"
+    assert "It may be packet loss on tikv2" in recorder.only_incident.diagnosis.narrative
 
 
 def test_gap_in_recording_opens_no_incident() -> None:

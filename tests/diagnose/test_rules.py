@@ -8,11 +8,13 @@ from hypothesis import strategies as st
 
 from console.detect.symptoms import Signal
 from console.diagnose.evidence import Evidence
+from console.diagnose.narrative import diagnose
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import REASSURING_CLUES, rank_hypotheses, score_signature
 from console.diagnose.signatures import Signature, load_signatures
 from console.model.cluster import Cluster, Observer
 from console.model.component import Role
+from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import FaultWord, Symptom
@@ -224,3 +226,42 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
     best = rank_hypotheses(Incident("i1", 10.0, 11.0, findings, ("tikv1",)), cluster)[0]
     assert best.fault is FaultWord.LOSS
     assert (best.confidence <= 0.8) is is_capped
+
+
+@pytest.mark.parametrize(
+    ("pressure", "symptom", "delay_ms", "impact", "fault"),
+    [
+        (0.0, Symptom.DISK_WAITS, 14.0, Symptom.STALLED, "unknown"),
+        (0.0, Symptom.DISK_WAITS, 14.0, Symptom.FALLEN, "disk-slow"),
+        (0.0, Symptom.DISK_WAITS, 2000.0, Symptom.STALLED, "disk-slow"),
+        (90.0, Symptom.SLOW, 50.0, None, "unknown"),
+        (90.0, Symptom.SLOW, 50.0, Symptom.STALLED, "unknown"),
+        (90.0, Symptom.SLOW, 50.0, Symptom.FALLEN, "loss"),
+        (0.0, Symptom.SLOW, 50.0, None, "loss"),
+    ],
+)
+def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
+    pressure: float, symptom: Symptom, delay_ms: float, impact: Symptom | None, fault: str
+) -> None:
+    findings = [Finding(Vantage.PROBE, symptom, "tikv1", 10.0, 11.0, "", value=delay_ms)]
+    if symptom is Symptom.SLOW:
+        findings.append(Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", alone=False))
+    if impact is not None:
+        findings.append(Finding(Vantage.WORKLOAD, impact, None, 10.0, 11.0, ""))
+    incident = Incident("i1", 10.0, 11.0, tuple(findings), ("tikv1",))
+    cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
+    assert diagnose(incident, cluster, rank_hypotheses(incident, cluster)).fault == fault
+
+
+def test_low_confidence_hypothesis_is_only_listed_as_a_possibility() -> None:
+    cluster = start_pipeline().cluster
+    incident = Incident("i1", 10.0, 11.0, (Finding(Vantage.WORKLOAD, Symptom.STALLED, None, 10.0, 11.0, ""),))
+
+    guess = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", 0.13),))
+    assert (guess.fault, guess.component, guess.commands) == ("unknown", "cluster", ())
+    assert "tikv0" not in guess.headline + guess.action
+    assert guess.narrative.endswith("It may be a slow disk on tikv0.")
+
+    confident = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", 0.8),))
+    assert confident.headline.startswith("The disk on tikv0")
+    assert "evict-leader" in confident.commands[0]

@@ -243,6 +243,7 @@ def score_record(
 
     An incident that diagnoses one fault correctly cannot also be matched to a later fault.
     """
+    incidents = [_apply_top_hypothesis(incident) for incident in incidents]
     fault_scores = []
     unmatched = list(incidents)
     for expected_fault in expectation.must:
@@ -262,6 +263,12 @@ def score_record(
     return RecordScore(
         name, seconds, tuple(fault_scores), tuple(false_incidents), (*optional_faults, *expectation.unlisted)
     )
+
+
+def _apply_top_hypothesis(incident: ReportedIncident) -> ReportedIncident:
+    """Score the ranking, as for simulations, even if low confidence made the reported diagnosis `unknown`."""
+    best = incident["hypotheses"][0]
+    return {**incident, "fault": best["fault"], "component": best["component"]}
 
 
 def _explains_incident(expected_fault: ExpectedFault, incident: ReportedIncident) -> bool:

@@ -26,7 +26,7 @@ EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", 10.0, 30.0)
 
 
 def build_incident(fault: str, component: str, began: float = 10.0, **more: Any) -> dict[str, Any]:
-    second = [{"fault": f} for f in (fault, *more.pop("then", ()))]
+    second = [{"fault": f, "component": component} for f in (fault, *more.pop("then", ()))]
     reported = {
         "began_s": began,
         "over_s": None,
