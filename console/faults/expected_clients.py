@@ -12,9 +12,11 @@ from console.model.election_settings import find_deciding, read_pd_settings, rea
 from console.model.fault import Effect, Fault
 from console.model.health.quorum import build_quorums
 from console.model.measures import map_leader_counts
+from console.model.versions import GRACEFUL_SHUTDOWN
 
 from .expected_effect import is_slowdown_expected
 from .guard import GuardInput
+from .pd.leader_handover import EVICT
 
 _NO_IMPACT = "no impact expected"
 _SQL_ROLES = (Role.TIDB, Role.TIPROXY)
@@ -67,7 +69,7 @@ def _predict_outage(situation: GuardInput) -> str:
 
 
 def _describe_region_elections(situation: GuardInput) -> str:
-    if _is_graceful(situation):
+    if _moves_leaders_first(situation):
         return "requests stall only if a store exits before its leaders have moved"
     stores = _list_targets(situation, Role.STORE)
     text = f"requests to {_name_regions(situation)} stall until new leaders are elected"
@@ -112,6 +114,14 @@ def _name_regions(situation: GuardInput) -> str:
 
 def _is_graceful(situation: GuardInput) -> bool:
     return situation.params.get("grace", 0) > 0
+
+
+def _moves_leaders_first(situation: GuardInput) -> bool:
+    if situation.params.get(EVICT):
+        return True
+    stores = (situation.cluster.stores.get(name) for name in _list_targets(situation, Role.STORE))
+    versions = (store.pd.version for store in stores if store and store.pd)
+    return _is_graceful(situation) and not any(map(GRACEFUL_SHUTDOWN.is_missing_in, versions))
 
 
 def _includes_pd_leader(situation: GuardInput) -> bool:

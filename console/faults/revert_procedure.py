@@ -311,7 +311,7 @@ async def _undo_and_verify(
 
     verified_messages = tuple(check.message for check in checks if check.ok)
     failure_messages = [check.message for check in checks if not check.ok]
-    recorder.note_side_effect(await describe_eviction(lab, undo))
+    recorder.note_side_effect(await describe_eviction(lab, undo, checks))
     if failure_messages:
         return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(failure_messages), verified_messages)
     snapshots = "" if is_repeat else await describe_snapshots(lab, undo, undo["service"], pace.snapshot_s)

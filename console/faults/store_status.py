@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Awaitable, Collection, Iterable, Mapping
 from typing import Any
 
 from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
+from console.model.versions import VOLATILE_SETTINGS, parse_version
 from console.observe.instance_facts import InstanceFacts
 from console.observe.tikv_metrics import DEADLINE_S, reduce_metrics
 
 from .lab import Lab
 from .pd.admin import ORDER_TIMEOUT_S, build_identity
-
-MIN_VOLATILE_VERSION = (7, 4)  # older versions ignore `persist=false` and rewrite the config file
-_VERSION_PATTERN = re.compile(r"v?(\d{1,4})\.(\d{1,4})\b")
 
 
 async def read_config(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
@@ -43,16 +40,16 @@ async def require_volatile_settings(lab: Lab, stores: Iterable[InstanceFacts]) -
     """Raise PlatformError unless each store can change a setting without rewriting its configuration file."""
     for store in stores:
         row = await lab.pd_queries.find_store(store.service)
-        version = _VERSION_PATTERN.match(str(row["version"] if row else ""))
-        needed_version = "{}.{}".format(*MIN_VOLATILE_VERSION)
+        version = parse_version(str(row["version"] if row else ""))
+        needed_version = "{}.{}".format(*VOLATILE_SETTINGS.since)
         if version is None:
             raise PlatformError(
                 f"PD does not report {store.service}'s version; this fault requires TiKV {needed_version}"
             )
-        if (int(version[1]), int(version[2])) < MIN_VOLATILE_VERSION:
+        if version < VOLATILE_SETTINGS.since:
             raise PlatformError(
-                f"{store.service} runs TiKV {version[0]}, which would write the changed setting into its "
-                f"configuration file; this fault requires TiKV {needed_version}"
+                f"{store.service} runs TiKV {version[0]}.{version[1]}, which would write the changed setting "
+                f"into its configuration file; this fault requires TiKV {needed_version}"
             )
 
 

@@ -125,7 +125,7 @@ class PlatformError(Exception):
 
     Args:
         status: The HTTP status of the response, or None if the error did not come from the platform.
-        retryable: Whether there was no response, so that a retry may succeed.
+        retryable: Whether there was no response or a transient error, so that a retry may succeed.
     """
 
     def __init__(self, message: str, status: int | None = None, *, retryable: bool = False) -> None:

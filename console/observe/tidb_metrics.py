@@ -18,6 +18,7 @@ _ERRORS = "tidb_server_execute_error_total"
 _THROTTLING = "resource_manager_client_request_success_sum"
 _BACKOFF = "tidb_tikvclient_backoff_seconds_sum"
 _REQUEST_SECONDS = "tidb_tikvclient_request_seconds_sum"
+_REQUESTS_BY_SOURCE = "tidb_tikvclient_request_counter"
 _SETTINGS = "settings"  # SET statements
 # By series and `type` label. An empty type matches any.
 _METRIC_BY_SERIES: dict[tuple[str, str], str] = {
@@ -51,7 +52,7 @@ def _compile_lines(*series: str) -> re.Pattern[str]:
 
 
 _USED_LINES = _compile_lines(*sorted({series for series, _ in _METRIC_BY_SERIES}), _ERRORS, _THROTTLING)
-_STORE_REQUEST_LINES = _compile_lines("tidb_tikvclient_request_seconds_count")
+_STORE_REQUEST_LINES = _compile_lines("tidb_tikvclient_request_seconds_count", _REQUESTS_BY_SOURCE)
 
 
 def reduce_sql_metrics(text: str) -> dict[str, float]:
@@ -91,8 +92,12 @@ def _list_metrics(series: str, labels: dict[str, str]) -> Iterator[str]:
 def count_store_requests(text: str) -> Counter[int]:
     """Return the number of client requests that a TiDB server sent to each store, by store ID."""
     counts = Counter[int]()
-    for _, labels, value in _read_client_series(_STORE_REQUEST_LINES, text):
-        if (store_id := parse_int(labels.get("store", ""))) is not None:
+    for series, labels, value in _read_client_series(_STORE_REQUEST_LINES, text):
+        if "scope" in labels:
+            is_counted = series != _REQUESTS_BY_SOURCE
+        else:  # TiDB 6.5 identifies internal requests only by their source.
+            is_counted = series == _REQUESTS_BY_SOURCE and not labels.get("source", "").startswith("internal")
+        if is_counted and (store_id := parse_int(labels.get("store", ""))) is not None:
             counts[store_id] += int(value)
     return counts
 

@@ -205,8 +205,8 @@ def reduce_config(body: Any) -> dict[str, Any]:
 def reduce_election(body: Any) -> dict[str, float]:
     """Reduce `/config` to `{tick_s, election_s, lease_s}`, or to an empty dict if any of them is missing."""
     config = _require_mapping(body)
-    tick = config.get("tick-interval")
-    election = config.get("election-interval")
+    tick = config.get("tick-interval", config.get("TickInterval"))  # PD 8.1 and earlier use the Go field names.
+    election = config.get("election-interval", config.get("ElectionInterval"))
     lease = config.get("lease")
     if tick is None or election is None or lease is None:
         return {}

@@ -95,3 +95,10 @@ def test_a_limit_slows_clients_only_if_the_target_reaches_it() -> None:
     assert predict("cpu", "tikv1", effect=Effect("it will hit the limit")) == "expected: slower requests to its regions"
     assert predict("cpu", "tikv1", effect=Effect("no effect", is_felt=False)) == ""
     assert predict("bandwidth", "tikv1") == ""
+
+
+@pytest.mark.parametrize(("version", "stalls"), [("7.5.7", True), ("v8.5.4", True), ("8.5.10", False), ("?", False)])
+def test_stop_causes_an_election_on_older_stores(version: str, stalls: bool) -> None:
+    cluster = build_cluster()
+    stores = {name: replace(each, pd=replace(each.pd, version=version)) for name, each in cluster.stores.items()}
+    assert (predict("stop", "tikv1", replace(cluster, stores=stores)) == f"{ELECTIONS} (10–20s)") is stalls

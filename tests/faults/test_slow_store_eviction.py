@@ -127,7 +127,7 @@ async def test_revert_releases_store_evicted_under_extra_load(bed: SimBed, lab: 
 
 
 @pytest.mark.thorough
-async def test_revert_warns_if_pd_does_not_report_evicted_store(bed: SimBed, hand: Hand) -> None:
+async def test_revert_releases_a_store_that_pd_does_not_report(bed: SimBed, hand: Hand) -> None:
     def read_hold(world: Any) -> Any:
         world.pd.schedule.slow_hold.is_reported = False
         return world.pd.schedule.slow_hold.store
@@ -139,4 +139,6 @@ async def test_revert_warns_if_pd_does_not_report_evicted_store(bed: SimBed, han
     injection = await hand.inject_or_fail("disk-slow", "tikv1", 600, kilobytes=64)
     await bed.wait_until(is_held, "the eviction", 60)
     (result,) = await hand.actor.revert_injections([injection.id])
-    assert "PD marked tikv1 as slow and probably keeps its leaders evicted" in result.remains
+    assert "has released tikv1" in result.verified[-1]
+    assert not result.remains
+    assert not await is_held()

@@ -5,16 +5,17 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from contextvars import ContextVar
+from http import HTTPStatus
 from typing import Any
 
 from console.faults.lab import Lab
-from console.model.observation import PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
-# PD returns these errors during a leader election. The same request succeeds a few seconds later.
-_LEADERLESS_ERRORS = ("ErrRedirect", "ErrLeaderNil", "ErrNotBootstrapped", "ErrServerNotStarted")
+_TRANSIENT_STATUSES = (0, HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)  # 0: no response
+# PD also uses status 500 for these refusals, which a retry cannot change.
+_PERMANENT_ERRORS = ("ErrStoreNotFound", "ErrRegionNotFound", "ErrSchedulerExisted", "no valid pd to transfer")
 _expected_cluster = ContextVar("expected_cluster", default="")
 
 
@@ -49,10 +50,10 @@ async def request_pd(lab: Lab, method: str, path: str, body: Any = None) -> Any:
         response = await build_identity(lab).request_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if response.ok:
         return response.body
-    is_unreachable = response.status in (0, PROXY_UNREACHABLE) or any(
-        name in response.text for name in _LEADERLESS_ERRORS
-    )
-    raise PlatformError(f"PD: {method} {path}: {response.failure}", response.status or None, retryable=is_unreachable)
+    # Each PD release words its election errors differently, so any server error may be transient.
+    is_transient = response.status in _TRANSIENT_STATUSES or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    retryable = is_transient and not any(text in response.text for text in _PERMANENT_ERRORS)
+    raise PlatformError(f"PD: {method} {path}: {response.failure}", response.status or None, retryable=retryable)
 
 
 async def find_leader(lab: Lab) -> str:

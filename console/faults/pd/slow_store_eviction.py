@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -33,6 +34,7 @@ DEFAULT_RECOVERY_S = 1800
 DEFAULT_SETTINGS = {"recovery-duration": DEFAULT_RECOVERY_S, "batch": 3, "enable-network-slow-store": False}
 SCORE_TIMEOUT_S = 18.0  # the score drops after a full 3s round, and reaches PD with the next heartbeat
 POLL_S = 0.5
+_RELEASED = f"{SCHEDULER} has released"
 WARNING = "PD may evict all leaders from a slow store for 30 minutes or more; the revert tries to cancel this"
 
 
@@ -70,18 +72,27 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     if not isinstance(original_settings, dict):
         return []
     try:
-        scheduler = await _read_scheduler(lab)
+        await _read_scheduler(lab)
     except PlatformError:  # another fault may have taken PD down, which must not fail this revert
         return [Check(ok=True, message="PD did not report its slow-store eviction status")]
-    try:
-        if scheduler is None or _has_lost_settings(scheduler, original_settings):  # an earlier revert was interrupted
-            await _restore_scheduler(lab, original_settings)
-            return [Check(ok=True, message=f"{SCHEDULER} restored with its settings")]
-        if scheduler.settings != original_settings:  # reconfigured by someone else
-            return []
-        return await _end_eviction(lab, undo, scheduler, original_settings)
-    except PlatformError as error:
-        return [Check(ok=False, message=f"{SCHEDULER} may be missing or changed ({error}); revert again")]
+    deadline = read_loop_time() + SCORE_TIMEOUT_S
+    while True:
+        try:
+            return await _release_once(lab, undo, original_settings)
+        except PlatformError as error:
+            if not error.retryable or read_loop_time() > deadline:
+                return [Check(ok=False, message=f"{SCHEDULER} may be missing or changed ({error}); revert again")]
+        await asyncio.sleep(POLL_S)
+
+
+async def _release_once(lab: Lab, undo: Undo, original_settings: dict[str, int]) -> list[Check]:
+    scheduler = await _read_scheduler(lab)
+    if scheduler is None or _has_lost_settings(scheduler, original_settings):  # an earlier attempt was interrupted
+        await _restore_scheduler(lab, original_settings)
+        return [Check(ok=True, message=f"{SCHEDULER} restored with its settings")]
+    if scheduler.settings != original_settings:  # reconfigured by someone else
+        return []
+    return await _end_eviction(lab, undo, scheduler, original_settings)
 
 
 async def _end_eviction(lab: Lab, undo: Undo, scheduler: _SchedulerState, settings: dict[str, int]) -> list[Check]:
@@ -92,14 +103,17 @@ async def _end_eviction(lab: Lab, undo: Undo, scheduler: _SchedulerState, settin
     if not name:
         return []
     await finish_despite_cancel(_recreate_scheduler(lab, settings))
-    return [Check(ok=True, message=f"{SCHEDULER} has released {name}: leaders return once its slow score is below 80")]
+    return [Check(ok=True, message=f"{_RELEASED} {name}: leaders return once its slow score is below 80")]
 
 
-async def describe_eviction(lab: Lab, undo: Undo) -> str:
+async def describe_eviction(lab: Lab, undo: Undo, checks: Sequence[Check] = ()) -> str:
     """Return a message if PD is still evicting leaders from an affected store, or else an empty string.
 
-    The result is also empty if PD cannot be queried.
+    The result is also empty if PD cannot be queried, or if the revert's `checks` show a release. A released store
+    still looks evicted until its leaders return.
     """
+    if any(check.message.startswith(_RELEASED) for check in checks):
+        return ""
     if undo.get("role") != Role.STORE.value and UNDO_KEY not in undo:
         return ""
     try:
@@ -116,6 +130,8 @@ async def describe_any_eviction(lab: Lab, undo: Undo | None = None) -> str:
     store = await _find_evicted_store(lab, undo, scheduler)
     if store is None:
         return ""
+    if not scheduler.recovery_s:
+        return f"PD marked {store['component']} as slow and probably keeps its leaders evicted for a few minutes"
     end = datetime.fromtimestamp(time.time() + scheduler.recovery_s, UTC)
     verb = "probably keeps" if scheduler.omits_evicted_stores else "keeps"
     return (
@@ -137,7 +153,14 @@ async def _read_scheduler(lab: Lab) -> _SchedulerState | None:
         if error.missing:
             return None
         raise
-    return _parse_scheduler(body) if isinstance(body, dict) else None
+    if isinstance(body, dict):
+        scheduler = _parse_scheduler(body)
+    else:  # Up to PD 7.5, the scheduler has no settings and responds with plain text.
+        scheduler = _SchedulerState(settings={}, recovery_s=0, evicted_store_ids=[], omits_evicted_stores=True)
+    if not scheduler.omits_evicted_stores:
+        return scheduler
+    rows = await lab.pd_queries.list_stores()
+    return scheduler._replace(evicted_store_ids=[row["id"] for row in rows if _may_be_evicted(row)])
 
 
 def _parse_scheduler(body: dict[str, Any]) -> _SchedulerState:
@@ -156,7 +179,9 @@ def _parse_scheduler(body: dict[str, Any]) -> _SchedulerState:
 def _has_lost_settings(scheduler: _SchedulerState, original_settings: dict[str, int]) -> bool:
     """Return whether the scheduler has been reset from custom settings to PD's defaults."""
     has_default_settings = scheduler.settings.items() <= DEFAULT_SETTINGS.items()
-    return scheduler.settings != original_settings and has_default_settings and not scheduler.evicted_store_ids
+    # A store that was just released still looks evicted, so an inferred eviction does not count.
+    is_evicting = bool(scheduler.evicted_store_ids) and not scheduler.omits_evicted_stores
+    return scheduler.settings != original_settings and has_default_settings and not is_evicting
 
 
 async def _find_evicted_store(lab: Lab, undo: Undo | None, scheduler: _SchedulerState) -> dict[str, Any] | None:
@@ -165,11 +190,9 @@ async def _find_evicted_store(lab: Lab, undo: Undo | None, scheduler: _Scheduler
     Without a fault, or if it targets the load generator instead of a store, any evicted store matches.
     """
     evicted_ids = scheduler.evicted_store_ids
-    if not evicted_ids and not scheduler.omits_evicted_stores:
+    if not evicted_ids:
         return None
     rows = await lab.pd_queries.list_stores()
-    if scheduler.omits_evicted_stores:
-        evicted_ids = [row["id"] for row in rows if _may_be_evicted(row)]
     for row in rows:
         is_affected = undo is None or undo.get("role") == Role.LOAD.value or row["component"] == undo.get("service")
         if is_affected and row["id"] in evicted_ids:
@@ -215,7 +238,8 @@ async def _restore_scheduler(lab: Lab, settings: dict[str, int]) -> None:
     except PlatformError:
         if await _read_scheduler(lab) is None:
             raise
-    await pd_admin.request_pd(lab, "POST", f"{CONFIG_PATH}/config", settings)
+    if settings:
+        await pd_admin.request_pd(lab, "POST", f"{CONFIG_PATH}/config", settings)
     scheduler = await _read_scheduler(lab)
     applied_settings = {} if scheduler is None else scheduler.settings
     if applied_settings != settings:

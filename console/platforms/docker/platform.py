@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
@@ -12,8 +13,11 @@ from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
 from console.faults.process import build_process_kinds
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
+from console.faults.version_check import check_versions
+from console.model.platform import NoClusterError, OpenError, PlatformError
 from console.model.vocabulary import FaultWord
 from console.settings import Settings
+from console.tikv.tls import TlsError
 
 from . import search
 from .engine import Engine, EngineError, find_endpoints
@@ -80,7 +84,14 @@ class DockerPlatform(Platform[DockerLab]):
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
         from .checks import check_engines
 
-        return await check_engines(address, settings)
+        checks = await check_engines(address, settings)
+        with contextlib.suppress(NoClusterError, OpenError, PlatformError, TlsError):  # A cluster is not required.
+            lab = await self.find_lab(LabSelector(address, settings=settings))
+            try:
+                checks += await check_versions(lab)
+            finally:
+                await lab.disconnect()
+        return checks
 
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> DockerLab:
         return DockerLab.create_from_settings(lab_id, map(Engine, find_endpoints(address)), project, settings)

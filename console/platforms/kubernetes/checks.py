@@ -16,6 +16,7 @@ from msgspec import Struct
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import InjectionSpec
 from console.faults.platform import DoctorCheck
+from console.faults.version_check import check_versions
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
@@ -110,6 +111,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
         DoctorCheck("pods", ok=True, message=pods_text),
         _check_consent(lab),
         _check_zones(pods),
+        *await check_versions(lab),
         *await _check_faults(lab, pods),
         await _check_runtime(lab),
         *await _check_namespace_filter(lab),

@@ -16,6 +16,7 @@ from console.faults.platform import DoctorCheck, LabSelector, Platform
 from console.faults.process import SignalPlan, SignalUndo
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import NAME_PATTERN
+from console.faults.version_check import check_versions
 from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
@@ -204,6 +205,7 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     return [
         DoctorCheck("cluster", ok=True, message=f"the cluster {lab.cluster_id} has {names}"),
         *(DoctorCheck("cluster", None, note) for note in lab.list_notes()),
+        *await check_versions(lab),
         DoctorCheck("consent", lab.is_allowed or None, consent, f"chaos-console allow {lab.cli_option}"),
     ]
 

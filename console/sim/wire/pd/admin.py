@@ -113,7 +113,7 @@ def remove_scheduler(world: World, name: str) -> WireResponse:
     if name == "evict-leader-scheduler":
         schedule.evicted_stores.clear()
     if name == SLOW_STORE_SCHEDULER:
-        schedule.slow_hold = SlowStoreHold()
+        schedule.slow_hold = SlowStoreHold(is_reported=schedule.slow_hold.is_reported)
     return build_pretty_response(None)
 
 

@@ -1,0 +1,97 @@
+"""Test against mocks of the responses of older LTS releases."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from console.faults.lab import Lab
+from console.faults.pd import admin, slow_store_eviction
+from console.faults.version_check import check_versions
+from console.model.platform import PlatformError
+from console.observe.tidb_metrics import count_store_requests
+from console.tikv.pd_client import PdResponse
+from console.tikv.pd_responses import reduce_election
+
+
+class MockLab:
+    def __init__(self, status: int, body: Any) -> None:
+        self.pd = self.pd_queries = self
+        self.response = PdResponse("pd0", status, body, str(body))
+        self.stores = [{"id": n, "component": f"tikv{n}", "slow_score": 1, "leaders": 5} for n in range(3)]
+        self.failing_method = ""  # fails once
+        self.methods: list[str] = []
+
+    async def request_any(self, method: str, *_: Any, **__: Any) -> PdResponse:
+        if method == self.failing_method:
+            self.failing_method = ""
+            return PdResponse("pd0", 503, None, "no leader")
+        self.methods.append(method)
+        return self.response
+
+    async def list_stores(self) -> list[dict[str, Any]]:
+        return self.stores
+
+
+@pytest.mark.parametrize(
+    ("status", "text", "retryable"),
+    [
+        (503, "no leader", True),
+        (500, "redirect failed", True),
+        (429, "", True),
+        (500, "[PD:core:ErrStoreNotFound]store 9 not found", False),
+        (404, "", False),
+    ],
+)
+async def test_transient_errors_are_retryable_whatever_their_text(status: int, text: str, retryable: bool) -> None:
+    with pytest.raises(PlatformError) as failure:
+        await admin.request_pd(MockLab(status, text), "DELETE", "/schedulers/x")
+    assert failure.value.retryable is retryable
+
+
+@pytest.mark.parametrize("config", ["not implements", {"recovery-duration": 600}])
+@pytest.mark.parametrize("slow", [[], [1], [2], [1, 2]])
+async def test_only_an_eviction_of_the_target_is_canceled(
+    config: Any, slow: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(slow_store_eviction, "POLL_S", 0)
+    lab = MockLab(200, config)
+    lab.failing_method = "DELETE"
+    undo = {"service": "tikv1", "role": "store", **await slow_store_eviction.plan_release(lab)}
+    for number in slow:
+        lab.stores[number].update(slow_score=90, leaders=0)
+    assert bool(await slow_store_eviction.plan_release(lab)) == (not slow)
+    assert bool(await slow_store_eviction.describe_eviction(lab, undo)) == (1 in slow)
+    assert all(check.ok for check in await slow_store_eviction.release_store(lab, undo))
+    assert ("DELETE" in lab.methods) == (slow == [1])
+
+
+def test_election_settings_with_go_field_names() -> None:
+    config = {"TickInterval": "500ms", "ElectionInterval": "3s", "lease": 3}
+    assert reduce_election(config) == {"tick_s": 0.5, "election_s": 3, "lease_s": 3}
+
+
+@pytest.mark.parametrize(("internal", "external"), [("", ""), ('scope="true",', 'scope="false",')])
+def test_client_requests_count_once_with_and_without_the_scope_label(internal: str, external: str) -> None:
+    page = (
+        f'tidb_tikvclient_request_counter{{{internal}source="internal_ddl",store="1"}} 900\n'
+        f'tidb_tikvclient_request_counter{{{external}source="external_Select",store="2"}} 7\n'
+        f'tidb_tikvclient_request_seconds_count{{{internal}store="1"}} 900\n'
+        f'tidb_tikvclient_request_seconds_count{{{external}store="2"}} 7\n'
+    )
+    assert count_store_requests(page) == {2: 7}
+
+
+async def test_doctor_states_what_a_version_lacks(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.5.7")
+    monkeypatch.setattr("console.faults.version_check.TIMEOUT_S", 60)
+    pd, tikv = await check_versions(lab)
+    assert (pd.ok, tikv.ok) == (None, None)
+    assert "7.5.7: slow-store evictions are inferred" in pd.message
+    assert "do not move leaders" in tikv.message
+
+
+@pytest.mark.parametrize("status", [200, 503])
+async def test_doctor_has_no_note_for_a_current_or_unknown_version(status: int) -> None:
+    assert await check_versions(MockLab(status, {"members": [{"binary_version": "v8.5.7"}]})) == []
