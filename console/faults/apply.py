@@ -71,7 +71,7 @@ class Applier:
         """Apply the fault and verify its effect. Raises NotAppliedError."""
         try:
             await self._check_same_instance(injection)
-            lands = read_boot_clock() + MAX_LANDING_S
+            lands = read_boot_clock() + MAX_LANDING_S + kind.calculate_extra_apply_s(read_undo(injection))
             injection = await self._registry.transition(injection, InjectionEvent.CALL_BEGAN, lands_boot=lands)
             if is_halted():
                 self._registry.put(replace(injection, lands_boot=0.0))
@@ -152,7 +152,7 @@ def has_answered(call: asyncio.Task[None]) -> bool:
 
 
 async def _apply_in_time(kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> None:
-    async with asyncio.timeout(APPLY_TIMEOUT_S):
+    async with asyncio.timeout(APPLY_TIMEOUT_S + kind.calculate_extra_apply_s(undo)):
         with expect_cluster(undo.get("cluster_id", "")):
             await shorten_down_time(lab, undo)
             await shorten_logs(lab, undo)

@@ -432,7 +432,10 @@ def _resolve_selector(
     if request.kind == FaultWord.CUT_BETWEEN:
         targets, far_side = select_sides(request.selector, instances, select)
         return _Selection(targets, far_side)
-    return _Selection(select(request.selector), far_side=[])
+    targets = select(request.selector)
+    if kind.spec.one_by_one:  # This is TiUP's order, in which PD leadership moves only once.
+        targets = sorted(targets, key=lambda each: (list(Role).index(each.role), each.service == cluster.leader))
+    return _Selection(targets, far_side=[])
 
 
 def _describe_revert_steps(kind: FaultKind[Any, Any], undos: Sequence[Undo], targets: Sequence[InstanceFacts]) -> str:

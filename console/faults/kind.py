@@ -207,6 +207,10 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         if spec is not None:
             self.spec = spec
 
+    def calculate_extra_apply_s(self, undo: UndoT) -> float:
+        """Return the time to add to the usual deadline of `apply`."""
+        return 0.0
+
     def get_domain_variant(self) -> FaultKind[LabT, Any]:
         """Return the implementation to use for a whole host or zone. Override this if that needs another mechanism."""
         return self

@@ -36,11 +36,20 @@ from .kind import (
 from .lab import Lab, read_loop_time, select_active
 from .load_generator import MIN_STUCK_S, STOP_GRACE_S, calculate_baseline_rate, calculate_rate, read_summaries
 from .pd.admin import expect_cluster
-from .pd.leader_handover import EVICT, HandoverPlan, check_handover_ended, end_handover, hand_over, plan_handover
+from .pd.leader_handover import (
+    EVICT,
+    HandoverPlan,
+    calculate_handover_timeout,
+    check_handover_ended,
+    end_handover,
+    hand_over,
+    plan_handover,
+)
 
 DEAD_S = 0.3  # delay between a kill and the next start in a crash loop
 MIN_UPTIME_S = 1.0  # minimum time between a start and the next kill in a crash loop
 RECOVERY_TIMEOUT_S = 120.0  # time for a target to recover before the next one is restarted
+REGAIN_TIMEOUT_S = 400.0  # time for a store to regain its leaders; then the next one is restarted, as in TiUP
 RECOVERED_SHARE = 0.8  # fraction of the baseline leader count and throughput
 BALANCED_S = 15.0  # leader balancing counts as finished if the count is unchanged for this long
 POLL_S = 0.5
@@ -303,6 +312,14 @@ class RollingRestart(Restart):
 
     interruptible = True
 
+    def __init__(self, spec: Fault, platform: str, hooks: SignalHooks | None = None) -> None:
+        super().__init__(spec, platform, hooks)
+        self._warnings: dict[str, str] = {}  # message suffixes from `apply` for `check_effect`, by instance ID
+
+    def calculate_extra_apply_s(self, undo: ProcessUndo) -> float:
+        handover_s = calculate_handover_timeout(undo["leaders"]) if undo.get("handover") else 0.0
+        return handover_s + undo["params"]["grace"]
+
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
         row = await lab.pd_queries.find_store(target.service) or {}
         undo = await super().plan(lab, target, spec)
@@ -314,8 +331,15 @@ class RollingRestart(Restart):
         return undo
 
     async def apply(self, lab: Lab, undo: ProcessUndo) -> None:
-        await hand_over(lab, undo["service"], undo.get("handover", {}))
+        timeout_s = calculate_handover_timeout(undo["leaders"])
+        has_moved = await hand_over(lab, undo["service"], undo.get("handover", {}), timeout_s)
+        warning = "" if has_moved else f"; it was still a leader after {timeout_s:.0f}s"
+        began = read_loop_time()
         await finish_despite_cancel(super().apply(lab, undo))
+        grace_s = undo["params"]["grace"]
+        if 0 < grace_s <= read_loop_time() - began:  # The exit code is gone after a restart.
+            warning += f"; it exceeded the {grace_s:g}s grace period and was probably killed"
+        self._warnings[undo["container"]] = warning
 
     async def revert(self, lab: Lab, undo: ProcessUndo) -> None:
         await super().revert(lab, undo)
@@ -326,7 +350,7 @@ class RollingRestart(Restart):
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         """Verify the restart, and wait for the target to recover so that the next one is not restarted too early."""
-        effect = await super().check_effect(lab, undo)
+        effect = await super().check_effect(lab, undo) + self._warnings.pop(undo["container"], "")
         note = await _wait_for_recovery(lab, undo)
         return f"{effect}; it has recovered{note}"
 
@@ -341,6 +365,8 @@ async def _wait_for_recovery(lab: Lab, undo: ProcessUndo) -> str:
     deadline = read_loop_time() + RECOVERY_TIMEOUT_S
     client_note = ""
     while problem := await recovery.advance():
+        if recovery.is_regaining_leaders:  # This phase has its own timeout.
+            deadline = read_loop_time() + RECOVERY_TIMEOUT_S
         if read_loop_time() > deadline:
             raise NoEffectError(
                 f"{undo['service']} has not recovered within {RECOVERY_TIMEOUT_S:g}s: {problem}{client_note}"
@@ -373,6 +399,8 @@ class _Recovery:
         self._has_ended_handover = False
         self._leaders: int | None = None  # the last observed leader count
         self._leaders_since = 0.0  # when that count last changed
+        self._regain_deadline = read_loop_time() + REGAIN_TIMEOUT_S
+        self.is_regaining_leaders = False
         self.throughput = _ThroughputTracker(lab, undo)
 
     async def advance(self) -> str:
@@ -380,6 +408,7 @@ class _Recovery:
 
         The first time that the target is healthy, this ends the leader handover in PD so that leaders can return.
         """
+        self.is_regaining_leaders = False
         failed = [c.message for c in await check_running(self._lab, self._undo) if not c.ok]
         if failed:
             self.throughput.reset_stuck_timer()  # low throughput is expected while the target is down
@@ -396,7 +425,7 @@ class _Recovery:
         The store is done once its leader count is near the baseline or has not changed for `BALANCED_S`.
         """
         baseline = int(self._undo["leaders"])
-        if not baseline:
+        if not baseline or read_loop_time() > self._regain_deadline:
             return ""
         row = await self._lab.pd_queries.find_store(self._undo["service"]) or {}
         now = read_loop_time()
@@ -406,6 +435,7 @@ class _Recovery:
             self._leaders_since = now
         if leaders >= RECOVERED_SHARE * baseline or now - self._leaders_since > BALANCED_S:
             return ""
+        self.is_regaining_leaders = True
         return f"it leads {leaders} regions (baseline {baseline})"
 
 

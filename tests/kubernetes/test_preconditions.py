@@ -144,3 +144,17 @@ async def test_namespace_filter_is_reported_with_fix(lab: KubeLab, monkeypatch: 
     monkeypatch.setattr(lab.pods.api, "request", add_controller)
     (missing,) = [p for p in await check_all(lab) if p.ok is False]
     assert missing.remedy == "kubectl annotate namespace tidb chaos-mesh.org/inject=enabled"
+
+
+@pytest.mark.parametrize(("ports", "expected"), [([{"name": "ticdc", "containerPort": 8301}], 8301), ([], 8300)])
+async def test_ticdc_is_probed_on_its_pod_port(
+    lab: KubeLab, monkeypatch: pytest.MonkeyPatch, ports: list[object], expected: int
+) -> None:
+    async def open_same_port(path: str, port: int, addresses: object) -> int:
+        return port
+
+    monkeypatch.setattr(lab.pods.bridge, "open", open_same_port)
+    labels = {"app.kubernetes.io/component": "ticdc", "app.kubernetes.io/instance": lab.pods.cluster}
+    spec = {"nodeName": "a", "containers": [{"name": "ticdc", "ports": ports}]}
+    (facts,) = await lab.pods.record_listing([{"metadata": {"name": "ticdc-0", "labels": labels}, "spec": spec}])
+    assert facts.build_url(facts.role.health_port) == f"http://127.0.0.1:{expected}"

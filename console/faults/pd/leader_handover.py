@@ -16,7 +16,9 @@ from . import admin as pd_admin
 from .control import EVICT_SCHEDULER, list_evicted_stores, remove_scheduler
 
 EVICT = "evict"  # the parameter of `rolling-restart`
-HANDOVER_TIMEOUT_S = 40.0  # then restart anyway; with the grace period, this fits within the apply timeout
+MIN_HANDOVER_S = 40.0
+MAX_HANDOVER_S = 600.0  # as in TiUP
+HANDOVER_S_PER_LEADER = 0.1
 POLL_S = 0.5
 
 
@@ -46,19 +48,27 @@ async def plan_handover(lab: Lab, target: InstanceFacts, spec: InjectionSpec) ->
     return {}
 
 
-async def hand_over(lab: Lab, service: str, plan: HandoverPlan) -> None:
-    """Transfer leadership, and wait until the transfer completes or times out. Raises PlatformError."""
+def calculate_handover_timeout(leaders: int) -> float:
+    """Return the seconds to wait for a server with this many region leaders before restarting it anyway."""
+    return min(MAX_HANDOVER_S, MIN_HANDOVER_S + leaders * HANDOVER_S_PER_LEADER)
+
+
+async def hand_over(lab: Lab, service: str, plan: HandoverPlan, timeout_s: float) -> bool:
+    """Transfer leadership, and return whether the transfer completed in time. Raises PlatformError."""
     if "store" in plan:
         body = {"name": EVICT_SCHEDULER, "store_id": plan["store"]}
         await finish_despite_cancel(pd_admin.request_pd(lab, "POST", "/schedulers", body))
     elif await _is_leading(lab, service, plan):
         await pd_admin.request_pd(lab, "POST", f"/leader/transfer/{plan['successor']}", {})
 
-    deadline = read_loop_time() + HANDOVER_TIMEOUT_S
+    deadline = read_loop_time() + timeout_s
     while await _is_leading(lab, service, plan, if_unknown=True):
         if read_loop_time() > deadline:
-            return
+            if "store" in plan and plan["store"] not in await list_evicted_stores(lab):  # reverted by another process
+                raise PlatformError(f"the leader eviction was canceled, so {service} was not restarted")
+            return False
         await asyncio.sleep(POLL_S)
+    return True
 
 
 async def _is_leading(lab: Lab, service: str, plan: HandoverPlan, *, if_unknown: bool = False) -> bool:

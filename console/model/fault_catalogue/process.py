@@ -8,6 +8,7 @@ from console.model.health.component_status import DEAD, FROZEN, ComponentStatus,
 from console.model.vocabulary import FaultWord
 
 STOP_GRACE_S = 30.0  # TiKV takes up to 25s to shut down gracefully
+TIUP_GRACE_S = 90.0  # systemd's default stop timeout
 
 PROCESS_FAULTS = (
     Fault(
@@ -121,12 +122,13 @@ COMPOSITE_FAULTS = (
         title="Rolling restart",
         signature="a series of brief outages; leaders move away and back; nothing stays down",
         help=(
-            "Restarts the targets one at a time. Target: all (of one role) or a percentage. The kill switch "
+            "Restarts the targets one at a time: PD (leader last), stores, then TiDB. "
+            "Target: all (of one role) or a percentage. The kill switch "
             "stops it after the current restart. A workload that fails to reconnect is restarted."
         ),
         targets=(*STORE_OR_PD, Role.TIDB),
         params=(
-            Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL for each target"),
+            Param("grace", default=TIUP_GRACE_S, low=0, high=300, unit="s", help="time until SIGKILL for each target"),
             Param("evict", default=0, low=0, high=1, unit="", help="1 moves leaders away first, as TiUP does"),
         ),
         one_by_one=True,

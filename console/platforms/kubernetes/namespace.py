@@ -18,7 +18,7 @@ from console.util.structs import replace
 from .api.client import KubeApi
 from .api.config import load_access
 from .api.port_bridge import PortBridge
-from .pods import ZONE_LABEL, get_container_name, list_ports, parse_pod, to_kube_label
+from .pods import ZONE_LABEL, find_pod_port, get_container_name, list_ports, parse_pod, to_kube_label
 
 LOG_LINE_LIMIT = 64_000
 NAMES_ONLY = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}  # omits the large node spec
@@ -116,7 +116,7 @@ class KubePods:
 
         for key, facts in cluster_pods.items():
             if not facts.published or not facts.zone:
-                cluster_pods[key] = await self._open_ports_and_add_zone(facts)
+                cluster_pods[key] = await self._open_ports_and_add_zone(facts, listed_manifests[key])
         self._facts_cache = cluster_pods
         return sorted(cluster_pods.values(), key=lambda facts: natural_sort_key(facts.service))
 
@@ -141,13 +141,14 @@ class KubePods:
         metadata = read_mapping(pod.get("metadata"))
         return str(metadata.get("uid")), str(metadata.get("resourceVersion")), *self.namespace_labels.values()
 
-    async def _open_ports_and_add_zone(self, facts: InstanceFacts) -> InstanceFacts:
+    async def _open_ports_and_add_zone(self, facts: InstanceFacts, pod: Mapping[str, Any]) -> InstanceFacts:
         """Return the facts with local ports for the pod's ports, and with its node's zone if it has none."""
         path = f"{self.path}/{facts.name}"
         ports = {}
         if facts.host:  # an unscheduled pod has no open ports
+            pod_port = find_pod_port(pod, facts.role)
             for port in list_ports(facts.role):
-                ports[port] = ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
+                ports[port] = ("127.0.0.1", await self.bridge.open(path, pod_port, facts.addresses))
         zone = facts.zone or str(self._labels_by_node.get(facts.host, {}).get(ZONE_LABEL, ""))
         return replace(facts, published=ports, zone=zone)
 
@@ -167,7 +168,7 @@ class KubePods:
             if error.missing:
                 return None
             raise
-        return await self._open_ports_and_add_zone(parse_pod(pod, self.namespace_labels))
+        return await self._open_ports_and_add_zone(parse_pod(pod, self.namespace_labels), pod)
 
     async def delete_pod(self, name: str, uid: str, grace_s: int) -> None:
         """Delete a pod only if its UID matches, so that a replacement is never deleted. Raises PlatformError."""

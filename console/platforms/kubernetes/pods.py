@@ -243,6 +243,16 @@ def _list_addresses(
     return tuple(dict.fromkeys(a for a in all_names if a))
 
 
+def find_pod_port(pod: Mapping[str, Any], role: Role) -> int:
+    """Return the health port inside the pod. TiDB Operator v1 moves TiCDC's port, and names it `ticdc`."""
+    if role is Role.TICDC:
+        for container in read_list(read_mapping(pod.get("spec")).get("containers")):
+            for port in map(read_mapping, read_list(read_mapping(container).get("ports"))):
+                if port.get("name") == role.traits.family:
+                    return parse_int(port.get("containerPort")) or role.traits.port
+    return role.traits.port
+
+
 def list_ports(role: Role) -> list[str]:
     """Return the ports that the console queries for a role, in the form `2379/tcp`."""
     return [role.health_port] if role.health_port else []

@@ -1,0 +1,77 @@
+"""Test the order and the waits of a rolling restart, on a mock clock."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from console.faults import process
+from console.faults.pd import leader_handover
+from console.model.fault import InjectionRequest
+from console.model.fault_catalogue import FAULTS
+from console.model.platform import PlatformError
+from console.util.structs import replace
+
+from .fixtures import Hand, read_monitored_cluster
+
+LEADERS = 20_000
+
+
+async def restart_store(
+    patch: pytest.MonkeyPatch, count_leaders: Callable[[float], float], stop_s: float, evicted: list[int]
+) -> str:
+    """Restart a store whose leader count is a function of time, and return the reported effect."""
+    clock = SimpleNamespace(now=0.0)
+
+    async def find_store(_: str) -> dict[str, float]:
+        clock.now += 10
+        return {"leaders": count_leaders(clock.now)}
+
+    async def restart(*_: object) -> None:
+        clock.now += stop_s
+
+    for module in (process, leader_handover):
+        patch.setattr(module, "read_loop_time", lambda: clock.now)
+        patch.setattr(module, "POLL_S", 0)
+    patch.setattr(leader_handover.pd_admin, "request_pd", AsyncMock())
+    patch.setattr(leader_handover, "list_evicted_stores", AsyncMock(return_value=evicted))
+    patch.setattr(process, "check_running", AsyncMock(return_value=[]))
+    patch.setattr(process.Restart, "send_signal", restart)
+    patch.setattr(process.Restart, "check_effect", AsyncMock(return_value="restarted"))
+    lab = SimpleNamespace(pd_queries=SimpleNamespace(find_store=find_store))
+    undo = {
+        "service": "tikv1",
+        "container": "c",
+        "params": {"grace": 90},
+        "leaders": LEADERS,
+        "client_rate": 0,
+        "handover": {"store": 1},
+    }
+    kind = process.RollingRestart(FAULTS["rolling-restart"], "docker")
+    await kind.apply(lab, undo)
+    return await kind.check_effect(lab, undo)
+
+
+async def test_slow_leader_moves_do_not_fail_the_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert await restart_store(monkeypatch, lambda now: abs(now - 300), 45, [1]) == "restarted; it has recovered"
+
+
+async def test_unfinished_eviction_and_forced_kill_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    effect = await restart_store(monkeypatch, lambda _: LEADERS, 91, [1])
+    assert "still a leader after 600s; it exceeded the 90s grace period and was probably killed" in effect
+
+
+async def test_store_is_not_restarted_after_an_external_revert(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(PlatformError, match="tikv1 was not restarted"):
+        await restart_store(monkeypatch, lambda _: LEADERS, 1, [])
+
+
+@pytest.mark.parametrize(("leader", "order"), [("pd0", "pd1 pd2 pd0 tikv0"), ("pd2", "pd0 pd1 pd2 tikv0")])
+async def test_pd_leader_restarts_after_its_followers(hand: Hand, leader: str, order: str) -> None:
+    cluster, now = read_monitored_cluster()
+    request = InjectionRequest("rolling-restart", "tikv0,pd0,pd1,pd2")
+    preview = await hand.actor.preview(request, lambda: (replace(cluster, leader=leader), now))
+    assert [target.service for target in preview.targets] == order.split()
