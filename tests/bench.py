@@ -24,6 +24,7 @@ from typing import Any
 
 from tests.benchmark.checker import measure_checker
 from tests.benchmark.kill_switch import measure_kill_switch
+from tests.benchmark.metrics_page import measure_metrics_page
 from tests.benchmark.pty_probe import read_cpu_ms
 from tests.benchmark.search import measure_search
 from tests.benchmark.side_by_side import (
@@ -62,7 +63,7 @@ def main() -> int:
             return 0
         columns = measure_programs(env | {"HOME": home}, is_alone=options.alone)
         code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
-        code |= _measure_cluster_tests(env)
+        code |= _measure_cluster_tests(env) | measure_metrics_page()
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     ratios = _calculate_ratios(columns)
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": columns, "code": code, "ratios": ratios}

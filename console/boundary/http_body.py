@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Protocol
 
-from .caps import Cap, ExcessError
+from .caps import STREAMED_LINE, Cap, ExcessError
 
 # Compression is disabled: one kilobyte can expand to a gigabyte, and all servers are close enough not to need it.
 PLAIN_ONLY = {"Accept-Encoding": "identity"}
+BLOCK_BYTES = 64_000  # processed per event loop iteration
 
 
 class HttpResponse(Protocol):
@@ -46,3 +48,23 @@ async def read_body(response: HttpResponse, cap: Cap, enough: int | None = None)
         if enough is not None and size >= enough:
             break
     return b"".join(parts)
+
+
+async def stream_lines(response: HttpResponse, cap: Cap, consume: Callable[[str], None]) -> None:
+    """Pass the body to `consume` in blocks of whole lines, and let other tasks run between blocks.
+
+    Raises ExcessError. The caller must enforce a timeout.
+    """
+    refuse_compressed(response.headers)
+    size = 0
+    unfinished = b""
+    async for part in response.aiter_raw():
+        size += len(part)
+        cap.check_size(size)
+        for start in range(0, len(part), BLOCK_BYTES):
+            if start:
+                await asyncio.sleep(0)
+            lines, newline, unfinished = (unfinished + part[start : start + BLOCK_BYTES]).rpartition(b"\n")
+            STREAMED_LINE.check_size(len(unfinished))
+            consume((lines + newline).decode(errors="replace"))
+    consume(unfinished.decode(errors="replace"))

@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from console.boundary.shapes import read_mapping
 from console.model.cluster import SQL_SERVERS_KIND
 from console.model.election_settings import PD_ELECTION_PART
 from console.model.observation import Observation
@@ -36,6 +37,7 @@ from console.tikv.pd_responses import (
     reduce_stores,
     reduce_temporary_limits,
 )
+from console.util.finite_number import parse_int
 
 from . import probe
 from .clock import Clock
@@ -51,6 +53,7 @@ HEALTH_DEADLINE_S = 5.0  # a member first queries all others, and waits 3s for a
 # PD serializes the whole list even for a count, so a list this long is requested less often.
 LONG_LIST_ITEMS = 10_000
 LONG_LIST_FACTOR = 12
+REGIONS_PER_SKIP = 100_000  # PD scans every region under a lock for `/stats/region`
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer", "offline-peer", "extra-peer")
 Reduce = Callable[[Any], Any]
 
@@ -307,6 +310,9 @@ class PdMemberProbe:
         """Skip the next rounds of a poll that is expensive for PD."""
         if poll.counted and _is_long_list(recorded_response.get("body")):
             self._skips_left[poll.kind] = LONG_LIST_FACTOR - 1
+        if poll.kind == "regions" and response.ok:
+            regions = max(0, parse_int(read_mapping(response.body).get("count")) or 0)
+            self._skips_left[poll.kind] = min(regions // REGIONS_PER_SKIP, LONG_LIST_FACTOR - 1)
         if poll is ELECTION_POLL and response.status:
             self._skips_left[poll.kind] = ELECTION_POLL_FACTOR - 1
 

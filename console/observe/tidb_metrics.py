@@ -55,21 +55,37 @@ _USED_LINES = _compile_lines(*sorted({series for series, _ in _METRIC_BY_SERIES}
 _STORE_REQUEST_LINES = _compile_lines("tidb_tikvclient_request_seconds_count", _REQUESTS_BY_SOURCE)
 
 
-def reduce_sql_metrics(text: str) -> dict[str, float]:
-    """Return the values of `SqlMetric`. Labels differ by version, so all values of a series are summed.
+class SqlTotals:
+    """Sums the values of `SqlMetric` while a page streams in. Labels differ by version, so all of them are summed."""
 
-    SET statements are not counted as traffic. Drivers send them after each login, even while every query fails.
-    """
-    counters = (SqlMetric.ERRORS, SqlMetric.STATEMENTS, SqlMetric.SECONDS, SqlMetric.TIMED)
-    totals = {metric.value: 0.0 for metric in counters}
-    for series, labels, value in _read_client_series(_USED_LINES, text):
-        for name in map(str, _list_metrics(series, labels)):
-            total = totals.get(name, 0.0) + value
-            has_room = name in totals or "/" not in name or (value > 0 and len(totals) < MAX_VALUES)
-            if has_room and is_in_counter_range(total):
-                totals[name] = total
-    totals[SqlMetric.STATEMENTS] = max(0.0, totals[SqlMetric.STATEMENTS] - totals.pop(_SETTINGS, 0.0))
-    return totals
+    def __init__(self) -> None:
+        counters = (SqlMetric.ERRORS, SqlMetric.STATEMENTS, SqlMetric.SECONDS, SqlMetric.TIMED)
+        self._totals = {metric.value: 0.0 for metric in counters}
+        self.page_size = 0  # in characters
+
+    def add_lines(self, text: str) -> None:
+        """Add a block of whole lines."""
+        self.page_size += len(text)
+        totals = self._totals
+        for series, labels, value in _read_client_series(_USED_LINES, text):
+            for name in map(str, _list_metrics(series, labels)):
+                total = totals.get(name, 0.0) + value
+                has_room = name in totals or "/" not in name or (value > 0 and len(totals) < MAX_VALUES)
+                if has_room and is_in_counter_range(total):
+                    totals[name] = total
+
+    def build_values(self) -> dict[str, float]:
+        """Return the totals without SET statements, which drivers send after each login even if every query fails."""
+        totals = dict(self._totals)
+        totals[SqlMetric.STATEMENTS] = max(0.0, totals[SqlMetric.STATEMENTS] - totals.pop(_SETTINGS, 0.0))
+        return totals
+
+
+def reduce_sql_metrics(text: str) -> dict[str, float]:
+    """Return the values of `SqlMetric` for a whole page."""
+    totals = SqlTotals()
+    totals.add_lines(text)
+    return totals.build_values()
 
 
 def _list_metrics(series: str, labels: dict[str, str]) -> Iterator[str]:

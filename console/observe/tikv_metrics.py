@@ -26,12 +26,14 @@ from console.util.finite_number import is_in_counter_range
 from .clock import Clock
 from .pace import FIXED_PACE, PERIODS, Pace, Poll
 from .supervised_source import Emit, HealthReporter, SourceError, repeat_every
-from .tidb_metrics import reduce_sql_metrics
+from .tidb_metrics import SqlTotals
 
 UNSERVED_PERIOD_S = 60.0
 SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that fast scrapes continue until a stall ends
 DEADLINE_S = 4.0  # a store on a busy host needs this long, and keeps working after a timeout
 PAGE_DEADLINE_FACTOR = 2  # the whole download may take this many deadlines
+SQL_BYTES_PER_S = 6_000_000  # larger TiDB pages are scraped less often
+MAX_SQL_PERIOD_S = 10.0  # so that their metrics do not go stale
 MAX_PEERS = 64
 SCRAPE_DELAY_S = 0.15  # scrape after the other probes, which would otherwise queue behind it
 
@@ -263,7 +265,6 @@ class StoreMetricsSource:
         role: Role = Role.STORE,
     ) -> None:
         self._kind = SQL_METRICS_KIND if role is Role.TIDB else "metrics"
-        self._reduce = reduce_sql_metrics if role is Role.TIDB else reduce_metrics
         self.name = name
         self._pace = pace
         self._url = url
@@ -271,6 +272,7 @@ class StoreMetricsSource:
         self._emit = emit
         self._tls = tls
         self._statements = 0.0  # at the last scrape of a TiDB server
+        self._min_period_s = 0.0  # grows with the page of a TiDB server
         self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[Poll.STORE_METRICS].full)
 
     async def run(self) -> None:
@@ -287,7 +289,7 @@ class StoreMetricsSource:
         poll = Poll.STORE_METRICS
         if self._kind == SQL_METRICS_KIND and self._clock.now() - self._pace.last_statement_at < SQL_CLIENT_MEMORY_S:
             poll = Poll.SQL_METRICS
-        return self._pace.get_period(poll, share=self._pace.get_share())
+        return max(self._min_period_s, self._pace.get_period(poll, share=self._pace.get_share()))
 
     def _note_statements(self, statements: float, in_flight: float) -> None:
         """Speed up the scrapes of all TiDB servers while one has clients."""
@@ -303,16 +305,15 @@ class StoreMetricsSource:
         try:
             async with asyncio.timeout(PAGE_DEADLINE_FACTOR * self._clock.to_real_seconds(DEADLINE_S)):
                 with self._pace.expect_delay(self.name):
-                    text = await self._tls.connect_by_name(url, partial(self._read_page, connections, url))
+                    values = await self._tls.connect_by_name(url, partial(self._read_page, connections, url))
         except (HttpError, TimeoutError):
             return  # the status probe already reports the store's health
         except caps.ExcessError as error:
             raise SourceError(f"{self.name}: metrics response rejected: {error}") from error
-        if text is None:
+        if values is None:
             await self._clock.sleep(UNSERVED_PERIOD_S)
             return
 
-        values = self._reduce(text) if text else {}
         if self._kind == SQL_METRICS_KIND and values:
             self._note_statements(values[SqlMetric.STATEMENTS], values.get(SqlMetric.IN_FLIGHT, 0.0))
         if values:
@@ -320,10 +321,10 @@ class StoreMetricsSource:
         self.health.period_s = self._get_period()
         self.health.report_ok()
 
-    async def _read_page(self, connections: HttpConnections, url: str, tls_name: str) -> str | None:
-        """Return the metrics text, or None if the server does not serve `/metrics`.
+    async def _read_page(self, connections: HttpConnections, url: str, tls_name: str) -> dict[str, float] | None:
+        """Return the metrics, or None if the server does not serve `/metrics`.
 
-        The text is empty if a proxy did not forward the request. Raises ExcessError if it is too large.
+        The result is empty if a proxy did not forward the request. Raises ExcessError if the page is too large.
 
         Args:
             tls_name: The name that the server's certificate must have.
@@ -331,9 +332,16 @@ class StoreMetricsSource:
         deadline = self._clock.to_real_seconds(DEADLINE_S)
         async with connections.stream("GET", f"{url}/metrics", deadline_s=deadline, name=tls_name) as response:
             if response.status_code in NOT_FORWARDED_STATUSES:
-                return ""
+                return {}
             if response.status_code != 200:
                 return None
+            if self._kind == SQL_METRICS_KIND:
+                totals = SqlTotals()
+                try:
+                    await http_body.stream_lines(response, caps.SQL_METRICS_PAGE, totals.add_lines)
+                finally:
+                    self._min_period_s = min(MAX_SQL_PERIOD_S, totals.page_size / SQL_BYTES_PER_S)
+                return totals.build_values() if totals.page_size else {}
             page = await http_body.read_body(response, caps.METRICS_PAGE)
         caps.METRICS_PAGE.check_count(page.count(b"\n"), "lines")
-        return page.decode(errors="replace")
+        return reduce_metrics(page.decode(errors="replace"))

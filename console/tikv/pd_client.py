@@ -157,6 +157,7 @@ class PdClient:
         deadline_s: float | None = None,
         count_only: bool = False,
         as_text: bool = False,
+        on_lines: Callable[[str], None] | None = None,
     ) -> PdResponse:
         """Send one request to one member.
 
@@ -166,6 +167,7 @@ class PdClient:
             body: Sent as JSON unless None.
             count_only: Read only the leading `count` field of a long list, which may have millions of regions.
             as_text: Return a successful response as text instead of decoding it as JSON.
+            on_lines: Receives a successful response in blocks of lines, which leaves the returned body empty.
         """
         started_at = time.perf_counter()
         deadline = deadline_s or self.deadline_s
@@ -177,10 +179,17 @@ class PdClient:
                 status, content = await self.tls.connect_by_name(
                     url,
                     lambda name: self._send_request(
-                        method, url + path, body, headers, deadline_s=deadline, name=name, count_only=count_only
+                        method,
+                        url + path,
+                        body,
+                        headers,
+                        deadline_s=deadline,
+                        name=name,
+                        count_only=count_only,
+                        on_lines=on_lines,
                     ),
                 )
-            if as_text and status == 200:
+            if (as_text or on_lines) and status == 200:
                 response = PdResponse(member, status, content.decode(errors="replace"))
             else:
                 response = decode_answer(member, status, content)
@@ -212,10 +221,14 @@ class PdClient:
         deadline_s: float,
         name: str,
         count_only: bool,
+        on_lines: Callable[[str], None] | None,
     ) -> tuple[int, bytes]:
         async with self._connections.stream(
             method, url, body=body, headers=headers, deadline_s=deadline_s, name=name
         ) as response:
+            if on_lines and response.status_code == 200:
+                await http_body.stream_lines(response, caps.SQL_METRICS_PAGE, on_lines)
+                return response.status_code, b""
             content = await http_body.read_body(response, caps.PD_RESPONSE, MAX_COUNT_BYTES if count_only else None)
             is_truncated = count_only and len(content) >= MAX_COUNT_BYTES
             if is_truncated and (count_match := _COUNT_PATTERN.match(content)):

@@ -9,7 +9,7 @@ from console.experiments.runs.harness import RunHarness
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
-from console.observe.tidb_metrics import count_store_requests, reduce_sql_metrics
+from console.observe.tidb_metrics import SqlTotals, count_store_requests
 
 METRICS_DEADLINE_S = 8.0
 
@@ -39,15 +39,20 @@ async def _count_requests(harness: RunHarness, server: InstanceFacts) -> Counter
     url = lab.build_url(server, server.role.health_port)
     if url is None:
         return Counter()
+    totals = SqlTotals()
+    counts = Counter[str]()
+    name_by_id = {store.pd.id: store.name for store in harness.session.cluster.stores.values() if store.pd}
+
+    def add_lines(text: str) -> None:
+        totals.add_lines(text)
+        for store_id, count in count_store_requests(text).items():
+            if store_id in name_by_id:
+                counts[name_by_id[store_id]] += count
+
     response = await lab.pd.request_member(
-        server.service, url, "GET", "/metrics", deadline_s=METRICS_DEADLINE_S, as_text=True
+        server.service, url, "GET", "/metrics", deadline_s=METRICS_DEADLINE_S, on_lines=add_lines
     )
     if not response.ok:
         raise PlatformError(f"failed to read the metrics of {server.service} ({response.failure})")
-    text = str(response.body)
-    counts = Counter({server.service: int(reduce_sql_metrics(text)["sql_n"])})
-    counts_by_store_id = count_store_requests(text)
-    for store in harness.session.cluster.stores.values():
-        if store.pd is not None:
-            counts[store.name] = counts_by_store_id[store.pd.id]
+    counts[server.service] = int(totals.build_values()["sql_n"])
     return counts

@@ -140,6 +140,7 @@ class _WorldClient(PdClient):
         deadline_s: float,
         name: str,
         count_only: bool,
+        on_lines: Callable[[str], None] | None,
     ) -> tuple[int, bytes]:
         world = self._lab.advance_world()
         place = urlsplit(url)
@@ -153,6 +154,9 @@ class _WorldClient(PdClient):
         outcome = await outcomes.get()
         if "error" in outcome:
             raise HttpError(outcome["error"], outcome["msg"])
+        if on_lines and outcome["status"] == 200:
+            on_lines(outcome["body"].decode())
+            return 200, b""
         return outcome["status"], outcome["body"]
 
 

@@ -1,0 +1,58 @@
+"""Test that large responses are streamed, and polled less often."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from types import SimpleNamespace
+
+import pytest
+
+from console.boundary.caps import Cap, ExcessError
+from console.boundary.http_body import BLOCK_BYTES, stream_lines
+from console.observe.clock import Clock
+from console.observe.pace import Pace
+from console.observe.pd import PdMemberProbe
+from console.tikv.pd_client import PdResponse
+from console.tikv.tls import NO_TLS
+from tests.benchmark.metrics_page import scrape_page
+
+
+@pytest.mark.parametrize(("megabytes", "period_s"), [(1, 1), (12, 2)])
+async def test_large_page_is_counted_and_scraped_less_often(megabytes: int, period_s: float) -> None:
+    assert await scrape_page(megabytes) == (100 * megabytes, period_s)
+
+
+async def read_blocks(*parts: bytes) -> list[str]:
+    async def send_parts() -> AsyncIterator[bytes]:
+        for part in parts:
+            yield part
+
+    blocks: list[str] = []
+    await stream_lines(SimpleNamespace(headers={}, aiter_raw=send_parts), Cap(2_000_000), blocks.append)
+    return blocks
+
+
+async def test_blocks_are_small_and_hold_whole_lines() -> None:
+    assert await read_blocks(b"a 1\nb", b" 2\nc 3") == ["a 1\n", "b 2\n", "c 3"]
+    assert max(map(len, await read_blocks(b"a 1\n" * 100_000))) <= BLOCK_BYTES
+
+
+@pytest.mark.parametrize(("unit", "limit"), [(b"x", "1 MB"), (b"x\n", "2 MB")])
+async def test_oversized_line_or_page_is_rejected(unit: bytes, limit: str) -> None:
+    with pytest.raises(ExcessError, match=limit):
+        await read_blocks(unit * 1_500_000)
+
+
+@pytest.mark.parametrize(("regions", "polls"), [(500, 24), (250_000, 8), (10**8, 2), (-1, 24), (None, 24)])
+async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int | None, polls: int) -> None:
+    async def respond(*_: object, **__: object) -> PdResponse:
+        return PdResponse("pd0", 200, {"count": regions})
+
+    seen = []
+    client = SimpleNamespace(tls=NO_TLS, request_member=respond)
+    probe = PdMemberProbe(
+        "pd0", client, lambda: "mock", lambda: None, Clock(), seen.append, 1, lambda: "pd0", Pace(lambda: 1)
+    )
+    for _ in range(24):
+        await probe._request_leader_only()
+    assert sum(each.kind == "regions" for each in seen) == polls
