@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import sys
 import time
 from collections.abc import Sequence
@@ -12,6 +13,7 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
+from console.application.load_command import LoadCommand
 from console.experiments.runs.harness import RunHarness
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
@@ -19,10 +21,10 @@ from console.model.scratch import SETTING_FORM
 from console.model.session_api import RefusedError
 from console.reports.results import Results
 from console.session.options import Options
-from console.trials.cluster.plan import PlannedScenario, plan_test
+from console.trials.cluster.plan import PlannedScenario, UnknownLocationError, plan_test
 from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
-from console.trials.cluster.scenarios import SCENARIOS, Scenario
+from console.trials.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
 from console.trials.cluster.series import run_scenarios
 from console.trials.cluster.setup import (
     check_prerequisites,
@@ -34,6 +36,7 @@ from console.trials.cluster.setup import (
 from console.trials.cluster.watch import ClusterWatch
 from console.trials.progress import ProgressEvent
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 from console.util.virtual_time import stop_virtual_time
 
 from .cluster_result import format_plan, plan_to_data, print_result, save_page, to_data
@@ -70,6 +73,8 @@ class _TestArgs(Struct, frozen=True, kw_only=True):
     """The options specific to `cluster test`."""
 
     only: Sequence[str]
+    location: str
+    during: str | None
     rto_s: float
     client_timeout_s: float | None
     repeat: int
@@ -89,6 +94,12 @@ def cluster() -> None:
 @cluster.command("test", cls=ClusterCommand)
 @click.option(
     "--only", multiple=True, metavar="NAME[,NAME]", help=f"Run only these scenarios: {', '.join(_SCENARIO_NAMES)}."
+)
+@click.option(
+    "--location", default="", metavar="NAME", help="The host, zone or data center to take down, as in dc=west."
+)
+@click.option(
+    "--during", metavar="COMMAND", help="Judge this command, such as an upgrade, instead of injecting faults."
 )
 @click.option(
     "--rto",
@@ -126,8 +137,9 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
       chaos-console cluster test --sim --tidb 2
       chaos-console cluster test --tiup lab --sql 10.0.1.5:3390 --html report.html
       chaos-console cluster test --only zone-kill --repeat 3 --rto 20s --yes
+      chaos-console cluster test --tiup lab --during 'tiup cluster reload lab -y'
     """
-    scenarios = _choose_scenarios(args.only)
+    scenarios = _choose_scenarios(args.only) if args.during is None else [_build_maintenance(args.during, args)]
     for option, seconds in (("--rto", args.rto_s), ("--client-timeout", args.client_timeout_s)):
         if seconds is not None and not MIN_RTO_S <= seconds <= MAX_RTO_S:
             raise CommandError(f"{option} must be {MIN_RTO_S:g}s to {MAX_RTO_S:g}s, got {seconds:g}s", ExitCode.USAGE)
@@ -138,6 +150,8 @@ def test_cluster(junit: Path | None, html: Path | None, args: _TestArgs, cluster
         raise CommandError("--pd is observe-only; a test requires a platform that can inject faults", ExitCode.USAGE)
     options = add_load_command(options, args.load_command)
     options.settings.safety.raw |= args.is_raw
+    if args.during is not None:  # The command runs in real time, and must not be measured on a fallback simulator.
+        options = replace(options, sim=bool(options.sim), is_speed_given=True)
     if args.settings:
         if not options.sim:
             raise CommandError("--set requires --sim; for a scratch lab, pass it to `up --scratch`", ExitCode.USAGE)
@@ -152,6 +166,18 @@ def _choose_scenarios(only: Sequence[str]) -> list[Scenario]:
     return [scenario for scenario in SCENARIOS if scenario.name in names or not names]
 
 
+def _build_maintenance(text: str, args: _TestArgs) -> Scenario:
+    if args.only or args.location or args.repeat > 1:
+        raise CommandError("--during runs its command once; remove --only, --location and --repeat", ExitCode.USAGE)
+    try:
+        command = LoadCommand(text)
+    except ValueError as error:
+        raise CommandError(f"--during: {error}", ExitCode.USAGE) from error
+    if shutil.which(command.executable) is None:
+        raise CommandError(f"--during: {command.name} was not found or is not executable; check PATH", ExitCode.USAGE)
+    return replace(MAINTENANCE, command=command)
+
+
 async def _prepare(
     harness: RunHarness, scenarios: Sequence[Scenario], args: _TestArgs
 ) -> tuple[ClusterReport, list[PlannedScenario]]:
@@ -164,7 +190,9 @@ async def _prepare(
         problem = f"the test requires a healthy cluster, but {watch.find_unhealthy_server()}"
         raise CommandError(f"{problem}; see `chaos-console status`", ExitCode.NOT_RUN)
     try:
-        plan = await plan_test(harness, scenarios, watch.fault_duration_s)
+        plan = await plan_test(harness, scenarios, watch.fault_duration_s, args.location)
+    except UnknownLocationError as error:
+        raise CommandError(f"--location: {error}", ExitCode.USAGE) from error
     except RefusedError as error:
         raise CommandError(str(error), ExitCode.REFUSED) from error
     except PlatformError as error:

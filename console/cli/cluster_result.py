@@ -11,14 +11,21 @@ from typing import Any
 import click
 from msgspec import to_builtins
 
+from console.model.component import Role
 from console.model.view import Mode
 from console.reports.result_page import build_page
 from console.reports.results import Results
 from console.session.options import Options
 from console.trials.cluster.plan import PlannedScenario
 from console.trials.cluster.report import ClusterOverview
-from console.trials.cluster.results import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict
-from console.trials.cluster.scenarios import TARGET_ROLE_BY_SCOPE, Scope, estimate_duration_s
+from console.trials.cluster.results import (
+    REPORTS_FOLDER,
+    ClusterReport,
+    ScenarioMeasurement,
+    ScenarioResult,
+    ScenarioVerdict,
+)
+from console.trials.cluster.scenarios import TARGET_ROLE_BY_SCOPE, Scenario, Scope, estimate_duration_s
 from console.trials.cluster.summary import (
     describe_assumption,
     format_verdict,
@@ -28,12 +35,11 @@ from console.trials.cluster.summary import (
     summarize_topology,
 )
 from console.util.data_folder import make_private_folder
-from console.util.formatting import pluralize
+from console.util.formatting import join_words, pluralize
 
 from .common import print_table
 from .wrapped_text import wrap_text
 
-PAGES_FOLDER = "cluster-tests"
 LABEL_WIDTH = 10
 NAME_WIDTH = 21
 _COLUMNS = ("scenario", "outage", "recovery", "lowest", "errors", "rejoin", "lost", "result")
@@ -77,7 +83,13 @@ def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats:
     running = [each for each in plan if each.result is None]
     if any(each.scenario.scope in _DOMAIN_SCOPES for each in running):
         lines.append(wrap_text("Host and zone scenarios may exceed safety.limit."))
-    if running:
+        if any(server.role == Role.TIPROXY.value for server in report.servers):
+            lines.append(wrap_text("A killed TiProxy server leaves its virtual IP on the host until the revert."))
+    if any(each.scenario.command for each in running):
+        lines.append(wrap_text("The console cannot revert this command, and never stops it, even on Ctrl+C."))
+        if report.mode == Mode.SIMULATED:
+            lines.append(wrap_text("The command really runs, but the test measures only the simulator."))
+    elif running:
         minutes = max(1, round(_estimate_s(plan, repeats) / options.speed / 60))
         duration = pluralize(minutes, "simulated minute" if options.can_use_virtual_time else "minute")
         lines.append(f"{pluralize(repeats * len(running), 'run')}, about {duration}.")
@@ -87,11 +99,23 @@ def format_plan(report: ClusterReport, plan: Sequence[PlannedScenario], repeats:
 def _describe_step(planned: PlannedScenario) -> str:
     if planned.result is not None:
         return f"{planned.result.verdict.value}: {planned.result.explanation}"
+    if planned.scenario.command is not None:
+        return f"run {planned.scenario.command.redacted}"
     target = planned.target
     assert target is not None
     if planned.scenario.scope is Scope.EVERY_SERVER:
         return f"restart {target.title} one at a time, evicting leaders first"
-    return f"{planned.scenario.kind} on {TARGET_ROLE_BY_SCOPE[planned.scenario.scope]}"
+    return f"{planned.scenario.kind} on {_describe_role(planned.scenario)}"
+
+
+def _describe_role(scenario: Scenario) -> str:
+    candidates = [domain for domain in scenario.domains if domain.title not in scenario.excluded]
+    if len(candidates) == 1:
+        return candidates[0].title
+    role = TARGET_ROLE_BY_SCOPE[scenario.scope]
+    if candidates and candidates[0].label:
+        role = role.replace("zone", candidates[0].label)
+    return f"{role}, except {join_words(sorted(scenario.excluded))}" if scenario.excluded else role
 
 
 def print_result(report: ClusterReport, page: Path | None) -> None:
@@ -136,7 +160,7 @@ def save_page(report: ClusterReport, home: Path) -> Path | None:
     """
     results = Results("cluster test", overview=ClusterOverview(report))
     timestamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(report.began_wall))
-    path = home / PAGES_FOLDER / f"{timestamp}.html"
+    path = home / REPORTS_FOLDER / f"{timestamp}.html"
     try:
         make_private_folder(path.parent)
         path.write_text(build_page(results), encoding="utf-8")
@@ -167,10 +191,12 @@ def plan_to_data(report: ClusterReport, plan: Sequence[PlannedScenario], repeats
 def _planned_to_data(planned: PlannedScenario) -> dict[str, Any]:
     target = planned.target
     result = planned.result
+    command = planned.scenario.command
     return {
         "name": planned.scenario.name,
-        "fault": planned.scenario.kind,
-        "role": TARGET_ROLE_BY_SCOPE[planned.scenario.scope],
+        "fault": planned.scenario.kind if command is None else None,
+        **({} if command is None else {"command": command.redacted}),
+        "role": _describe_role(planned.scenario),
         "target": target.title if target else None,
         "servers": list(target.servers) if target else [],
         "result": result.verdict.value if result else None,
@@ -207,6 +233,7 @@ def _run_to_data(run: ScenarioResult) -> dict[str, Any]:
         "rollback": run.rollback.value,
         "checks": to_builtins(run.checks),
         "repeated_for": list(run.repeated_for),
+        **({} if run.command is None else {"during": to_builtins(run.command)}),
     }
 
 

@@ -29,7 +29,7 @@ from .option_groups import ClusterArgs
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def spof(as_json: bool, cluster_args: ClusterArgs) -> int:
-    """List single points of failure. These are PD members, stores and locations whose loss alone would cause an
+    """List single points of failure. These are servers and locations whose loss alone would cause an
     outage. Exit 1 if any are found.
 
     \b
@@ -37,9 +37,10 @@ def spof(as_json: bool, cluster_args: ClusterArgs) -> int:
       chaos-console spof                    for the running lab
       chaos-console spof --project mylab --json
     """
-    search, machines = run_async(_read_cluster(build_options(cluster_args, read_only=True, record=False)))
+    options = build_options(cluster_args, read_only=True, record=False)
+    search, machines = run_async(_read_cluster(options))
     single_points = search.find_points()
-    gaps = search.describe_gaps()
+    gaps = search.describe_gaps(options.settings.sql.address)
     if as_json:
         emit_json(
             {

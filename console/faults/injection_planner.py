@@ -277,13 +277,18 @@ class InjectionPlanner:
 
         is_own_load = isinstance(kind, OwnLoadKind)
         instances = self._substitute_own_load(lab_instances) if is_own_load else lab_instances
-        targets, far_side = _resolve_selector(kind, request, instances, cluster, lookup, rng)
+        if request.servers:
+            targets = [each for each in instances if each.service in request.servers and each.role in kind.spec.roles]
+            far_side = list[InstanceFacts]()
+            domain = request.selector
+        else:
+            targets, far_side = _resolve_selector(kind, request, instances, cluster, lookup, rng)
+            domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
         if is_own_load:
             availability = general_availability
         else:
             availability = await self._check_on_target_hosts(kind, request, targets, general_availability)
 
-        domain = "" if far_side else find_selected_domain(request.selector, targets, instances, cluster)
         if request.exceed_limit and targets and not domain:
             raise SelectorError("--exceed-limit applies only to one host or zone, as in zone:a or host:b")
 

@@ -1,4 +1,4 @@
-"""Finds single points of failure: servers and locations whose loss alone breaks quorum. Performs no I/O."""
+"""Finds single points of failure: servers and locations whose loss alone stops service. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -10,7 +10,12 @@ from console.model.cluster import Cluster
 from console.model.component import VOTING_ROLES, Role, format_names, natural_sort_key
 from console.model.failure_domains import list_failure_domains, list_location_labels
 from console.model.health.quorum import QuorumLoss, build_planned_quorums, build_quorums
+from console.model.locations import list_domains
 from console.model.placement import Placement, RegionPeers
+from console.model.sites import list_site_levels
+from console.model.sql_redundancy import find_lost_sql_tier
+
+from .sql_endpoint import list_servers_beside
 
 
 class SinglePoint(Struct, frozen=True):
@@ -37,19 +42,23 @@ class SinglePointSearch:
 
     def find_points(self) -> list[SinglePoint]:
         """Return the single points of failure: servers, locations from store labels, then platform hosts and zones."""
-        return [
+        points = [
             *self._find_server_points(),
             *self._find_label_points(),
             *self._find_platform_points("host"),
             *self._find_platform_points("zone"),
+            *self._find_site_points(),
         ]
+        return list(dict.fromkeys(points))
 
-    def describe_gaps(self) -> str:
+    def describe_gaps(self, sql_address: str = "") -> str:
         """Return why there may be more single points of failure, or an empty string."""
         gaps = [self._current.doubt or self._planned.doubt]
         for label in list_location_labels(self._placement):
             if names := [name for name, store in self._placement.stores.items() if not store.labels.get(label)]:
                 gaps.append(f"no {label} label on {format_names(names)}")
+        if servers := list_servers_beside(sql_address, self._cluster):
+            gaps.append(f"the SQL endpoint {sql_address} depends on the host of {format_names(servers)}")
         return "; ".join(filter(None, gaps))
 
     def _find_losses(self, servers: Collection[str]) -> list[QuorumLoss]:
@@ -91,6 +100,26 @@ class SinglePointSearch:
                 elif len(stores) > 1 and stores not in labeled_groups:
                     remedy = f"label the stores by {kind} and add the label to PD location-labels"
                     yield _build_point(f"{kind}:{place}", loss, remedy)
+
+    def _find_site_points(self) -> Iterator[SinglePoint]:
+        """Find what `cluster test` also refuses to lose: a PD majority in a labeled site, or a whole SQL tier."""
+        cluster = self._cluster
+        sites = [site for level in list_site_levels(cluster, self._placement) for site in level]
+        groups = {name: frozenset([name]) for name in sorted(cluster.instances, key=natural_sort_key)}
+        for domain in (*list_domains(cluster), *sites):
+            groups[f"{domain.label}={domain.name}" if domain.label else domain.selector] = domain.servers
+
+        single_tiers = set()
+        for what, servers in groups.items():
+            product = find_lost_sql_tier(servers, cluster)
+            if product and product not in single_tiers:
+                yield SinglePoint(what, f"SQL: every {product} server", f"run {product} in at least two locations")
+                if what in servers:  # Its locations need no entry of their own.
+                    single_tiers.add(product)
+            if what not in servers and not what.startswith("host:"):
+                for loss in self._current.find_losses(servers):
+                    if loss.role is Role.PD and len(loss.holders) > 1:
+                        yield _build_point(what, loss, "spread the members over three zones")
 
 
 def _build_point(what: str, loss: QuorumLoss, design_remedy: str) -> SinglePoint:

@@ -23,6 +23,7 @@ class Domain(Struct, frozen=True):
     type: DomainType
     name: str
     servers: frozenset[str]
+    label: str = ""  # set if another store label defines it, such as `dc`; the selector then only names it
 
     @property
     def selector(self) -> str:
@@ -32,7 +33,7 @@ class Domain(Struct, frozen=True):
     @property
     def title(self) -> str:
         """The display name, such as `zone b`."""
-        return format_domain(self.selector)
+        return f"{self.label or self.type} {self.name}"
 
 
 def format_domain(selector: str) -> str:

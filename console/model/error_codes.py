@@ -46,7 +46,7 @@ _MEANING_BY_CODE = {
     "8252": "resource group quota exceeded",
     "8253": "runaway query",
     "8254": "quarantined as a runaway query",
-    "9001": "PD timeout",
+    "9001": "PD or ProxySQL timeout",
     "9002": "TiKV timeout",
     "9003": "TiKV busy",
     "9004": "resolve lock timeout",

@@ -144,6 +144,7 @@ class InjectionRequest(Struct, frozen=True):
     limit: int | None = None  # can lower the configured blast radius limit, but never raise it
     whole_cluster: bool = False  # lifts the blast radius limit; scratch labs only
     exceed_limit: bool = False  # the user confirmed that this one host or zone may have more targets than the limit
+    servers: tuple[str, ...] = ()  # the members of a site from `model/sites.py`, which the selector cannot resolve
 
 
 HIDDEN_NAME = "hidden"  # replaces the type and targets of a fault that participants must guess

@@ -1,6 +1,6 @@
 """Assigns servers to zones and hosts. Selectors, detection and `cluster test` all use this one assignment.
 
-`failure_domains.py` covers the rest of the store label hierarchy, which only matters for replica placement.
+`sites.py` covers the other levels of the store label hierarchy.
 """
 
 from __future__ import annotations

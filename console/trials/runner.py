@@ -7,7 +7,7 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Sequence
 
-from console.detect.crashes import list_ordered_ends
+from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
@@ -78,7 +78,7 @@ class Trial(ABC):
     async def run(self) -> None:
         """Run the trial. A cancellation is re-raised once the fault is reverted and the evidence is collected."""
         try:
-            await self._run_faults()
+            await self.run_steps()
         except InconclusiveError as error:
             self.evidence.gap = str(error)
         except asyncio.CancelledError:
@@ -87,7 +87,8 @@ class Trial(ABC):
         finally:
             await self._finish()
 
-    async def _run_faults(self) -> None:
+    async def run_steps(self) -> None:
+        """Inject, hold and revert each fault. A trial that only observes a disruption overrides this."""
         evidence = self.evidence
         self._enter(Phase.PREPARE)
         for request in await self.prepare():
@@ -162,15 +163,19 @@ class Trial(ABC):
 
     async def _collect_crashes(self) -> None:
         fault = self.evidence.fault
-        if fault is None:
-            return
+        if fault is not None:
+            expected = self.list_expected_exits(fault)
+            self.evidence.crashes = await self.session.list_crashes(self._created_at, expected, allows_kills=False)
+
+    def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
+        """Return the server exits that are not crashes."""
         expected_exits = []
         for injection in self.evidence.injections:
             called = fault.began if injection.called is None else injection.called
             revert_began = self._revert_began_by_id.get(injection.id, math.inf)
             for window in list_ordered_ends(injection, called):
                 expected_exits.append(window._replace(revert_began=revert_began))
-        self.evidence.crashes = await self.session.list_crashes(self._created_at, expected_exits, allows_kills=False)
+        return expected_exits
 
     def _enter(self, phase: Phase) -> None:
         self.progress.enter_phase(self.name, phase)

@@ -14,7 +14,7 @@ from console.util.structs import replace
 
 from .evidence import ScenarioEvidence
 from .explanation import REPLAY_STEP, diagnose_delay, explain_pass
-from .results import VERDICT_BY_STATUS, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
+from .results import VERDICT_BY_STATUS, CommandResult, DataResult, DataVerdict, ScenarioMeasurement, ScenarioResult
 from .scenarios import Scope
 
 _STATUS_STEP = "Run `chaos-console status`, and read the server logs."
@@ -27,6 +27,8 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
     if evidence.data.verdict is DataVerdict.VIOLATED:
         checks.insert(0, checks.pop())  # No other failure may hide a lost write.
     checks += _check_service(evidence)
+    if evidence.command is not None:
+        checks.append(_check_command(evidence.command))
     setup_checks = _check_setup(evidence)
 
     decisive = merge_results([*checks, *setup_checks])
@@ -41,6 +43,7 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
         servers=evidence.servers,
         measurement=_add_waits(evidence),
         data=evidence.data,
+        command=evidence.command,
         rollback=evidence.rollback,
         is_untestable=decisive in setup_checks,
         checks=(*checks, *setup_checks),
@@ -87,7 +90,18 @@ def _check_setup(evidence: ScenarioEvidence) -> list[CheckResult]:
 
 def _can_hang_connections(evidence: ScenarioEvidence) -> bool:
     leaves_connections_open = bool(evidence.sql_targets) and evidence.scenario.kind is not FaultWord.KILL
+    leaves_connections_open |= evidence.has_tidb and evidence.command is not None
     return leaves_connections_open and not evidence.has_timely_timeout
+
+
+def _check_command(command: CommandResult) -> CheckResult:
+    name = "command-succeeded"
+    if command.exit_code == 0:
+        return CheckResult(name, CheckStatus.PASS)
+    if command.exit_code is None:
+        return CheckResult(name, CheckStatus.UNKNOWN, "The command has not finished.")
+    explanation = f"The command failed with exit code {command.exit_code}."
+    return CheckResult(name, CheckStatus.FAIL, explanation, f"Read its output in {command.log}.")
 
 
 def _check_data(data: DataResult) -> CheckResult:
@@ -119,6 +133,8 @@ def _check_failover(evidence: ScenarioEvidence) -> CheckResult:
 
 def _describe_delay(evidence: ScenarioEvidence, measurement: ScenarioMeasurement) -> str:
     delay = format_duration(measurement.failover.at_least_s)
+    if evidence.command is not None:
+        return f"Service was interrupted for {delay} during the command"
     if evidence.scenario.scope is Scope.EVERY_SERVER:
         return f"One restart interrupted service for {delay}"
     if measurement.is_failing_at_end:
@@ -170,7 +186,8 @@ def _check_hung_requests(evidence: ScenarioEvidence) -> CheckResult:
 def _check_rejoin(evidence: ScenarioEvidence) -> CheckResult:
     name = "rejoin-within-rto"
     if evidence.unrecovered:
-        explanation = f"The cluster did not recover after the revert: {evidence.unrecovered}."
+        event = "revert" if evidence.command is None else "command"
+        explanation = f"The cluster did not recover after the {event}: {evidence.unrecovered}."
         return CheckResult(name, CheckStatus.FAIL, explanation, _STATUS_STEP)
     if evidence.rejoin_wait_s > evidence.rto_s and not evidence.has_timely_timeout:
         wait = format_duration(evidence.rejoin_wait_s)

@@ -8,7 +8,7 @@ from console.model.election_settings import PdSettings, RaftSettings
 from console.trials.evidence import Evidence
 
 from .hung_requests import MIN_HUNG_S, RequestWaits
-from .results import DataResult, ScenarioMeasurement
+from .results import CommandResult, DataResult, ScenarioMeasurement
 from .scenarios import Scenario
 
 
@@ -20,6 +20,7 @@ class ScenarioEvidence(Evidence):
     rto_s: float
     client_timeout_s: float | None = None  # The read timeout that the user's applications are assumed to have.
     has_tidb: bool = False
+    has_tiproxy: bool = False
     is_simulated: bool = False
     is_scratch: bool = False
     is_tool_external: bool = False  # A real load tool runs beside the simulator, which cannot count its requests.
@@ -33,6 +34,7 @@ class ScenarioEvidence(Evidence):
 
     target_requests_per_s: float | None = None  # The client requests that needed the target just before the fault.
     requests_error: str = ""  # Why they could not be counted.
+    command: CommandResult | None = None
     measurement: ScenarioMeasurement | None = None
     waits: RequestWaits = field(default_factory=RequestWaits)
     rejoin_wait_s: float = 0.0  # The longest wait of a request after the revert, or after any restart.
@@ -50,7 +52,9 @@ class ScenarioEvidence(Evidence):
         """The time from the injection until the last hung request ended, or until the client timeout would end it."""
         if self.longest_wait_s < MIN_HUNG_S:
             return 0.0
-        return self.longest_wait_s if self.has_timely_timeout else max(self.longest_wait_s, self.waits.hung_until_s)
+        if self.has_timely_timeout or self.command is not None:  # A command can cause a hang at any time.
+            return self.longest_wait_s
+        return max(self.longest_wait_s, self.waits.hung_until_s)
 
     @property
     def has_timely_timeout(self) -> bool:

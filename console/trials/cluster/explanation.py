@@ -40,6 +40,11 @@ def _format_cause(sentence: str) -> str:
 
 
 def _recommend_proxy_setting(evidence: ScenarioEvidence) -> str:
+    if evidence.has_tiproxy:
+        return (
+            "TiProxy cannot migrate the sessions of a server that fails abruptly. Make your applications reconnect, "
+            "give them a read timeout, and pass it as `--client-timeout`."
+        )
     if evidence.scenario.kind is FaultWord.KILL:
         return "Use a proxy with health checks. In HAProxy, add `check inter 2000 rise 2 fall 3` to each server."
     advice = (
@@ -78,6 +83,11 @@ def explain_pass(evidence: ScenarioEvidence) -> str:
         effects.append("were briefly slower" if measurement.is_felt else "were unaffected")
     clients = f"Clients {join_words(effects)}"
 
+    if evidence.command is not None:
+        count = len(evidence.command.stopped)
+        return (
+            f"{clients} during the command, in which {pluralize(count, 'server') if count else 'no server'} went down."
+        )
     if evidence.scenario.scope is Scope.EVERY_SERVER:
         return f"{clients} while {evidence.target} restarted one at a time."
     if is_unaffected:

@@ -2,29 +2,45 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from msgspec import Struct
 
 from console.experiments.runs.harness import RunHarness
-from console.model.cluster import Cluster
+from console.faults.sql_endpoint import list_servers_beside
 from console.model.component import Role
+from console.model.domains import Domain, normalize_domain_name
 from console.model.fault import Refusal
-from console.model.health.membership import list_components
 from console.model.health.quorum import Quorums, build_quorums
 from console.model.refusal_code import RefusalCode
 from console.model.session_api import RefusedError
+from console.model.sites import list_site_levels
+from console.model.sql_redundancy import find_lost_sql_tier
+from console.util.structs import replace
 
 from .results import ScenarioResult, ScenarioVerdict
-from .scenarios import ABSENCE_BY_SCOPE, Scenario, ScenarioTarget, Scope, build_requests, list_targets
+from .scenarios import (
+    ABSENCE_BY_SCOPE,
+    DOMAIN_TYPE_BY_SCOPE,
+    Scenario,
+    ScenarioTarget,
+    Scope,
+    build_requests,
+    list_level,
+    list_targets,
+)
 
 # Refusals that mean the platform cannot inject this fault. Any other refusal stops the whole test.
 _UNSUPPORTED_CODES = (RefusalCode.UNAVAILABLE, RefusalCode.NOT_HERE, RefusalCode.SHARED_NETWORK)
 _NEXT_STEP_BY_ROLE = {
     Role.PD: "Run three or five PD members, spread so that no host or zone has a majority.",
     Role.STORE: "Label the stores, and set location-labels in PD. `chaos-console spof` lists what is exposed.",
-    Role.TIDB: "Run TiDB servers in at least two locations, behind a proxy with health checks.",
 }
+
+
+class UnknownLocationError(ValueError):
+    """No selected scenario has a host or site with the requested name."""
 
 
 class PlannedScenario(Struct, frozen=True):
@@ -35,10 +51,16 @@ class PlannedScenario(Struct, frozen=True):
     result: ScenarioResult | None = None
 
 
-async def plan_test(harness: RunHarness, scenarios: Sequence[Scenario], duration_s: float) -> list[PlannedScenario]:
+async def plan_test(
+    harness: RunHarness, scenarios: Sequence[Scenario], duration_s: float, location: str = ""
+) -> list[PlannedScenario]:
     """Plan the scenarios for a healthy cluster, without changing anything.
 
+    Args:
+        location: The host or site to take down, such as `west` or `dc=west`.
+
     Raises:
+        UnknownLocationError: There is no such location.
         RefusedError: A safety rule forbids the test.
         PlatformError: The cluster cannot be read.
     """
@@ -46,7 +68,58 @@ async def plan_test(harness: RunHarness, scenarios: Sequence[Scenario], duration
     placement = await lab.pd_queries.read_placement()
     peers = await lab.pd_queries.read_region_peers()
     quorums = build_quorums(harness.session.cluster, placement, peers, await lab.list_instances())
-    return [await _plan_scenario(harness, scenario, quorums, duration_s) for scenario in scenarios]
+    cluster = harness.session.cluster
+    sites = [tuple(level) for level in list_site_levels(cluster, placement)]
+    plan = []
+    domains = list[Domain]()
+    for scenario in scenarios:
+        if scenario.scope in DOMAIN_TYPE_BY_SCOPE:
+            levels = sites if scenario.scope is Scope.ZONE and sites else [list_level(scenario, cluster)]
+            domains += (domain for level in levels for domain in level)
+            plan += await _plan_locations(harness, _list_variants(scenario, levels, location), quorums, duration_s)
+        elif scenario.command is not None:
+            plan.append(PlannedScenario(scenario, next(iter(list_targets(scenario, cluster)), None)))
+        else:
+            plan.append(await _plan_scenario(harness, scenario, quorums, duration_s))
+    if location and not any(_is_named(domain, location) for domain in domains):
+        known = ", ".join(dict.fromkeys(domain.title.replace(" ", "=", 1) for domain in domains)) or "none"
+        raise UnknownLocationError(f"no selected scenario has the location {location!r} (available: {known})")
+    return plan
+
+
+def _is_named(domain: Domain, location: str) -> bool:
+    label = domain.label or domain.type
+    name = re.sub(rf"^{re.escape(label)}[=: ]", "", location.lower())
+    return domain.name.lower() in (name, normalize_domain_name(domain.type, name))
+
+
+def _list_variants(scenario: Scenario, levels: list[tuple[Domain, ...]], location: str) -> list[Scenario]:
+    """Return the scenario for each level, or only for the named location."""
+    for level in levels:
+        others = frozenset(domain.title for domain in level if not _is_named(domain, location))
+        if len(others) < len(level):
+            return [replace(scenario, domains=level, excluded=others)]
+    return [replace(scenario, domains=level) for level in levels]
+
+
+async def _plan_locations(
+    harness: RunHarness, variants: list[Scenario], quorums: Quorums, duration_s: float
+) -> list[PlannedScenario]:
+    """Plan the widest level. If one of its locations cannot be lost, add a run on the widest that can."""
+    widest = await _plan_scenario(harness, variants[0], quorums, duration_s)
+    if widest.result is None or widest.result.verdict is ScenarioVerdict.SKIP:
+        return [widest]
+    for variant in variants:
+        excluded = set(variant.excluded)
+        for target in list_targets(variant, harness.session.cluster):
+            if await _find_design_failure(harness, variant, [target], quorums, duration_s):
+                excluded.add(target.title)
+        if len(excluded) < len(variant.domains):
+            other = replace(
+                variant, name=f"{variant.name}-other", title=f"{variant.title} elsewhere", excluded=frozenset(excluded)
+            )
+            return [widest, await _plan_scenario(harness, other, quorums, duration_s)]
+    return [widest]
 
 
 async def _plan_scenario(
@@ -102,21 +175,29 @@ async def _find_design_failure(
         explanation = f"Not run, because it would lose quorum: {loss.describe(target.title)}."
         return _decide(scenario, target, ScenarioVerdict.FAIL, explanation, _NEXT_STEP_BY_ROLE[loss.role])
 
+    return None if scenario.scope is Scope.EVERY_SERVER else _find_sql_loss(harness, scenario, targets)
+
+
+def _find_sql_loss(harness: RunHarness, scenario: Scenario, targets: list[ScenarioTarget]) -> PlannedScenario | None:
+    cluster = harness.session.cluster
     for target in targets:
-        reason = _describe_sql_loss(target, harness.session.cluster)
-        if reason and scenario.scope is not Scope.EVERY_SERVER:
-            explanation = f"Not run, because SQL clients could not fail over: {reason}."
-            return _decide(scenario, target, ScenarioVerdict.FAIL, explanation, _NEXT_STEP_BY_ROLE[Role.TIDB])
+        if product := find_lost_sql_tier(target.servers, cluster):
+            relation = "is the only" if target.title in target.servers else "holds every"
+            explanation = (
+                f"Not run, because SQL clients could not fail over: {target.title} {relation} {product} server."
+            )
+            next_step = f"Run {product} servers in at least two locations, behind a load balancer with health checks."
+            return _decide(scenario, target, ScenarioVerdict.FAIL, explanation, next_step)
+
+    # The fault would spare an unmanaged proxy, and the user's clients may know other addresses.
+    address = harness.settings.sql.address
+    beside = list_servers_beside(address, cluster)
+    for target in targets:
+        if beside and beside.issubset(target.servers) and scenario.scope in DOMAIN_TYPE_BY_SCOPE:
+            explanation = f"Not run: losing {target.title} would also take down the SQL endpoint {address}."
+            next_step = "Run proxies in two locations behind a virtual IP or load balancer, and pass that as --sql."
+            return _decide(scenario, target, ScenarioVerdict.INCONCLUSIVE, explanation, next_step, is_untestable=True)
     return None
-
-
-def _describe_sql_loss(target: ScenarioTarget, cluster: Cluster) -> str:
-    servers = set(list_components(cluster, Role.TIDB))
-    if not servers or not servers.issubset(target.servers):
-        return ""
-    if target.title in servers:
-        return f"{target.title} is the only TiDB server"
-    return f"{target.title} holds every TiDB server"
 
 
 async def _preview(

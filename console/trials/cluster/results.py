@@ -12,8 +12,10 @@ from console.model.checks import CheckResult, CheckStatus, choose_exit_code, mer
 from console.model.error_codes import ErrorCodes
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
+from console.model.impact_periods import ImpactType
 from console.model.labeled_enum import LabeledEnum
 
+REPORTS_FOLDER = "cluster-tests"  # in the data directory
 DEFAULT_RTO_S = 30.0  # PingCAP's stated recovery time for a cluster that keeps quorum
 
 
@@ -99,6 +101,26 @@ class ScenarioMeasurement(Struct, frozen=True, kw_only=True):
         return min(100.0, 100 * self.lowest_ops / self.baseline_ops)
 
 
+class MaintenanceOutage(Struct, frozen=True):
+    """A period in which clients stalled or got errors."""
+
+    began_s: float  # since the command started
+    seconds: float
+    type: ImpactType
+    servers: tuple[str, ...]  # those that were down or restarting
+
+
+class CommandResult(Struct, frozen=True):
+    """What happened while the command of `--during` ran."""
+
+    command: str  # redacted
+    pid: int
+    log: str  # the path of its output
+    exit_code: int | None = None  # None if it is still running; negative if a signal ended it
+    stopped: tuple[str, ...] = ()  # the servers that went down, in order
+    outages: tuple[MaintenanceOutage, ...] = ()
+
+
 class ScenarioResult(Struct, frozen=True, kw_only=True):
     """One run of a scenario, or the reason why it was not run."""
 
@@ -114,6 +136,7 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     rollback: Outcome = Outcome.COMPLETE
     is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
     duration_s: float = 0.0
+    command: CommandResult | None = None
     checks: tuple[CheckResult, ...] = ()
     repeated_for: tuple[str, ...] = ()  # the explanations of the inconclusive attempts before this one
 

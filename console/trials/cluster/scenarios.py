@@ -7,6 +7,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
+from console.application.load_command import LoadCommand
 from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.cluster import EMPTY_MAPPING, Cluster
 from console.model.component import Role, natural_sort_key
@@ -41,6 +42,9 @@ class Scenario(Struct, frozen=True):
     title: str
     kind: FaultWord
     scope: Scope
+    domains: tuple[Domain, ...] = ()  # The hosts or sites of one level. By default, all hosts or zones.
+    excluded: frozenset[str] = frozenset()  # The titles of those that must not be the target.
+    command: LoadCommand | None = None  # Runs instead of a fault.
 
 
 SCENARIOS = (
@@ -60,8 +64,9 @@ SCENARIOS = (
     Scenario("zone-partition", "Zone network partition", FaultWord.PARTITION, Scope.ZONE),
     Scenario("rolling-restart", "Rolling restart", FaultWord.ROLLING_RESTART, Scope.EVERY_SERVER),
 )
+MAINTENANCE = Scenario("maintenance", "Maintenance command", FaultWord.ROLLING_RESTART, Scope.EVERY_SERVER)
 _ROLE_BY_SCOPE = {Scope.STORE: Role.STORE, Scope.PD_LEADER: Role.PD, Scope.TIDB: Role.TIDB}
-_DOMAIN_TYPE_BY_SCOPE = {Scope.HOST: DomainType.HOST, Scope.ZONE: DomainType.ZONE}
+DOMAIN_TYPE_BY_SCOPE = {Scope.HOST: DomainType.HOST, Scope.ZONE: DomainType.ZONE}
 # Load and leadership move between scenarios, so the plan names the target by its role.
 TARGET_ROLE_BY_SCOPE = {
     Scope.STORE: "the busiest store",
@@ -102,14 +107,17 @@ def list_targets(
         servers = tuple(_list_all_servers(cluster))
         return [ScenarioTarget(f"{len(servers)} servers", "all", servers)] if servers else []
 
-    if scenario.scope in _DOMAIN_TYPE_BY_SCOPE:
-        domains = [domain for domain in list_domains(cluster) if domain.type is _DOMAIN_TYPE_BY_SCOPE[scenario.scope]]
-        domains.sort(key=lambda domain: _rank_domain(domain, cluster, rates), reverse=True)
+    if scenario.scope in DOMAIN_TYPE_BY_SCOPE:
+        domains = sorted(
+            list_level(scenario, cluster), key=lambda each: _rank_domain(each, cluster, rates), reverse=True
+        )
         unlocated = set(_list_all_servers(cluster))
         for domain in domains:
             unlocated -= domain.servers
         return [
-            ScenarioTarget(domain.title, domain.selector, _sort(domain.servers), _sort(unlocated)) for domain in domains
+            ScenarioTarget(domain.title, domain.selector, _sort(domain.servers), _sort(unlocated))
+            for domain in domains
+            if domain.title not in scenario.excluded
         ]
 
     names = _list_servers(cluster, _ROLE_BY_SCOPE[scenario.scope])
@@ -117,6 +125,12 @@ def list_targets(
         names = [name for name in names if name == cluster.leader]
     names.sort(key=lambda name: (rates.get(name, 0.0), _count_leaders(name, cluster)), reverse=True)
     return [ScenarioTarget(name, name, (name,)) for name in names]
+
+
+def list_level(scenario: Scenario, cluster: Cluster) -> tuple[Domain, ...]:
+    """Return the hosts or sites among which a scenario chooses."""
+    domain_type = DOMAIN_TYPE_BY_SCOPE.get(scenario.scope)
+    return scenario.domains or tuple(domain for domain in list_domains(cluster) if domain.type is domain_type)
 
 
 def _list_servers(cluster: Cluster, role: Role) -> list[str]:
@@ -167,8 +181,11 @@ def build_requests(scenario: Scenario, target: ScenarioTarget, duration_s: float
     """
     if scenario.scope is Scope.EVERY_SERVER:
         return [InjectionRequest(scenario.kind, name, {"evict": 1}, RESTART_TIMEOUT_S) for name in target.servers]
-    is_domain = scenario.scope in _DOMAIN_TYPE_BY_SCOPE
-    return [InjectionRequest(scenario.kind, target.selector, duration_s=duration_s, exceed_limit=is_domain)]
+    is_domain = scenario.scope in DOMAIN_TYPE_BY_SCOPE
+    servers = target.servers if any(domain.label for domain in scenario.domains) else ()
+    return [
+        InjectionRequest(scenario.kind, target.selector, duration_s=duration_s, exceed_limit=is_domain, servers=servers)
+    ]
 
 
 def measure_capacity(scenario: Scenario, target: ScenarioTarget, cluster: Cluster) -> float:

@@ -12,6 +12,7 @@ from console.trials.progress import Phase, Progress, ProgressListener
 from console.util.structs import replace
 
 from .checks import judge_run
+from .maintenance import MaintenanceTrial
 from .plan import PlannedScenario
 from .results import ClusterReport, ScenarioResult, ScenarioVerdict
 from .scenarios import Scenario
@@ -65,15 +66,16 @@ async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scena
     """Add one run to the report. An attempt that lacks evidence is repeated, but a failure never is."""
     began = harness.clock.now()
     index = len(report.runs)
+    trial_class = ScenarioTrial if scenario.command is None else MaintenanceTrial
     repeated_for: tuple[str, ...] = ()
     for attempt in range(1, MAX_ATTEMPTS + 1):
-        trial = ScenarioTrial(scenario, harness, progress, report)
+        trial = trial_class(scenario, harness, progress, report)
         try:
             await trial.run()
         finally:
             duration_s = harness.clock.now() - began
             result = replace(judge_run(trial.evidence), duration_s=duration_s, repeated_for=repeated_for)
-            has_started = bool(trial.evidence.injections) or result.verdict is ScenarioVerdict.FAIL
+            has_started = trial.evidence.fault is not None or result.verdict is ScenarioVerdict.FAIL
             if has_started or not trial.evidence.is_interrupted:
                 report.runs[index:] = [result]
         report.stop_reason = trial.find_stop_reason()
@@ -81,7 +83,8 @@ async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scena
         lacks_evidence = result.verdict is ScenarioVerdict.INCONCLUSIVE and not result.is_untestable
         refusal = trial.evidence.refusal
         is_repeatable = trial.evidence.is_complete or (refusal is not None and refusal.code in _TRANSIENT_REFUSALS)
-        if report.stop_reason or attempt == MAX_ATTEMPTS or not (lacks_evidence and is_repeatable):
+        is_last = attempt == MAX_ATTEMPTS or scenario.command is not None
+        if report.stop_reason or is_last or not (lacks_evidence and is_repeatable):
             break
         progress.report("repeating", result.explanation)
         repeated_for += (result.explanation,)

@@ -7,14 +7,23 @@ from collections import Counter
 
 from console.impact.recovery import Bounds
 from console.model.checks import CheckStatus
+from console.model.component import format_names
 from console.model.error_codes import describe_error_codes
 from console.model.fault import Outcome
+from console.model.impact_periods import ImpactType
 from console.util.formatting import format_duration, pluralize
 
-from .results import ClusterReport, ScenarioMeasurement, ScenarioResult, ScenarioVerdict, ServerRow
+from .results import ClusterReport, CommandResult, ScenarioMeasurement, ScenarioResult, ScenarioVerdict, ServerRow
 
 NO_VALUE = "-"
-_PRODUCT_BY_ROLE = {"pd": "PD", "store": "TiKV", "tidb": "TiDB", "tiflash": "TiFlash", "ticdc": "TiCDC"}
+_PRODUCT_BY_ROLE = {
+    "pd": "PD",
+    "store": "TiKV",
+    "tidb": "TiDB",
+    "tiflash": "TiFlash",
+    "ticdc": "TiCDC",
+    "tiproxy": "TiProxy",
+}
 _WORD_BY_VERDICT = {
     ScenarioVerdict.PASS: "passed",
     ScenarioVerdict.FAIL: "failed",
@@ -95,6 +104,8 @@ def list_details(result: ScenarioResult) -> list[str]:
     # Failures with the same fix are symptoms of one problem.
     details = [failure.explanation for failure in failures if failure.next_step != result.next_step]
     details += [f"An attempt was repeated: {reason}" for reason in result.repeated_for]
+    if result.command is not None:
+        details += _describe_command(result.command)
     measurement = result.measurement
     if measurement is None:
         return details
@@ -106,6 +117,19 @@ def list_details(result: ScenarioResult) -> list[str]:
     if measurement.rejoin:
         details.append(f"On rejoin: {measurement.rejoin}.")
     return details
+
+
+def _describe_command(command: CommandResult) -> list[str]:
+    sentences = [f"Command: {command.command}."]
+    if command.exit_code is None:
+        sentences.append(f"It is still running as PID {command.pid}, with its output in {command.log}.")
+    for outage in command.outages:
+        effect = "stalled" if outage.type is ImpactType.STALLED else "got errors"
+        servers = f"{format_names(outage.servers) if outage.servers else 'no server'} down"
+        sentences.append(
+            f"At {outage.began_s:.0f}s, clients {effect} for {format_duration(outage.seconds)} ({servers})."
+        )
+    return sentences
 
 
 def describe_assumption(report: ClusterReport) -> str:

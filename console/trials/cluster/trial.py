@@ -44,6 +44,7 @@ class ScenarioTrial(Trial):
             rto_s=report.rto_s,
             client_timeout_s=report.client_timeout_s,
             has_tidb=report.through_sql,
+            has_tiproxy=bool(list_components(self.session.cluster, Role.TIPROXY)),
             is_simulated=harness.is_embedded,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,
         )
@@ -84,7 +85,7 @@ class ScenarioTrial(Trial):
             raise InconclusiveError(str(error)) from error
         self._baseline_ops = self._watch.baseline_ops
         self._capacity = measure_capacity(self._scenario, target, self.session.cluster)
-        if self._is_restart:
+        if self._is_restart and self._scenario.command is None:
             self._report_next_restart()
         return build_requests(self._scenario, target, self._watch.fault_duration_s)
 
@@ -236,6 +237,9 @@ class ScenarioTrial(Trial):
                 await self.harness.wait_until(lambda: not self._hangs.waits.hung_count, evidence.rto_s)
         finally:
             evidence.rejoin_wait_s = max(evidence.rejoin_wait_s, self._hangs.waits.longest_s)
+        return self._require_reports(problem)
+
+    def _require_reports(self, problem: str) -> str:
         if problem and not self._watch.find_unhealthy_server() and not self._watch.is_workload_reporting():
             self._blocker = problem
             raise InconclusiveError(problem)

@@ -1,0 +1,45 @@
+"""Groups all servers by the levels of PD's label hierarchy above the host, such as data centers and zones."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from .cluster import Cluster
+from .component import SERVER_ROLES, Role
+from .domains import Domain, DomainType, normalize_domain_name
+from .failure_domains import FailureDomain, list_failure_domains
+from .locations import list_domains, map_locations
+from .placement import Placement
+
+
+def list_site_levels(cluster: Cluster, placement: Placement) -> list[list[Domain]]:
+    """Return the sites of each level, widest level first. Levels that group the stores in the same way count once."""
+    sites_by_label = dict[str, list[Domain]]()
+    for domain in list_failure_domains(placement):
+        if domain.label != DomainType.HOST:
+            sites_by_label.setdefault(domain.label, []).append(build_site(domain, cluster))
+    zones = [domain for domain in list_domains(cluster) if domain.type is DomainType.ZONE]
+
+    levels = dict[frozenset[frozenset[str]], list[Domain]]()
+    for sites in (zones, *sites_by_label.values()):
+        if len(sites) > 1:
+            levels.setdefault(_group_stores(sites, placement.stores), sites)
+    return [levels[groups] for groups in sorted(levels, key=len)]
+
+
+def _group_stores(sites: Iterable[Domain], stores: Collection[str]) -> frozenset[frozenset[str]]:
+    return frozenset(filter(None, (site.servers.intersection(stores) for site in sites)))
+
+
+def build_site(domain: FailureDomain, cluster: Cluster) -> Domain:
+    """Add to the stores of a location the other servers whose host or zone lies entirely within it."""
+    instances = [each for each in cluster.instances.values() if each.role in SERVER_ROLES and each.state != "removed"]
+    stores = {each.service for each in instances if each.role is Role.STORE}
+    name = "/".join(pair.partition("=")[2] for pair in domain.name.split(","))
+    servers = set(domain.stores)
+    for domain_type in DomainType:
+        locations = map_locations(domain_type, instances, cluster)
+        inside = {normalize_domain_name(domain_type, name), *map(locations.get, domain.stores)}
+        inside.difference_update(map(locations.get, stores - domain.stores))
+        servers.update(server for server, location in locations.items() if location in inside)
+    return Domain(DomainType.ZONE, name, frozenset(servers), domain.label)

@@ -1,0 +1,171 @@
+"""The scenario of `cluster test --during`, which measures the user's own command instead of a fault."""
+
+from __future__ import annotations
+
+import math
+import subprocess
+import tempfile
+from collections import deque
+from pathlib import Path
+from typing import NamedTuple
+
+from console.application.load_command import LoadCommand
+from console.detect.crashes import ALL_SERVERS, OrderedEnd
+from console.experiments.runs.harness import POLL_S, RunHarness
+from console.impact.recovery import list_client_periods
+from console.impact.thresholds import MAX_RECURRENCE_GAP_S
+from console.model.application import Period
+from console.model.component import SERVER_ROLES, natural_sort_key
+from console.model.health.component_health import evaluate_components
+from console.model.impact_periods import ImpactType
+from console.observe.supervised_source import run_meanwhile
+from console.trials.progress import Phase, Progress
+from console.trials.runner import InconclusiveError
+from console.util.data_folder import make_private_folder
+from console.util.formatting import format_duration
+from console.util.structs import replace
+
+from .results import REPORTS_FOLDER, ClusterReport, CommandResult, MaintenanceOutage
+from .scenarios import Scenario
+from .trial import ScenarioTrial
+from .watch import MIN_REJOIN_S
+
+MAX_COMMAND_S = 4 * 3600.0  # After this, the test stops measuring. The command keeps running.
+# Client samples are kept for 15 minutes, so a long command is measured in parts, preferably between outages.
+MIN_PART_S = 120.0
+MAX_PART_S = 600.0
+ONSET_MARGIN_S = 3.0  # Clients and the console do not notice a restart at the same moment.
+MAX_OUTAGES = 200
+
+
+class _ServerSample(NamedTuple):
+    t: float
+    restarting: frozenset[str]
+    unhealthy: frozenset[str]
+
+
+class MaintenanceTrial(ScenarioTrial):
+    """Runs a command once under load, and judges the longest interruption until the cluster is steady again."""
+
+    def __init__(self, scenario: Scenario, harness: RunHarness, progress: Progress, report: ClusterReport) -> None:
+        super().__init__(scenario, harness, progress, report)
+        self._samples = deque[_ServerSample](maxlen=int(4 * MAX_PART_S / POLL_S))
+
+    async def run_steps(self) -> None:
+        evidence = self.evidence
+        self.progress.enter_phase(self.name, Phase.PREPARE)
+        await self.prepare()
+        self.progress.enter_phase(self.name, Phase.HOLD)
+        process = await self._start()
+        began = self.session.now()
+        evidence.fault = Period(began, began)
+        try:
+            async with run_meanwhile("servers", self._track_servers()), run_meanwhile("hangs", self._hangs.run(began)):
+                await self._wait_for_exit(process, began)
+                self.progress.enter_phase(self.name, Phase.RECOVER)
+                await self.harness.clock.sleep(MIN_REJOIN_S)
+                problem = await self._watch.wait_for_steady_state(reported_after=self.session.now())
+                await self.harness.wait_until(lambda: not self._hangs.waits.hung_count, evidence.rto_s)
+        finally:
+            evidence.fault = Period(began, self.session.now())
+            evidence.waits = self._hangs.waits
+            self._measure_fault()
+            assert evidence.command is not None
+            evidence.command = replace(evidence.command, exit_code=process.poll())
+        evidence.unrecovered = self._require_reports(problem)
+        await self.harness.clock.sleep(MIN_REJOIN_S / 2)  # The data check and the chart must outlast the period.
+        evidence.is_complete = True
+
+    async def _start(self) -> subprocess.Popen[bytes]:
+        command = self._scenario.command
+        assert command is not None
+        await self.harness.actor.record_action("cluster-test-command", command=command.redacted)
+        try:
+            # Not in a thread, because an interrupt must not leave a command running that the report omits.
+            process, log = start_detached(command, self.harness.home / REPORTS_FOLDER)
+        except OSError as error:
+            raise InconclusiveError(f"failed to start {command.name}: {error.strerror}") from error
+        self.evidence.command = CommandResult(command.redacted, process.pid, log)
+        self.progress.report("started", f"{command.name} (PID {process.pid}); output: {log}")
+        return process
+
+    async def _wait_for_exit(self, process: subprocess.Popen[bytes], began: float) -> None:
+        part_began = began
+        while (exit_code := process.poll()) is None:
+            await self.harness.clock.sleep(POLL_S)
+            now = self.session.now()
+            if now - began > MAX_COMMAND_S:
+                raise InconclusiveError(f"the command has run for more than {format_duration(MAX_COMMAND_S)}")
+            if now - part_began >= MAX_PART_S or (now - part_began >= MIN_PART_S and self._is_quiet(began)):
+                self._measure_fault()
+                part_began = now
+        self.progress.report("finished", f"exit code {exit_code}")
+
+    def _is_quiet(self, began: float) -> bool:
+        now = self.session.now()
+        periods = list_client_periods(self._watch.measure_impact(began), Period(now - MAX_RECURRENCE_GAP_S, now))
+        return not periods and not self._watch.find_unhealthy_server()
+
+    async def _track_servers(self) -> None:
+        before = self.session.cluster.instances
+        while True:
+            await self.harness.clock.sleep(POLL_S / 2)
+            cluster = self.session.cluster
+            restarting = frozenset(
+                name
+                for name, server in cluster.instances.items()
+                if server.role in SERVER_ROLES
+                and (server.state != "running" or server.started_at != before.get(name, server).started_at)
+            )
+            unhealthy = (each for role in SERVER_ROLES for each in evaluate_components(cluster, role) if not each.well)
+            self._samples.append(
+                _ServerSample(self.session.now(), restarting, frozenset(each.name for each in unhealthy))
+            )
+            before = cluster.instances
+            command = self.evidence.command
+            assert command is not None
+            if added := sorted(restarting.difference(command.stopped), key=natural_sort_key):
+                self.evidence.command = replace(command, stopped=(*command.stopped, *added))
+                self.progress.report("down", ", ".join(added))
+
+    def _measure_fault(self) -> None:
+        """Also list the outages of this part."""
+        evidence = self.evidence
+        assert evidence.fault is not None
+        assert evidence.command is not None
+        began = evidence.fault.began
+        since = began if self._measured is None else self._measured.ended
+        if self.session.now() - since < POLL_S:
+            return
+        super()._measure_fault()
+        outages = {(outage.began_s, outage.type): outage for outage in evidence.command.outages}
+        for period in list_client_periods(self._watch.measure_impact(began), Period(since, self.session.now())):
+            if period.type in (ImpactType.STALLED, ImpactType.FAILING) and len(outages) < MAX_OUTAGES:
+                began_s = round(max(0.0, period.began - began), 1)
+                servers = self._list_servers_down(period.span)
+                outages[began_s, period.type] = MaintenanceOutage(
+                    began_s, round(period.seconds, 1), period.type, servers
+                )
+        evidence.command = replace(evidence.command, outages=tuple(outages.values()))
+
+    def _list_servers_down(self, outage: Period) -> tuple[str, ...]:
+        """Return the servers that were restarting. If the platform saw none, return those that were unhealthy."""
+        ended = max(outage.ended, outage.began + ONSET_MARGIN_S)
+        samples = [each for each in self._samples if outage.began - ONSET_MARGIN_S <= each.t <= ended]
+        restarting = {name for each in samples for name in each.restarting}
+        unhealthy = {name for each in samples for name in each.unhealthy}
+        return tuple(sorted(restarting or unhealthy, key=natural_sort_key))
+
+    def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
+        return [OrderedEnd(ALL_SERVERS, fault.began, math.inf)]
+
+
+def start_detached(command: LoadCommand, folder: Path) -> tuple[subprocess.Popen[bytes], str]:
+    """Start a command so that it survives Ctrl+C and the console's exit. Return it with the path of its output."""
+    with tempfile.NamedTemporaryFile(
+        dir=make_private_folder(folder), prefix="during-", suffix=".log", delete=False
+    ) as log:
+        process = subprocess.Popen(
+            command.words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+        )
+    return process, log.name

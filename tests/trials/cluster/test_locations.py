@@ -1,0 +1,66 @@
+"""Test which hosts and sites the plan takes down, and that `spof` agrees."""
+
+from __future__ import annotations
+
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from console.faults.single_points import SinglePointSearch
+from console.model.cluster import Cluster, Instance
+from console.model.health.quorum import build_quorums
+from console.model.placement import PlacedStore, Placement, RegionPeers, VoterRule
+from console.tikv.names import guess_role
+from console.trials.cluster import plan
+from console.trials.cluster.scenarios import SCENARIOS
+
+THREE_SITES = ["dc=east zone=a", "dc=west zone=b", "dc=north zone=c"]
+TWO_SITES = ["dc=east zone=a", "dc=east zone=b", "dc=west zone=c"]
+
+
+@pytest.fixture
+def plan_layout(monkeypatch):
+    """Return the plan and the single points of failure. Server N of each role runs on host hN."""
+
+    async def run(labels: list[str], *, name="zone-kill", others="", location="", sql="") -> tuple[list, set]:
+        stores = {f"tikv{n}": PlacedStore(dict(p.split("=") for p in text.split())) for n, text in enumerate(labels)}
+        hierarchy = tuple(stores["tikv0"].labels)
+        placement = Placement(((VoterRule(3, location_labels=hierarchy),),), stores, hierarchy)
+        names = ["pd0", "pd1", "pd2", *stores, *others.split()]
+        cluster = Cluster(instances={n: Instance(n, n, guess_role(n), "running", host=f"h{n[-1]}") for n in names})
+        monkeypatch.setattr(plan, "build_quorums", lambda *_: build_quorums(cluster, placement, RegionPeers()))
+        harness = Mock(actor=AsyncMock())
+        harness.session.cluster = cluster
+        harness.settings.sql.address = sql
+        harness.session.operations.preview = AsyncMock(return_value=Mock(refusal=None))
+        harness.actor.lab.pd_queries.read_placement.return_value = placement
+
+        rows = await plan.plan_test(harness, [each for each in SCENARIOS if each.name == name], 60, location)
+        points = SinglePointSearch(cluster, placement, RegionPeers()).find_points()
+        steps = [f"{row.result.verdict if row.result else 'run'} {row.target.title}" for row in rows]
+        return steps, {point.what for point in points}
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("labels", "options", "steps", "points"),
+    [
+        ([*THREE_SITES, "dc=east zone=d"], {}, ["run dc east"], set()),
+        (["zone=city room=x", "zone=city room=y", "zone=city room=z"], {}, ["run room x"], {"zone=city"}),
+        (TWO_SITES, {}, ["FAIL dc east", "run dc west"], {"dc=east"}),
+        (TWO_SITES, {"location": "West"}, ["run dc west"], {"dc=east"}),
+        (TWO_SITES, {"location": "zone=b"}, ["run zone b"], {"dc=east"}),
+        (TWO_SITES, {"location": "dc=east"}, ["FAIL dc east"], {"dc=east"}),
+        (THREE_SITES, {"name": "host-kill", "others": "tiproxy0"}, ["FAIL host h0", "run host h1"], {"tiproxy0"}),
+        (THREE_SITES, {"name": "host-kill", "others": "tiproxy0 tiproxy1"}, ["run host h0"], set()),
+        (THREE_SITES, {"name": "host-kill", "sql": "h0:3390"}, ["INCONCLUSIVE host h0", "run host h1"], set()),
+    ],
+)
+async def test_plan_takes_down_the_widest_survivable_location(plan_layout, labels, options, steps, points) -> None:
+    assert await plan_layout(labels, **options) == (steps, points)
+
+
+async def test_unknown_location_lists_the_known_ones(plan_layout) -> None:
+    with pytest.raises(plan.UnknownLocationError, match="available: dc=east, dc=west, zone=a"):
+        await plan_layout(TWO_SITES, location="south")

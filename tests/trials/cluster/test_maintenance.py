@@ -1,0 +1,93 @@
+"""Test `cluster test --during`, with commands that act on the simulator."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from console.application.load_command import LoadCommand
+from console.cli import cluster
+from console.cli.main import run
+from console.trials.cluster import maintenance
+from tests.trials.virtual_commands import SIGSEGV_EXIT_CODE, crash_server, use_virtual_time
+
+
+@pytest.fixture
+def run_during(monkeypatch, capsys):
+    """Run a command that stops servers after `delay_s`, for a minute. With no exit code, press Ctrl+C instead."""
+
+    def run_command(*servers: str, exit_code: int | None = 0, server_exit_code: int = 137, delay_s: int = 5) -> dict:
+        process = Mock(spec=["pid", "poll"], pid=4242, poll=Mock(return_value=None))
+        start = Mock(return_value=(process, "during.log"))
+
+        async def script(session, interrupt) -> None:
+            while not start.called:  # noqa: ASYNC110 - virtual time
+                await asyncio.sleep(1)
+            await asyncio.sleep(delay_s)
+            for name in servers:
+                crash_server(session, name, server_exit_code)
+            await asyncio.sleep(60)
+            world = session.actor.lab.world
+            for name in servers:
+                world.start(world.find_container(name))
+            process.poll.return_value = exit_code
+            if exit_code is None:
+                interrupt()
+
+        monkeypatch.setattr(maintenance, "start_detached", start)
+        use_virtual_time(monkeypatch, cluster, script)
+        run(["cluster", "test", "--sim", "--yes", "--json", "--during", "true --password=hunter22"])
+        output = capsys.readouterr()
+        assert start.call_count == 1
+        assert "cannot revert this command" in output.err
+        assert "hunter22" not in output.out + output.err
+        return json.loads(output.out)["scenarios"][0]
+
+    return run_command
+
+
+@pytest.mark.thorough
+def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
+    result = run_during("tikv1", delay_s=110)  # The first part of the measurement would end during the outage.
+    assert result["result"] == "PASS", result["explanation"]
+    (stall,) = (each for each in result["during"]["outages"] if each["type"] == "stalled")
+    assert stall["servers"] == ["tikv1"]
+    assert stall["began_s"] == pytest.approx(110, abs=3)
+    assert stall["seconds"] == result["impact"]["outage_s"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("servers", "options", "check"),
+    [
+        (["tikv0", "tikv1"], {}, "failover-within-rto"),
+        ([], {"exit_code": 3}, "command-succeeded"),
+        (["tikv1"], {"server_exit_code": SIGSEGV_EXIT_CODE}, "no-crashes"),
+    ],
+)
+def test_harmful_command_fails(run_during, servers: list[str], options: dict, check: str) -> None:
+    result = run_during(*servers, **options)
+    assert [each["name"] for each in result["checks"] if each["status"] == "fail"] == [check]
+
+
+@pytest.mark.thorough
+def test_interrupt_reports_the_running_command(run_during) -> None:
+    result = run_during(exit_code=None)
+    assert (result["result"], result["during"]["pid"], result["during"]["exit_code"]) == ("INCONCLUSIVE", 4242, None)
+
+
+def test_command_is_out_of_reach_of_the_terminal(tmp_path: Path) -> None:
+    process, log = maintenance.start_detached(LoadCommand("sh -c 'cat; echo done'"), tmp_path)
+    assert os.getsid(process.pid) != os.getsid(0)
+    assert (process.wait(30), Path(log).read_text()) == (0, "done\n")
+
+
+@pytest.mark.parametrize("arguments", [[""], ["a | b"], ["no-such-program"], ["true", "--repeat", "2"]])
+def test_invalid_command_is_a_usage_error(arguments: list[str], capsys) -> None:
+    assert run(["cluster", "test", "--sim", "--yes", "--during", *arguments]) == 2
+    assert "--during" in capsys.readouterr().err
