@@ -61,7 +61,7 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
     strong_symptoms = {finding.symptom for finding in incident.findings if finding.alone}
     for symptom in strong_symptoms:
         is_mere_slowness = SYMPTOMS[symptom].strength is EvidenceStrength.SHARED_EFFECT and not symptom.has(Trait.STALL)
-        if not is_mere_slowness:
+        if not is_mere_slowness or symptom.has(Trait.SQL):
             return False
     is_unexplained = best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
     return is_unexplained and is_host_busy(cluster)

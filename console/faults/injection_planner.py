@@ -278,7 +278,7 @@ class InjectionPlanner:
         is_own_load = isinstance(kind, OwnLoadKind)
         instances = self._substitute_own_load(lab_instances) if is_own_load else lab_instances
         if request.servers:
-            targets = [each for each in instances if each.service in request.servers and each.role in kind.spec.roles]
+            targets = [each for each in instances if each.service in request.servers and each.role in kind.spec.targets]
             far_side = list[InstanceFacts]()
             domain = request.selector
         else:

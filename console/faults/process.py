@@ -46,6 +46,8 @@ from .pd.leader_handover import (
     plan_handover,
 )
 
+STILL_LEADER = "was still a leader"
+PROBABLY_KILLED = "was probably killed"
 DEAD_S = 0.3  # delay between a kill and the next start in a crash loop
 MIN_UPTIME_S = 1.0  # minimum time between a start and the next kill in a crash loop
 RECOVERY_TIMEOUT_S = 120.0  # time for a target to recover before the next one is restarted
@@ -333,12 +335,12 @@ class RollingRestart(Restart):
     async def apply(self, lab: Lab, undo: ProcessUndo) -> None:
         timeout_s = calculate_handover_timeout(undo["leaders"])
         has_moved = await hand_over(lab, undo["service"], undo.get("handover", {}), timeout_s)
-        warning = "" if has_moved else f"; it was still a leader after {timeout_s:.0f}s"
+        warning = "" if has_moved else f"; it {STILL_LEADER} after {timeout_s:.0f}s"
         began = read_loop_time()
         await finish_despite_cancel(super().apply(lab, undo))
         grace_s = undo["params"]["grace"]
         if 0 < grace_s <= read_loop_time() - began:  # The exit code is gone after a restart.
-            warning += f"; it exceeded the {grace_s:g}s grace period and was probably killed"
+            warning += f"; it exceeded the {grace_s:g}s grace period and {PROBABLY_KILLED}"
         self._warnings[undo["container"]] = warning
 
     async def revert(self, lab: Lab, undo: ProcessUndo) -> None:

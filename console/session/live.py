@@ -121,6 +121,11 @@ class Session(SessionParts):
         """Process one observation from a source."""
         self._ingestion.feed(obs)
 
+    @property
+    def simulator_options(self) -> tuple[str, ...]:
+        """The command-line options that describe the simulated cluster."""
+        return self.resources.simulator_options
+
     async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Wait until a condition is true; return False if it is still false after `seconds` of real time."""
         return await self.changes.wait_until(condition, seconds)

@@ -112,7 +112,7 @@ def build_reopen_options(options: Options, harness: RunHarness) -> dict[str, Any
         sql_address = options.settings.sql.address or None
     size = {"stores": options.stores, "zones": options.zones or None, "tidb": options.tidb or None}
     return {
-        **(size if harness.session.resources.simulator_options else {}),
+        **(size if harness.session.simulator_options else {}),
         "sim": harness.is_embedded,
         "project": project,
         "docker_host": docker_host,

@@ -11,6 +11,7 @@ from console.faults.scratch.evidence import format_place, list_size_options
 from console.faults.scratch.record import ScratchRecord
 from console.model.experiment import Experiment
 from console.model.scratch import ScratchSpec
+from console.util.virtual_time import is_virtual_time
 
 from .harness import RunHarness
 from .session_application import list_application_options
@@ -57,9 +58,8 @@ def list_cluster_options(
         in_file: The lab described in the experiment file, which needs no options.
     """
     if harness.is_embedded:
-        resources = harness.session.resources
-        speed = [] if resources.is_virtual else [f"--speed {harness.clock.speed:g}"]
-        return ["--sim", *resources.simulator_options, *_build_seed_option(harness), *speed]
+        speed = [] if is_virtual_time() else [f"--speed {harness.clock.speed:g}"]
+        return ["--sim", *harness.session.simulator_options, *_build_seed_option(harness), *speed]
     if scratch is not None and scratch.is_temporary:
         base = in_file or ScratchSpec()
         settings = [f"--set {shlex.quote(setting)}" for setting in scratch.spec.settings[len(base.settings) :]]

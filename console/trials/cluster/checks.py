@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 
+from console.faults.process import PROBABLY_KILLED, STILL_LEADER
 from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.component import format_names
@@ -44,6 +45,12 @@ def judge_run(evidence: ScenarioEvidence) -> ScenarioResult:
         measurement=_add_waits(evidence),
         data=evidence.data,
         command=evidence.command,
+        forced_restarts=tuple(
+            f"{injection.targets[0].service} {problem} during its restart."
+            for injection in evidence.injections
+            for problem in (STILL_LEADER, PROBABLY_KILLED)
+            if problem in injection.note
+        ),
         rollback=evidence.rollback,
         is_untestable=decisive in setup_checks,
         checks=(*checks, *setup_checks),

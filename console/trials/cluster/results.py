@@ -137,6 +137,7 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     is_untestable: bool = False  # this platform or workload cannot exercise it, so repeating the test does not help
     duration_s: float = 0.0
     command: CommandResult | None = None
+    forced_restarts: tuple[str, ...] = ()  # a sentence for each server that did not restart gracefully
     checks: tuple[CheckResult, ...] = ()
     repeated_for: tuple[str, ...] = ()  # the explanations of the inconclusive attempts before this one
 

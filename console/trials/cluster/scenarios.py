@@ -19,7 +19,7 @@ from console.model.traffic_source import has_tidb
 from console.model.vocabulary import FaultWord
 
 RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # The same order as TiUP.
-RESTART_TIMEOUT_S = 300.0  # Per server.
+RESTART_TIMEOUT_S = 600.0  # Per server.
 _FAULT_ESTIMATE_S = 75.0
 _RESTART_ESTIMATE_S = 20.0  # Per server.
 
@@ -139,10 +139,10 @@ def _list_servers(cluster: Cluster, role: Role) -> list[str]:
 
 
 def _list_all_servers(cluster: Cluster) -> list[str]:
-    """Return all servers that the platform can control, in restart order."""
+    """Return all servers that the platform can control, in restart order. The PD leader follows its peers."""
     names = []
     for role in RESTART_ORDER:
-        names += _list_servers(cluster, role)
+        names += sorted(_list_servers(cluster, role), key=lambda name: name == cluster.leader)
     return names
 
 

@@ -104,6 +104,7 @@ def list_details(result: ScenarioResult) -> list[str]:
     # Failures with the same fix are symptoms of one problem.
     details = [failure.explanation for failure in failures if failure.next_step != result.next_step]
     details += [f"An attempt was repeated: {reason}" for reason in result.repeated_for]
+    details += result.forced_restarts
     if result.command is not None:
         details += _describe_command(result.command)
     measurement = result.measurement

@@ -34,12 +34,13 @@ def run_during(monkeypatch, capsys):
             await asyncio.sleep(60)
             world = session.actor.lab.world
             for name in servers:
-                world.start(world.find_container(name))
+                world.calls.start(world.find_container(name))
             process.poll.return_value = exit_code
             if exit_code is None:
                 interrupt()
 
         monkeypatch.setattr(maintenance, "start_detached", start)
+        monkeypatch.setattr(maintenance, "MAX_COMMAND_S", 300)
         use_virtual_time(monkeypatch, cluster, script)
         run(["cluster", "test", "--sim", "--yes", "--json", "--during", "true --password=hunter22"])
         output = capsys.readouterr()
