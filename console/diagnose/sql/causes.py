@@ -57,11 +57,12 @@ class _Facts(NamedTuple):
 
 
 def is_sql_incident(incident: Incident, cluster: Cluster) -> bool:
-    """Return whether SQL clients are failing, and detection has found no server to blame."""
-    if incident.components or incident.facts or not (cluster.sql.samples or cluster.sql.rounds):
+    """Return whether SQL clients are failing, and no server is known to be down."""
+    if incident.facts or not (cluster.sql.samples or cluster.sql.rounds):
         return False
-    symptoms = [finding.symptom for finding in incident.findings if finding.alone]
-    return any(symptom.has(Trait.SQL) or symptom in (Symptom.STALLED, Symptom.FALLEN) for symptom in symptoms)
+    symptoms = {finding.symptom for finding in incident.findings if finding.alone}
+    has_lost_traffic = not incident.components and not symptoms.isdisjoint((Symptom.STALLED, Symptom.FALLEN))
+    return has_lost_traffic or any(symptom.has(Trait.SQL) for symptom in symptoms)
 
 
 def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation:
@@ -83,7 +84,8 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         "Check the client's own errors, and TiDB's slow query log.",
     )
     explanation = next(filter(None, (rule(facts) for rule in _RULES)), unlocated)
-    ruled_out = [hop.clause for layer, hop in facts.hops.items() if hop.is_healthy and layer is not explanation.layer]
+    suspects = (explanation.layer, Layer.PROXY if Symptom.SQL_ENDPOINT_DOWN in facts.symptoms else None)
+    ruled_out = [hop.clause for layer, hop in facts.hops.items() if hop.is_healthy and layer not in suspects]
     evidence = explanation.evidence
     if explanation.cause is not SqlCause.ENDPOINT_DOWN and facts.inspection.problem:
         evidence += (f"Sessions and locks were not fully inspected: {facts.inspection.problem}.",)
@@ -144,7 +146,7 @@ def _explain_blocker(facts: _Facts) -> SqlExplanation | None:
                 SqlCause.LOCK_WAIT,
                 f"Session {blocker.session} blocks others with its row locks on {blocker.table or 'a table'}.",
                 f"Ask its owner to commit or roll back. KILL {blocker.session} ends it, and discards its changes.",
-                (f"Its transaction {_describe_transaction(blocker)}.", *_describe_statements(facts)),
+                (f"Its transaction {_describe_transaction(blocker, facts)}.", *_describe_statements(facts)),
                 commands=(f"KILL {blocker.session};",),
                 blocker=blocker.session,
             )
@@ -196,7 +198,7 @@ def _explain_lock_waits(facts: _Facts) -> SqlExplanation | None:
     if not rates.min_in_flight or rates.get(SqlMetric.LOCK_WAITS) < MIN_SHARE * rates.in_flight:
         return None
     oldest = [
-        f"The oldest transaction, in session {each.session}, {_describe_transaction(each)}."
+        f"The oldest transaction, in session {each.session}, {_describe_transaction(each, facts)}."
         for each in facts.inspection.transactions[:1]
     ]
     return SqlExplanation(
@@ -237,8 +239,8 @@ def _explain_missing_requests(facts: _Facts) -> SqlExplanation | None:
     )
 
 
-def _describe_transaction(transaction: OpenTransaction) -> str:
-    age = format_duration(transaction.age_s)
+def _describe_transaction(transaction: OpenTransaction, facts: _Facts) -> str:
+    age = format_duration(transaction.age_s + facts.cluster.t - facts.inspection.t)
     return f"has been open for {age} (user {transaction.user}, {transaction.state.lower()})"
 
 

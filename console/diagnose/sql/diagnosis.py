@@ -19,6 +19,7 @@ from .causes import explain_sql_incident, is_sql_incident
 NAMED_CAUSE_CONFIDENCE = 0.9
 UNKNOWN_CAUSE_CONFIDENCE = 0.5
 RECOVERY_RATIO = 1.3
+_INDEPENDENT_CAUSES = (SqlCause.READ_ONLY, SqlCause.SCHEMA_MISMATCH, SqlCause.THROTTLING)  # No fault leads to these.
 _LAYER_NAMES = {
     Layer.CLIENT: "the client",
     Layer.PROXY: "the proxy",
@@ -41,6 +42,11 @@ def choose_explanation(
     if previous is not None and _has_faded(previous, explanation):
         explanation = previous if explanation.commands == previous.commands else _drop_advice(previous)
     is_fault_certain = best_fault.fault != FaultWord.UNKNOWN and best_fault.confidence >= MIN_CERTAIN_CONFIDENCE
+    if incident.components:  # A server's symptoms may only coincide with the outage.
+        is_specific = explanation.blocker or explanation.cause not in (SqlCause.UNKNOWN, SqlCause.LOCK_WAIT)
+        is_above_storage = is_specific and explanation.layer not in (None, Layer.STORES, Layer.PD)
+        is_better = explanation.cause in _INDEPENDENT_CAUSES or (is_above_storage and not is_fault_certain)
+        return explanation if is_better else None
     return None if is_fault_certain and explanation.layer in (None, Layer.STORES, Layer.PD) else explanation
 
 
