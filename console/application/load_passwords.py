@@ -37,6 +37,7 @@ class LoadPasswords:
 
     def __init__(self, command: str, tool: str) -> None:
         self._tool = tool
+        self._is_ipmitool = "ipmitool" in command  # For other tools, `-P` is a port or a file.
         self._values = set[str]()
         self.masked_command = self._mask_command(command)
         longest_first = sorted(self._values - {""}, key=len, reverse=True)  # One may be a prefix of another.
@@ -85,6 +86,10 @@ class LoadPasswords:
             starts.append(0)
         if previous == "-p" and not self._is_property(word):
             starts.append(0)
+        if previous == "-P" and self._is_ipmitool:
+            starts.append(0)
+        if previous in ("-u", "--user") and re.match(r"[A-Za-z][^:]*:", word):  # as in curl
+            starts.append(word.index(":") + 1)
         attached = word.removeprefix("-p").removeprefix("=")
         if word.startswith("-p") and not self._is_property(attached):
             starts.append(len(word) - len(attached))

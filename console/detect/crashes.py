@@ -27,6 +27,7 @@ class OrderedEnd(NamedTuple):
     until: float
     revert_began: float = math.inf  # a process started after this time is not expected to exit
     expected_crashes: tuple[str, ...] = ()  # if set, only crashes with one of these messages are expected
+    allows_oom: bool = True
 
 
 def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
@@ -72,7 +73,8 @@ def list_crashes(
             continue
         if allows_kills and end.fault is FaultWord.KILL:
             continue
-        if end.value in CRASH_SIGNALS or not _is_expected_exit(component, t, exit_windows, cluster):
+        windows = [window for window in exit_windows if window.allows_oom or end.fault is not FaultWord.MEMORY]
+        if end.value in CRASH_SIGNALS or not _is_expected_exit(component, t, windows, cluster):
             crashes.append(Crash(component, t, CrashLog(_describe_exit_without_log(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 

@@ -32,6 +32,7 @@ MIN_FRESH_S = 16.0  # a missed heartbeat is visible within this time
 MIN_STAYED_S = 25.0  # leaders move off a failed store within this time
 HEALTHY_THROUGHPUT = 0.9  # fraction of the baseline above which there is no client impact
 MAX_CONTENTION_MS = 1000.0  # host contention causes shorter delays; scores and percentages are always lower
+MAX_MINOR_DELAY_MS = 50.0  # contention at this level also slows clients a little
 MIN_STALLING_DELAY_MS = 200.0  # shorter delays slow clients down, but cannot stop them
 _MEASURED_DELAYS = (Symptom.SLOW, Symptom.READS_SLOW, Symptom.DISK_WAITS, Symptom.COMMIT_WAITS, Symptom.CPU_WAITS)
 _NOISY_SIGNALS = (Signal.WAITS, Signal.SCORES, Signal.LINKS, Signal.HEARTBEATS)  # unreliable on a busy host
@@ -199,7 +200,8 @@ def _find_impact_mismatch(incident: Incident, cluster: Cluster, component: str) 
         return f"a {delay_ms:.0f}ms delay does not account for a stall"
 
     is_indirect = all(SYMPTOMS[finding.symptom].strength is EvidenceStrength.SHARED_EFFECT for finding in deciding)
-    if not impacts and is_indirect and may_be_contention(incident, cluster, component):
+    is_minor = not impacts or (delay_ms < MAX_MINOR_DELAY_MS and not any(finding.alone for finding in impacts))
+    if is_minor and is_indirect and may_be_contention(incident, cluster, component):
         return f"the overloaded host accounts for a {delay_ms:.0f}ms delay"
     return ""
 

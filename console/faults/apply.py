@@ -143,12 +143,12 @@ class Applier:
 def has_answered(call: asyncio.Task[None]) -> bool:
     """Return whether the platform call has ended with a definite result, so that it cannot take effect later.
 
-    A timeout or a retryable error is not a definite result.
+    A timeout or a lost response is not a definite result.
     """
     if not call.done() or call.cancelled():
         return call.done()  # only multi-step faults are canceled, and only between calls
     error = call.exception()
-    return not isinstance(error, TimeoutError) and not (isinstance(error, PlatformError) and error.retryable)
+    return not isinstance(error, TimeoutError) and not (isinstance(error, PlatformError) and error.may_take_effect)
 
 
 async def _apply_in_time(kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> None:

@@ -126,12 +126,16 @@ class PlatformError(Exception):
     Args:
         status: The HTTP status of the response, or None if the error did not come from the platform.
         retryable: Whether there was no response or a transient error, so that a retry may succeed.
+        is_rejection: Whether the server refused a retryable request, so that it cannot take effect later.
     """
 
-    def __init__(self, message: str, status: int | None = None, *, retryable: bool = False) -> None:
+    def __init__(
+        self, message: str, status: int | None = None, *, retryable: bool = False, is_rejection: bool = False
+    ) -> None:
         super().__init__(message)
         self.status = status
         self.retryable = retryable
+        self.may_take_effect = retryable and not is_rejection
 
     @property
     def missing(self) -> bool:

@@ -24,7 +24,11 @@ def list_site_levels(cluster: Cluster, placement: Placement) -> list[list[Domain
     for sites in (zones, *sites_by_label.values()):
         if len(sites) > 1:
             levels.setdefault(_group_stores(sites, placement.stores), sites)
-    return [levels[groups] for groups in sorted(levels, key=len)]
+
+    def rank_level(groups: frozenset[frozenset[str]]) -> tuple[int, int]:
+        return -sum(map(len, groups)), len(groups)  # A label that only some stores have is not a wider level.
+
+    return [levels[groups] for groups in sorted(levels, key=rank_level)]
 
 
 def _group_stores(sites: Iterable[Domain], stores: Collection[str]) -> frozenset[frozenset[str]]:

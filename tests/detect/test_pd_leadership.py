@@ -43,6 +43,18 @@ def test_three_leader_changes_are_not_unstable_leadership() -> None:
     assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
 
 
+def test_election_after_a_long_outage_is_not_a_transfer() -> None:
+    stream, pipeline = Stream(), DiagnosisPipeline()
+    run_terms(stream, pipeline, "0", 10)
+    no_leader = {"status": 503, "body": "no leader"}
+    stream.broken = {(f"pd{n}", kind): no_leader for n in range(3) for kind in ("stores", "members")}
+    run_terms(stream, pipeline, "0", 25, start=30)
+    stream.broken.clear()
+    run_terms(stream, pipeline, "1", 10, start=55)
+    (outage,) = pipeline.diagnosed
+    assert outage.diagnosis.fault != FaultWord.LEADER_TRANSFER
+
+
 @pytest.mark.thorough
 def test_failovers_are_not_unstable_leadership() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()

@@ -103,6 +103,7 @@ SETTLED_S = 4.0  # a resumed member claims its old leadership for up to 3s
 MAX_TRANSFER_S = 180.0  # leadership that returns within this time is part of the same transfer
 MIN_CHANGES = 4  # a rolling restart of three members changes the leader up to three times
 CHANGES_WINDOW_S = 300.0  # changes of the leader are counted in this window
+MAX_FAILOVER_S = 20.0  # PD stays leaderless for longer only if it has lost quorum
 CALM_S = 120.0  # the leader counts as stable after this long without a change
 
 
@@ -115,6 +116,7 @@ class PdLeaderDetector(Detector):
         self._leader: str | None = None  # the last stable leader
         self._failed_at: dict[str | None, float] = {}  # by member: when it last had a strong finding
         self._transfers: deque[tuple[float, str, str]] = deque(maxlen=3 * MIN_CHANGES)  # (time, from, to)
+        self._lacked_quorum_at = -SETTLED_S
         self._way_back: tuple[str, str] | None = None  # the (from, to) change that would undo the last transfer
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -123,6 +125,8 @@ class PdLeaderDetector(Detector):
         for finding in ledger.active.values():
             if finding.alone and finding.component in cluster.members:
                 self._failed_at[finding.component] = cluster.t
+            if finding.symptom is Symptom.LEADER_LOST and cluster.t - finding.onset > MAX_FAILOVER_S:
+                self._lacked_quorum_at = cluster.t
         if cluster.leader:
             if self._leader is None:
                 self._leader = cluster.leader
@@ -154,7 +158,7 @@ class PdLeaderDetector(Detector):
         if len(recent) >= MIN_CHANGES or is_unstable:
             leaders = join_words([leader_name for _, _, leader_name in recent[-MIN_CHANGES:]])
             ledger.report(Symptom.LEADER_UNSTABLE, WHOLE_PD, t, value=len(recent), detail=leaders)
-        else:
+        elif len(failed) > 1 or self._lacked_quorum_at <= t - SETTLED_S:  # Otherwise, it only ends a long outage.
             is_election = old_leader in failed and len(failed) > 1  # after quorum loss, any member may win
             ledger.report(Symptom.LEADER_MOVED, old_leader, t, detail=new_leader, is_strong=not is_election)
             # A move has no duration, so its finding ends immediately.

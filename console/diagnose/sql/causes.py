@@ -15,7 +15,7 @@ from console.model.vocabulary import Symptom, Trait
 from console.util.formatting import format_duration, pluralize
 from console.util.structs import replace
 
-from .hops import HopResult, check_hops
+from .hops import HopResult, check_hops, have_stores_responded
 
 MIN_BLOCKER_AGE_S = 3
 MAX_DDL_LEAD_S = 30.0  # A schema change is mentioned if it began at most this long before the incident.
@@ -69,11 +69,14 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
     """Explain an incident from the evidence at `cluster.t`."""
     rates = cluster.sql.measure_rates(cluster.t)
     inspection = cluster.sql.inspection
+    hops = check_hops(cluster, rates)
+    if Layer.STORES in hops and hops[Layer.STORES].is_healthy and not have_stores_responded(cluster, incident.began):
+        del hops[Layer.STORES]
     facts = _Facts(
         cluster=cluster,
         symptoms=frozenset(finding.symptom for finding in incident.findings if finding.alone and finding.active),
         rates=rates or _NO_RATES,
-        hops=check_hops(cluster, rates),
+        hops=hops,
         inspection=inspection if inspection is not None and inspection.t >= incident.began else SqlInspection(),
         age_s=cluster.t - incident.began,
     )
@@ -213,6 +216,8 @@ def _explain_lock_waits(facts: _Facts) -> SqlExplanation | None:
 def _explain_slow_statements(facts: _Facts) -> SqlExplanation | None:
     is_queued = facts.rates.get(SqlMetric.TOKEN_WAIT_US) >= 1e6
     if Symptom.SQL_STUCK not in facts.symptoms and not is_queued:
+        return None
+    if facts.cluster.stores and Layer.STORES not in facts.hops:  # TiDB is blamed only by elimination.
         return None
     queue = ("More statements are queued at TiDB's token-limit.",) if is_queued else ()
     return SqlExplanation(

@@ -19,7 +19,7 @@ from .causes import explain_sql_incident, is_sql_incident
 NAMED_CAUSE_CONFIDENCE = 0.9
 UNKNOWN_CAUSE_CONFIDENCE = 0.5
 RECOVERY_RATIO = 1.3
-_INDEPENDENT_CAUSES = (SqlCause.READ_ONLY, SqlCause.SCHEMA_MISMATCH, SqlCause.THROTTLING)  # No fault leads to these.
+_INDEPENDENT_CAUSES = (SqlCause.READ_ONLY, SqlCause.SCHEMA_MISMATCH)  # No fault leads to these.
 _LAYER_NAMES = {
     Layer.CLIENT: "the client",
     Layer.PROXY: "the proxy",

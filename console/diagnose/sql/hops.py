@@ -7,9 +7,11 @@ from typing import NamedTuple
 from console.model.cluster import Cluster
 from console.model.component import Role, format_names
 from console.model.health.component_health import evaluate_components
+from console.model.health.membership import list_components
 from console.model.sql_causes import Layer
 from console.model.sql_evidence import ConnectResult, SqlMetric, SqlRates
 
+ONSET_MARGIN_S = 1.5  # An incident can be dated one scrape too early.
 MIN_WAITING = 2.0  # concurrent requests
 MIN_WAITING_SHARE = 0.5  # of the statements in flight
 
@@ -30,6 +32,12 @@ def check_hops(cluster: Cluster, rates: SqlRates | None) -> dict[Layer, HopResul
         Layer.PROXY: _check_endpoint(cluster),
     }
     return {layer: result for layer, result in results.items() if result is not None}
+
+
+def have_stores_responded(cluster: Cluster, since: float) -> bool:
+    """Return whether every reachable store has answered a probe since then. A hung store looks healthy at first."""
+    last_responses = (cluster.get_port_probe(name).last_ok for name in list_components(cluster, Role.STORE))
+    return all(t is None or t > since + ONSET_MARGIN_S for t in last_responses)
 
 
 def _check_servers(cluster: Cluster, role: Role, healthy_clause: str) -> HopResult | None:

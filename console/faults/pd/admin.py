@@ -53,7 +53,10 @@ async def request_pd(lab: Lab, method: str, path: str, body: Any = None) -> Any:
     # Each PD release words its election errors differently, so any server error may be transient.
     is_transient = response.status in _TRANSIENT_STATUSES or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
     retryable = is_transient and not any(text in response.text for text in _PERMANENT_ERRORS)
-    raise PlatformError(f"PD: {method} {path}: {response.failure}", response.status or None, retryable=retryable)
+    may_be_forwarded = "redirect" in response.text.lower()
+    is_rejection = response.status == HTTPStatus.INTERNAL_SERVER_ERROR and not may_be_forwarded
+    message = f"PD: {method} {path}: {response.failure}"
+    raise PlatformError(message, response.status or None, retryable=retryable, is_rejection=is_rejection)
 
 
 async def find_leader(lab: Lab) -> str:

@@ -17,7 +17,7 @@ from .control import EVICT_SCHEDULER, list_evicted_stores, remove_scheduler
 
 EVICT = "evict"  # the parameter of `rolling-restart`
 MIN_HANDOVER_S = 40.0
-MAX_HANDOVER_S = 600.0  # as in TiUP
+MAX_HANDOVER_S = 400.0  # The restart must still fit within the longest fault duration.
 HANDOVER_S_PER_LEADER = 0.1
 POLL_S = 0.5
 
@@ -55,6 +55,7 @@ def calculate_handover_timeout(leaders: int) -> float:
 
 async def hand_over(lab: Lab, service: str, plan: HandoverPlan, timeout_s: float) -> bool:
     """Transfer leadership, and return whether the transfer completed in time. Raises PlatformError."""
+    up_before = await _list_up_stores(lab) if "store" in plan else set()
     if "store" in plan:
         body = {"name": EVICT_SCHEDULER, "store_id": plan["store"]}
         await finish_despite_cancel(pd_admin.request_pd(lab, "POST", "/schedulers", body))
@@ -62,13 +63,18 @@ async def hand_over(lab: Lab, service: str, plan: HandoverPlan, timeout_s: float
         await pd_admin.request_pd(lab, "POST", f"/leader/transfer/{plan['successor']}", {})
 
     deadline = read_loop_time() + timeout_s
-    while await _is_leading(lab, service, plan, if_unknown=True):
-        if read_loop_time() > deadline:
-            if "store" in plan and plan["store"] not in await list_evicted_stores(lab):  # reverted by another process
-                raise PlatformError(f"the leader eviction was canceled, so {service} was not restarted")
-            return False
+    while (is_leading := await _is_leading(lab, service, plan, if_unknown=True)) and read_loop_time() <= deadline:  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)
-    return True
+    if "store" in plan:  # The wait can take minutes.
+        if plan["store"] not in await list_evicted_stores(lab):
+            raise PlatformError(f"the leader eviction was canceled, so {service} was not restarted")
+        if up_before - await _list_up_stores(lab):
+            raise PlatformError(f"a store went down during the leader eviction, so {service} was not restarted")
+    return not is_leading
+
+
+async def _list_up_stores(lab: Lab) -> set[int]:
+    return {row["id"] for row in await lab.pd_queries.list_stores() if row.get("state") == "Up"}
 
 
 async def _is_leading(lab: Lab, service: str, plan: HandoverPlan, *, if_unknown: bool = False) -> bool:

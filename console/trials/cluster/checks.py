@@ -86,7 +86,7 @@ def _check_setup(evidence: ScenarioEvidence) -> list[CheckResult]:
     if evidence.unlocated:
         servers = format_names(evidence.unlocated)
         explanation = f"Servers with an unknown location were left out: {servers}."
-        next_step = "Set the `zone` label of every PD member and TiDB server, and run the scenario again."
+        next_step = "Set the `zone` label of every PD, TiDB and TiProxy server, and run the scenario again."
         checks.append(CheckResult("servers-located", CheckStatus.UNKNOWN, explanation, next_step))
     if _can_hang_connections(evidence) and not evidence.waits.is_observed:
         explanation = "The workload's SQL connections are not visible, so some of them may have hung."

@@ -13,7 +13,6 @@ from console.application.load_command import LoadCommand
 from console.detect.crashes import ALL_SERVERS, OrderedEnd
 from console.experiments.runs.harness import POLL_S, RunHarness
 from console.impact.recovery import list_client_periods
-from console.impact.thresholds import MAX_RECURRENCE_GAP_S
 from console.model.application import Period
 from console.model.component import SERVER_ROLES, natural_sort_key
 from console.model.health.component_health import evaluate_components
@@ -25,15 +24,16 @@ from console.util.data_folder import make_private_folder
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
+from .measurement import keep_longest, measure_fault
 from .results import REPORTS_FOLDER, ClusterReport, CommandResult, MaintenanceOutage
 from .scenarios import Scenario
 from .trial import ScenarioTrial
 from .watch import MIN_REJOIN_S
 
 MAX_COMMAND_S = 4 * 3600.0  # After this, the test stops measuring. The command keeps running.
-# Client samples are kept for 15 minutes, so a long command is measured in parts, preferably between outages.
-MIN_PART_S = 120.0
-MAX_PART_S = 600.0
+# Client samples are kept for 15 minutes, so a long command is measured in parts.
+PART_S = 120.0
+OVERLAP_S = 520.0  # More than the longest RTO.
 ONSET_MARGIN_S = 3.0  # Clients and the console do not notice a restart at the same moment.
 MAX_OUTAGES = 200
 
@@ -47,9 +47,12 @@ class _ServerSample(NamedTuple):
 class MaintenanceTrial(ScenarioTrial):
     """Runs a command once under load, and judges the longest interruption until the cluster is steady again."""
 
+    max_checked_ops = 120.0  # Keeps the data check's history within its limit for `MAX_COMMAND_S`.
+
     def __init__(self, scenario: Scenario, harness: RunHarness, progress: Progress, report: ClusterReport) -> None:
         super().__init__(scenario, harness, progress, report)
-        self._samples = deque[_ServerSample](maxlen=int(4 * MAX_PART_S / POLL_S))
+        self._samples = deque[_ServerSample](maxlen=int(4 * OVERLAP_S / POLL_S))
+        self._exited_at = math.inf
 
     async def run_steps(self) -> None:
         evidence = self.evidence
@@ -79,6 +82,8 @@ class MaintenanceTrial(ScenarioTrial):
     async def _start(self) -> subprocess.Popen[bytes]:
         command = self._scenario.command
         assert command is not None
+        if reason := self.find_stop_reason():
+            raise InconclusiveError(reason)
         await self.harness.actor.record_action("cluster-test-command", command=command.redacted)
         try:
             # Not in a thread, because an interrupt must not leave a command running that the report omits.
@@ -96,15 +101,11 @@ class MaintenanceTrial(ScenarioTrial):
             now = self.session.now()
             if now - began > MAX_COMMAND_S:
                 raise InconclusiveError(f"the command has run for more than {format_duration(MAX_COMMAND_S)}")
-            if now - part_began >= MAX_PART_S or (now - part_began >= MIN_PART_S and self._is_quiet(began)):
+            if now - part_began >= PART_S:
                 self._measure_fault()
                 part_began = now
+        self._exited_at = self.session.now()
         self.progress.report("finished", f"exit code {exit_code}")
-
-    def _is_quiet(self, began: float) -> bool:
-        now = self.session.now()
-        periods = list_client_periods(self._watch.measure_impact(began), Period(now - MAX_RECURRENCE_GAP_S, now))
-        return not periods and not self._watch.find_unhealthy_server()
 
     async def _track_servers(self) -> None:
         before = self.session.cluster.instances
@@ -138,6 +139,8 @@ class MaintenanceTrial(ScenarioTrial):
         if self.session.now() - since < POLL_S:
             return
         super()._measure_fault()
+        if since > began:
+            self._measure_across_parts(began, Period(max(began, since - OVERLAP_S), self.session.now()))
         outages = {(outage.began_s, outage.type): outage for outage in evidence.command.outages}
         for period in list_client_periods(self._watch.measure_impact(began), Period(since, self.session.now())):
             if period.type in (ImpactType.STALLED, ImpactType.FAILING) and len(outages) < MAX_OUTAGES:
@@ -148,6 +151,13 @@ class MaintenanceTrial(ScenarioTrial):
                 )
         evidence.command = replace(evidence.command, outages=tuple(outages.values()))
 
+    def _measure_across_parts(self, began: float, window: Period) -> None:
+        """Count an interruption in full, even if it began in the previous part."""
+        impact = self._watch.measure_impact(began)
+        overlapping = measure_fault(impact, window, self._baseline_ops, self._capacity, is_series=True)
+        assert self.evidence.measurement is not None
+        self.evidence.measurement = keep_longest(self.evidence.measurement, overlapping)
+
     def _list_servers_down(self, outage: Period) -> tuple[str, ...]:
         """Return the servers that were restarting. If the platform saw none, return those that were unhealthy."""
         ended = max(outage.ended, outage.began + ONSET_MARGIN_S)
@@ -157,7 +167,7 @@ class MaintenanceTrial(ScenarioTrial):
         return tuple(sorted(restarting or unhealthy, key=natural_sort_key))
 
     def list_expected_exits(self, fault: Period) -> list[OrderedEnd]:
-        return [OrderedEnd(ALL_SERVERS, fault.began, math.inf)]
+        return [OrderedEnd(ALL_SERVERS, fault.began, self._exited_at + MIN_REJOIN_S, allows_oom=False)]
 
 
 def start_detached(command: LoadCommand, folder: Path) -> tuple[subprocess.Popen[bytes], str]:

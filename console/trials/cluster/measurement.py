@@ -114,12 +114,8 @@ def add_restart(series: ScenarioMeasurement, restart: ScenarioMeasurement) -> Sc
     """Add one restart to the measurement of a rolling restart, which can outlast the retained samples."""
     lowest_rates = [each.lowest_ops for each in (series, restart) if each.lowest_ops is not None]
     return replace(
-        restart,
+        keep_longest(restart, series),
         is_felt=series.is_felt or restart.is_felt,
-        outage=_find_worst(series.outage, restart.outage),
-        failover=_find_worst(series.failover, restart.failover),
-        recovery_s=max(series.recovery_s or 0.0, restart.recovery_s or 0.0),
-        blocked_s=max(series.blocked_s, restart.blocked_s),
         unmeasured_s=series.unmeasured_s + restart.unmeasured_s,
         reverted_s=series.reverted_s + restart.reverted_s,
         lowest_ops=min(lowest_rates, default=None),
@@ -127,6 +123,17 @@ def add_restart(series: ScenarioMeasurement, restart: ScenarioMeasurement) -> Sc
         error_codes=sum_error_codes([series.error_codes, restart.error_codes]),
         tool_down_s=series.tool_down_s + restart.tool_down_s,
         tool_failure=series.tool_failure or restart.tool_failure,
+    )
+
+
+def keep_longest(measurement: ScenarioMeasurement, other: ScenarioMeasurement) -> ScenarioMeasurement:
+    """Replace each duration with that of another measurement if it is longer."""
+    return replace(
+        measurement,
+        outage=_find_worst(measurement.outage, other.outage),
+        failover=_find_worst(measurement.failover, other.failover),
+        recovery_s=max(measurement.recovery_s or 0.0, other.recovery_s or 0.0),
+        blocked_s=max(measurement.blocked_s, other.blocked_s),
     )
 
 

@@ -111,7 +111,7 @@ def list_targets(
         domains = sorted(
             list_level(scenario, cluster), key=lambda each: _rank_domain(each, cluster, rates), reverse=True
         )
-        unlocated = set(_list_all_servers(cluster))
+        unlocated = {*_list_all_servers(cluster), *_list_servers(cluster, Role.TIPROXY)}
         for domain in domains:
             unlocated -= domain.servers
         return [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 
 from console.experiments.runs.harness import RunHarness
@@ -36,6 +37,7 @@ class ScenarioTrial(Trial):
 
     evidence: ScenarioEvidence
     revert_reason = "scenario finished"
+    max_checked_ops = math.inf  # The data check's rate follows the workload's up to this.
 
     def __init__(self, scenario: Scenario, harness: RunHarness, progress: Progress, report: ClusterReport) -> None:
         super().__init__(scenario.name, harness, progress)
@@ -98,7 +100,7 @@ class ScenarioTrial(Trial):
             await self._reconnect_tool()
             workload_rates = await self._measure_rates()
 
-        await data_check.start_check(self.harness, self._watch.baseline_ops or 0.0)
+        await data_check.start_check(self.harness, min(self._watch.baseline_ops or 0.0, self.max_checked_ops))
         self._has_check = True
         latest_rates = await self._measure_rates()
         rates = {}

@@ -54,7 +54,7 @@ def run_during(monkeypatch, capsys):
 
 @pytest.mark.thorough
 def test_restart_passes_and_its_outage_names_the_server(run_during) -> None:
-    result = run_during("tikv1", delay_s=110)  # The first part of the measurement would end during the outage.
+    result = run_during("tikv1", delay_s=110)  # The first part of the measurement ends during the outage.
     assert result["result"] == "PASS", result["explanation"]
     (stall,) = (each for each in result["during"]["outages"] if each["type"] == "stalled")
     assert stall["servers"] == ["tikv1"]
@@ -86,6 +86,11 @@ def test_command_is_out_of_reach_of_the_terminal(tmp_path: Path) -> None:
     process, log = maintenance.start_detached(LoadCommand("sh -c 'cat; echo done'"), tmp_path)
     assert os.getsid(process.pid) != os.getsid(0)
     assert (process.wait(30), Path(log).read_text()) == (0, "done\n")
+
+
+@pytest.mark.parametrize("command", ["ipmitool -U admin -P hunter22 power cycle", "curl -u admin:hunter22 http://bmc/"])
+def test_power_control_passwords_are_redacted(command: str) -> None:
+    assert "hunter22" not in LoadCommand(command).redacted
 
 
 @pytest.mark.parametrize("arguments", [[""], ["a | b"], ["no-such-program"], ["true", "--repeat", "2"]])
