@@ -15,6 +15,7 @@ from console.observe.record import read_record
 from console.observe.tidb_metrics import reduce_sql_metrics
 from console.session.simulation.sql_evaluation import run_sql_outage
 from console.util.virtual_time import run_in_virtual_time
+from tests.detect.builders import OK_ANSWER, SILENT_ANSWER, Stream
 
 NORMAL = {"sql_n": 100, "sql_s": 1, "sql_in_flight": 1, "sql_timestamps": 100}
 IDLE = {"sql_n": 0, "sql_s": 0, "sql_in_flight": 0}
@@ -25,17 +26,24 @@ def failing(code: int, percent: int) -> dict:
     return {"sql_errors": percent, f"sql_error/{code}": percent}
 
 
-def diagnose_change(before: dict, after: dict, *, probe: dict | None = None, seconds: int = 10) -> list[str]:
+def diagnose_change(
+    before: dict, after: dict, *, probe: dict | None = None, seconds: int = 10, store_answer: dict | None = OK_ANSWER
+) -> list[str]:
     """Feed 30s of one TiDB server's per-second metrics and then `seconds` of others, and return the diagnoses."""
     pipeline = DiagnosisPipeline()
     pipeline.feed(
         Observation(0.1, "pd0", "sql-servers", {"status": 200, "body": [{"addr": "tidb0:4000", "alive": True}]})
     )
     totals = Counter()
+    stream = Stream()
     for t in range(1, 45):
         has_changed = 30 < t <= 30 + seconds
         second = NORMAL | (after if has_changed else before)
         totals.update(second)
+        if store_answer is not OK_ANSWER:
+            stream.broken["tikv1", "status"] = store_answer if has_changed else OK_ANSWER
+            for observation in stream.observe_at(t):
+                pipeline.feed(observation)
         pipeline.feed(Observation(t, "tidb0", "status", {"status": 200, "rtt_ms": 1}))
         pipeline.feed(Observation(t, "tidb0", "sql-metrics", {**totals, "sql_in_flight": second["sql_in_flight"]}))
         result = probe if probe and has_changed else {"result": "accepts connections"}
@@ -82,6 +90,14 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
 )
 def test_ordinary_traffic_opens_no_incident(before: dict, after: dict) -> None:
     assert diagnose_change(before, after) == []
+
+
+def test_store_symptom_does_not_hide_an_unrelated_cause() -> None:
+    assert "read-only on tidb" in diagnose_change({}, failing(1836, percent=50), store_answer=SILENT_ANSWER)
+
+
+def test_tidb_is_not_blamed_while_a_store_has_yet_to_answer() -> None:
+    assert diagnose_change({}, HUNG, store_answer=None, seconds=20) == ["unknown on cluster"]
 
 
 def test_brief_failures_open_no_incident() -> None:

@@ -89,6 +89,7 @@ def test_bad_options_start_no_lab(labs: list[tuple[str, ...]], words: list[str])
 
 @pytest.mark.thorough
 @pytest.mark.longest
+@pytest.mark.timeout(600)
 def test_a_candidate_identical_to_the_baseline_is_no_improvement(
     labs: list[tuple[str, ...]], capsys: pytest.CaptureFixture[str]
 ) -> None:
