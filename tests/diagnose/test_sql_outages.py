@@ -84,6 +84,7 @@ def test_metrics_locate_the_layer(after: dict, diagnosis: str) -> None:
         pytest.param({}, {"sql_n": 20, "sql_in_flight": 8, "sql_s": 8, "sql_lock_waits": 20}, id="hot rows"),
         pytest.param({"sql_in_flight": 4}, IDLE | {"sql_in_flight": 3}, id="long reports outlast the client"),
         pytest.param({"sql_lock_waits": 3}, {"sql_lock_waits": 3, "sql_in_flight": 4}, id="reports beside hot rows"),
+        pytest.param(failing(1062, percent=9), failing(1062, percent=9) | {"sql_n": 10}, id="only duplicates remain"),
         pytest.param({}, failing(3572, percent=30), id="NOWAIT"),
         pytest.param({"sql_failed_logins": 5}, IDLE | {"sql_failed_logins": 5}, id="health checks"),
     ],

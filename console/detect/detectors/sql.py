@@ -103,12 +103,20 @@ def _measure_abnormal_errors(evidence: SqlEvidence, rates: SqlRates, baseline: l
         if group.is_never_normal:
             is_abnormal = share >= MIN_ABNORMAL_SHARE
         elif group.is_routine:
-            is_abnormal = is_new and share >= MIN_OUTAGE_SHARE and _has_fallen(rates, baseline, UNEXPLAINED_SHARE)
+            is_abnormal = is_new and share >= MIN_OUTAGE_SHARE and _have_replaced_successes(rates, baseline)
         else:
             is_abnormal = is_new and share >= (MIN_INCREASED_SHARE if baseline else MIN_OUTAGE_SHARE)
         if is_abnormal and (group in sustained or not codes):
             total += share
     return min(1.0, total)
+
+
+def _have_replaced_successes(rates: SqlRates, baseline: list[SqlRates]) -> bool:
+    """Return whether new errors account for the lost successes. Their share also rises when other clients finish."""
+    if not _has_fallen(rates, baseline, UNEXPLAINED_SHARE):
+        return False
+    lost = median(each.successes for each in baseline) - rates.successes
+    return rates.get(SqlMetric.ERRORS) - max(each.get(SqlMetric.ERRORS) for each in baseline) >= lost / 2
 
 
 def _measure_failed_logins(evidence: SqlEvidence, rates: SqlRates, baseline: list[SqlRates]) -> float:
