@@ -24,7 +24,7 @@ pytestmark = pytest.mark.thorough
 class SqlLab:
     """Lists one TiDB server for each port."""
 
-    pd = None
+    pd = connect_simulated_sql = None
 
     def __init__(self, *ports: int) -> None:
         self._servers = [InstanceFacts(str(port), "", f"tidb{n}", Role.TIDB, "lab") for n, port in enumerate(ports)]

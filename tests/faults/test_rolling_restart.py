@@ -21,7 +21,7 @@ LEADERS = 20_000
 
 
 async def restart_store(
-    patch: pytest.MonkeyPatch, count_leaders: Callable[[float], float], stop_s: float, evicted: list[int]
+    patch: pytest.MonkeyPatch, count_leaders: Callable[[float], float], stop_s: float, evicted: list[int], peer_state: str = "Up"
 ) -> str:
     """Restart a store whose leader count is a function of time, and return the reported effect."""
     clock = SimpleNamespace(now=0.0)
@@ -41,7 +41,8 @@ async def restart_store(
     patch.setattr(process, "check_running", AsyncMock(return_value=[]))
     patch.setattr(process.Restart, "send_signal", restart)
     patch.setattr(process.Restart, "check_effect", AsyncMock(return_value="restarted"))
-    lab = SimpleNamespace(pd_queries=SimpleNamespace(find_store=find_store))
+    list_stores = AsyncMock(side_effect=[[{"id": 2, "state": "Up"}], [{"id": 2, "state": peer_state}]])
+    lab = SimpleNamespace(pd_queries=SimpleNamespace(find_store=find_store, list_stores=list_stores))
     undo = {
         "service": "tikv1",
         "container": "c",
@@ -61,12 +62,17 @@ async def test_slow_leader_moves_do_not_fail_the_restart(monkeypatch: pytest.Mon
 
 async def test_unfinished_eviction_and_forced_kill_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     effect = await restart_store(monkeypatch, lambda _: LEADERS, 91, [1])
-    assert "still a leader after 600s; it exceeded the 90s grace period and was probably killed" in effect
+    assert "still a leader after 400s; it exceeded the 90s grace period and was probably killed" in effect
 
 
 async def test_store_is_not_restarted_after_an_external_revert(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(PlatformError, match="tikv1 was not restarted"):
         await restart_store(monkeypatch, lambda _: LEADERS, 1, [])
+
+
+async def test_store_is_not_restarted_after_another_one_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(PlatformError, match="a store went down"):
+        await restart_store(monkeypatch, lambda _: 0, 1, [1], peer_state="Disconnected")
 
 
 @pytest.mark.parametrize(("leader", "order"), [("pd0", "pd1 pd2 pd0 tikv0"), ("pd2", "pd0 pd1 pd2 tikv0")])
