@@ -58,6 +58,7 @@ def test_cluster_test_fails_until_the_printed_fix_is_applied(health_check: str) 
     assert (len(scenarios), observed.result["mode"], observed.list_contradictions()) == (15, "SIMULATED", [])
     assert [each["name"] for each in failed] == ([] if health_check == "http" else HUNG_TIDB_SCENARIOS)
     assert all(shlex.join(fixed[len(default) :]) in each["next_step"] for each in failed)
+    assert not observed.result["warnings"]
     for scenario in scenarios:
         assert_matches_real_cluster(scenario, health_check)
 

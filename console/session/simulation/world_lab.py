@@ -203,9 +203,17 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
         return await check_running(lab, undo)
 
 
+class _SlowingKind(_StagedKind):
+    """A simulated fault whose revert also cancels PD's slow-store eviction."""
+
+    slows_store = True
+
+
 def _choose_kind(kind: FaultKind[Any, Any]) -> FaultKind[Any, Any]:
     """Return the real fault implementation if it is platform-independent, or else a simulated one."""
-    return kind if kind.is_platform_independent else _StagedKind(kind.spec)
+    if kind.is_platform_independent:
+        return kind
+    return _SlowingKind(kind.spec) if kind.slows_store else _StagedKind(kind.spec)
 
 
 class _WorldPlatform(Platform[WorldLab]):
