@@ -83,6 +83,7 @@ class StoreLink:
         self._client_ip = client_ip
         self._write_log = write_log
         self._generation = 0
+        self._is_unresolvable = False  # the store is reachable, but the client's resolver fails
         self._is_recovering = False
         self._is_loss_noticed = False
 
@@ -97,6 +98,7 @@ class StoreLink:
 
     def update_state(self, connection_state: ConnectionState) -> None:
         """Update the link from the state of the underlying network connection."""
+        self._is_unresolvable = connection_state is ConnectionState.NO_NAME
         loss = _LOSS_BY_STATE.get(connection_state)
         if loss is None:
             if self.loss is not None and not self._is_recovering:
@@ -215,7 +217,7 @@ class StoreLink:
 
         A store whose name does not resolve produces a mix of lookup and deadline errors, as in tests/records/.
         """
-        is_lookup_error = False
+        is_lookup_error = self._is_unresolvable
         if not self.node.container.address or self.loss is ConnectionLoss.VANISHED:
             is_lookup_error = not self._is_loss_noticed or self._rng.random() < LOOKUP_ERROR_SHARE
 
