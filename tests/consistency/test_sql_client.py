@@ -318,6 +318,7 @@ async def test_session_runs_its_workload_through_the_endpoint(server: MariaDb) -
         world = get_world_lab(session).world
         world.pd.registered[f"/tidb/server/info/{SERVER_ID}".encode()] = b"{}"
         session.resources.settings.sql.address = server.address
+        get_world_lab(session).connect_simulated_sql = None
         loop = asyncio.get_running_loop()
         start_load = session.resources.start_load
 
