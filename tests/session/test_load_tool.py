@@ -134,6 +134,7 @@ async def test_tool_is_not_given_the_endpoint_of_another_database(tmp_path: Path
         async with open_session(tmp_path, build_script(f"echo {{sql}} > {tmp_path}/out; {REPORT}")) as session:
             session.resources.mode = Mode.LIVE
             session.resources.settings.sql.address = server.address
+            session.actor.lab.connect_simulated_sql = None
             with pytest.raises(load_tool_controller.LoadToolError, match="is not a TiDB server"):
                 await session.load_tool.start()
     assert not (tmp_path / "out").exists()
