@@ -21,7 +21,11 @@ LEADERS = 20_000
 
 
 async def restart_store(
-    patch: pytest.MonkeyPatch, count_leaders: Callable[[float], float], stop_s: float, evicted: list[int], peer_state: str = "Up"
+    patch: pytest.MonkeyPatch,
+    count_leaders: Callable[[float], float],
+    stop_s: float,
+    evicted: list[int],
+    peer_state: str = "Up",
 ) -> str:
     """Restart a store whose leader count is a function of time, and return the reported effect."""
     clock = SimpleNamespace(now=0.0)
