@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import count
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -26,6 +27,7 @@ async def restart_store(
     stop_s: float,
     evicted: list[int],
     peer_state: str = "Up",
+    failed_reads: int = 0,
 ) -> str:
     """Restart a store whose leader count is a function of time, and return the reported effect."""
     clock = SimpleNamespace(now=0.0)
@@ -45,7 +47,10 @@ async def restart_store(
     patch.setattr(process, "check_running", AsyncMock(return_value=[]))
     patch.setattr(process.Restart, "send_signal", restart)
     patch.setattr(process.Restart, "check_effect", AsyncMock(return_value="restarted"))
-    list_stores = AsyncMock(side_effect=[[{"id": 2, "state": "Up"}], [{"id": 2, "state": peer_state}]])
+    patch.setattr(leader_handover.pd_admin, "RETRY_DELAY_S", 0)
+    patch.setattr(leader_handover.pd_admin, "read_loop_time", count().__next__)
+    unreadable = [[]] * failed_reads
+    list_stores = AsyncMock(side_effect=[[{"id": 2, "state": "Up"}], *unreadable, [{"id": 2, "state": peer_state}]])
     lab = SimpleNamespace(pd_queries=SimpleNamespace(find_store=find_store, list_stores=list_stores))
     undo = {
         "service": "tikv1",
@@ -77,6 +82,12 @@ async def test_store_is_not_restarted_after_an_external_revert(monkeypatch: pyte
 async def test_store_is_not_restarted_after_another_one_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(PlatformError, match="a store went down"):
         await restart_store(monkeypatch, lambda _: 0, 1, [1], peer_state="Disconnected")
+
+
+async def test_unreadable_store_list_is_not_a_store_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "restarted" in await restart_store(monkeypatch, lambda now: abs(now - 300), 1, [1], failed_reads=2)
+    with pytest.raises(PlatformError, match="failed to read the store list"):
+        await restart_store(monkeypatch, lambda _: 0, 1, [1], failed_reads=100)
 
 
 @pytest.mark.parametrize(("leader", "order"), [("pd0", "pd1 pd2 pd0 tikv0"), ("pd2", "pd0 pd1 pd2 tikv0")])

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+from itertools import chain, repeat
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from console.faults.lab import Lab
 from console.faults.pd import admin as pd_admin
+from console.faults.pd import slow_store_eviction
 from console.faults.pd.slow_store_eviction import CONFIG_PATH, SCHEDULER, describe_eviction
 from console.model.fault import Outcome
+from console.model.platform import PlatformError
 from console.platforms.docker.engine import EngineError
 
 from .bed import Bed, SimBed
@@ -61,6 +65,18 @@ async def test_missing_scheduler_gives_no_warning(monkeypatch: pytest.MonkeyPatc
 
     monkeypatch.setattr(pd_admin, "request_pd", refuse)
     assert await describe_eviction(_Lab(7), TARGET) == ""  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(("errors", "empty_lists"), [([PlatformError("no leader", retryable=True)], []), ([], [[]])])
+async def test_release_outlasts_an_election(monkeypatch: pytest.MonkeyPatch, errors: list, empty_lists: list) -> None:
+    monkeypatch.setattr(pd_admin, "RETRY_DELAY_S", 0)
+    monkeypatch.setattr(slow_store_eviction, "POLL_S", 0)
+    monkeypatch.setattr(pd_admin, "request_pd", AsyncMock(side_effect=chain(errors, repeat(ANSWER))))
+    lab = AsyncMock()
+    lab.pd_queries.list_stores.side_effect = [*empty_lists, [{"id": 7, "component": "tikv1", "slow_score": 1}]]
+    undo = {**TARGET, slow_store_eviction.UNDO_KEY: slow_store_eviction.DEFAULT_SETTINGS}
+    (check,) = await slow_store_eviction.release_store(lab, undo)
+    assert "has released tikv1" in check.message
 
 
 async def read_config(lab: Lab) -> Any:

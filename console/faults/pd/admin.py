@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from http import HTTPStatus
-from typing import Any
+from typing import Any, TypeVar
 
-from console.faults.lab import Lab
+from console.faults.lab import Lab, read_loop_time
 from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
+ELECTION_TIMEOUT_S = 10.0
+RETRY_DELAY_S = 0.5
+T = TypeVar("T")
 _TRANSIENT_STATUSES = (0, HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)  # 0: no response
 # PD also uses status 500 for these refusals, which a retry cannot change.
 _PERMANENT_ERRORS = ("ErrStoreNotFound", "ErrRegionNotFound", "ErrSchedulerExisted", "no valid pd to transfer")
@@ -65,3 +69,23 @@ async def find_leader(lab: Lab) -> str:
     if not isinstance(response, dict) or not response.get("name"):
         raise PlatformError("PD currently has no leader")
     return str(response["name"])
+
+
+async def require_stores(lab: Lab) -> list[dict[str, Any]]:
+    """Return PD's stores. Raises a retryable PlatformError if there are none, which means that the read failed."""
+    rows = await lab.pd_queries.list_stores()
+    if not rows:
+        raise PlatformError("failed to read the store list from PD", retryable=True)
+    return rows
+
+
+async def retry_transient(request: Callable[[], Awaitable[T]], timeout_s: float = ELECTION_TIMEOUT_S) -> T:
+    """Repeat an idempotent request until it succeeds. Raises its PlatformError if that is permanent or time is up."""
+    deadline = read_loop_time() + timeout_s
+    while True:
+        try:
+            return await request()
+        except PlatformError as error:
+            if not error.retryable or read_loop_time() > deadline:
+                raise
+        await asyncio.sleep(RETRY_DELAY_S)

@@ -55,26 +55,40 @@ def calculate_handover_timeout(leaders: int) -> float:
 
 async def hand_over(lab: Lab, service: str, plan: HandoverPlan, timeout_s: float) -> bool:
     """Transfer leadership, and return whether the transfer completed in time. Raises PlatformError."""
-    up_before = await _list_up_stores(lab) if "store" in plan else set()
     if "store" in plan:
-        body = {"name": EVICT_SCHEDULER, "store_id": plan["store"]}
-        await finish_despite_cancel(pd_admin.request_pd(lab, "POST", "/schedulers", body))
-    elif await _is_leading(lab, service, plan):
+        return await _evict_leaders(lab, service, plan, timeout_s)
+    if await _is_leading(lab, service, plan):
         await pd_admin.request_pd(lab, "POST", f"/leader/transfer/{plan['successor']}", {})
+    return await _wait_for_handover(lab, service, plan, timeout_s)
 
+
+async def _evict_leaders(lab: Lab, service: str, plan: HandoverPlan, timeout_s: float) -> bool:
+    up_before = await _list_up_stores(lab)
+    body = {"name": EVICT_SCHEDULER, "store_id": plan["store"]}
+    await finish_despite_cancel(pd_admin.request_pd(lab, "POST", "/schedulers", body))
+    has_moved = await _wait_for_handover(lab, service, plan, timeout_s)
+
+    # The wait can take minutes, so check that the restart is still safe.
+    up_after = await _list_up_stores(lab)
+    if plan["store"] not in await list_evicted_stores(lab):
+        raise PlatformError(f"the leader eviction was canceled, so {service} was not restarted")
+    if up_before - up_after:
+        raise PlatformError(f"a store went down during the leader eviction, so {service} was not restarted")
+    return has_moved
+
+
+async def _wait_for_handover(lab: Lab, service: str, plan: HandoverPlan, timeout_s: float) -> bool:
     deadline = read_loop_time() + timeout_s
-    while (is_leading := await _is_leading(lab, service, plan, if_unknown=True)) and read_loop_time() <= deadline:  # noqa: ASYNC110
+    while await _is_leading(lab, service, plan, if_unknown=True):
+        if read_loop_time() > deadline:
+            return False
         await asyncio.sleep(POLL_S)
-    if "store" in plan:  # The wait can take minutes.
-        if plan["store"] not in await list_evicted_stores(lab):
-            raise PlatformError(f"the leader eviction was canceled, so {service} was not restarted")
-        if up_before - await _list_up_stores(lab):
-            raise PlatformError(f"a store went down during the leader eviction, so {service} was not restarted")
-    return not is_leading
+    return True
 
 
 async def _list_up_stores(lab: Lab) -> set[int]:
-    return {row["id"] for row in await lab.pd_queries.list_stores() if row.get("state") == "Up"}
+    rows = await pd_admin.retry_transient(lambda: pd_admin.require_stores(lab))
+    return {row["id"] for row in rows if row.get("state") == "Up"}
 
 
 async def _is_leading(lab: Lab, service: str, plan: HandoverPlan, *, if_unknown: bool = False) -> bool:

@@ -72,17 +72,13 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     if not isinstance(original_settings, dict):
         return []
     try:
-        await _read_scheduler(lab)
+        await pd_admin.retry_transient(lambda: _read_scheduler(lab))
     except PlatformError:  # another fault may have taken PD down, which must not fail this revert
         return [Check(ok=True, message="PD did not report its slow-store eviction status")]
-    deadline = read_loop_time() + SCORE_TIMEOUT_S
-    while True:
-        try:
-            return await _release_once(lab, undo, original_settings)
-        except PlatformError as error:
-            if not error.retryable or read_loop_time() > deadline:
-                return [Check(ok=False, message=f"{SCHEDULER} may be missing or changed ({error}); revert again")]
-        await asyncio.sleep(POLL_S)
+    try:
+        return await pd_admin.retry_transient(lambda: _release_once(lab, undo, original_settings), SCORE_TIMEOUT_S)
+    except PlatformError as error:
+        return [Check(ok=False, message=f"{SCHEDULER} may be missing or changed ({error}); revert again")]
 
 
 async def _release_once(lab: Lab, undo: Undo, original_settings: dict[str, int]) -> list[Check]:
@@ -159,7 +155,7 @@ async def _read_scheduler(lab: Lab) -> _SchedulerState | None:
         scheduler = _SchedulerState(settings={}, recovery_s=0, evicted_store_ids=[], omits_evicted_stores=True)
     if not scheduler.omits_evicted_stores:
         return scheduler
-    rows = await lab.pd_queries.list_stores()
+    rows = await pd_admin.require_stores(lab)
     return scheduler._replace(evicted_store_ids=[row["id"] for row in rows if _may_be_evicted(row)])
 
 
@@ -192,7 +188,7 @@ async def _find_evicted_store(lab: Lab, undo: Undo | None, scheduler: _Scheduler
     evicted_ids = scheduler.evicted_store_ids
     if not evicted_ids:
         return None
-    rows = await lab.pd_queries.list_stores()
+    rows = await pd_admin.require_stores(lab)
     for row in rows:
         is_affected = undo is None or undo.get("role") == Role.LOAD.value or row["component"] == undo.get("service")
         if is_affected and row["id"] in evicted_ids:
