@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct
 
 from console.model.cluster import Cluster
 from console.model.component import VOTING_ROLES, Role, format_names, natural_sort_key
+from console.model.domains import Domain, DomainType
 from console.model.failure_domains import list_failure_domains, list_location_labels
 from console.model.health.quorum import QuorumLoss, build_planned_quorums, build_quorums
 from console.model.locations import list_domains
@@ -41,13 +42,15 @@ class SinglePointSearch:
         self._domains = list_failure_domains(placement)
 
     def find_points(self) -> list[SinglePoint]:
-        """Return the single points of failure: servers, locations from store labels, then platform hosts and zones."""
+        """Return the single points of failure: servers, labeled locations, hosts and zones, then the SQL tier."""
+        locations = list_domains(self._cluster)
+        for level in list_site_levels(self._cluster, self._placement):
+            locations += level
         points = [
             *self._find_server_points(),
             *self._find_label_points(),
-            *self._find_platform_points("host"),
-            *self._find_platform_points("zone"),
-            *self._find_site_points(),
+            *self._find_location_points(locations),
+            *self._find_sql_points(locations),
         ]
         return list(dict.fromkeys(points))
 
@@ -85,29 +88,43 @@ class SinglePointSearch:
                 if len(domain.stores) > 1:  # A single store is reported by its own name.
                     yield _build_point(domain.name, loss, remedy)
 
-    def _find_platform_points(self, kind: str) -> Iterator[SinglePoint]:
+    def _list_platform_locations(self, domain_type: DomainType) -> list[Domain]:
+        """Return the hosts or zones that the platform reports. Unlike `list_domains`, this includes a sole location."""
         servers_by_place: dict[str, set[str]] = {}
         for name, instance in self._cluster.instances.items():
-            if place := instance.host if kind == "host" else instance.zone:
+            place = instance.host if domain_type is DomainType.HOST else instance.zone
+            if place:
                 servers_by_place.setdefault(place, set()).add(name)
-        labeled_groups = {domain.stores for domain in self._domains}
-        for place in sorted(servers_by_place, key=natural_sort_key):
-            servers = servers_by_place[place]
-            stores = frozenset(servers & self._placement.stores.keys())
-            for loss in self._find_losses(servers):
-                if loss.role is not Role.STORE:
-                    yield _build_point(f"{kind}:{place}", loss, f"spread the members over three {kind}s")
-                elif len(stores) > 1 and stores not in labeled_groups:
-                    remedy = f"label the stores by {kind} and add the label to PD location-labels"
-                    yield _build_point(f"{kind}:{place}", loss, remedy)
+        places = sorted(servers_by_place, key=natural_sort_key)
+        return [Domain(domain_type, place, frozenset(servers_by_place[place])) for place in places]
 
-    def _find_site_points(self) -> Iterator[SinglePoint]:
-        """Find what `cluster test` also refuses to lose: a PD majority in a labeled site, or a whole SQL tier."""
+    def _find_location_points(self, inferred: Sequence[Domain]) -> Iterator[SinglePoint]:
+        """Check the platform's hosts and zones, then the other locations, which are inferred from labels."""
+        reported = self._list_platform_locations(DomainType.HOST) + self._list_platform_locations(DomainType.ZONE)
+        labeled_groups = {domain.stores for domain in self._domains}
+        for location in reported:
+            yield from self._find_member_points(location, min_members=1)
+            stores = location.servers.intersection(self._placement.stores)
+            if len(stores) > 1 and stores not in labeled_groups:
+                remedy = f"label the stores by {location.type} and add the label to PD location-labels"
+                for loss in self._find_losses(stores):
+                    yield _build_point(location.selector, loss, remedy)
+
+        checked = {(location.type, location.servers) for location in reported}
+        for location in inferred:
+            if (location.type, location.servers) not in checked:
+                yield from self._find_member_points(location, min_members=2)
+
+    def _find_member_points(self, location: Domain, *, min_members: int) -> Iterator[SinglePoint]:
+        for loss in self._current.find_losses(location.servers):
+            if loss.role is not Role.STORE and len(loss.holders) >= min_members:
+                yield _build_point(_name_location(location), loss, f"spread the members over three {location.type}s")
+
+    def _find_sql_points(self, locations: Sequence[Domain]) -> Iterator[SinglePoint]:
         cluster = self._cluster
-        sites = [site for level in list_site_levels(cluster, self._placement) for site in level]
         groups = {name: frozenset([name]) for name in sorted(cluster.instances, key=natural_sort_key)}
-        for domain in (*list_domains(cluster), *sites):
-            groups[f"{domain.label}={domain.name}" if domain.label else domain.selector] = domain.servers
+        for location in locations:
+            groups[_name_location(location)] = location.servers
 
         single_tiers = set()
         for what, servers in groups.items():
@@ -116,10 +133,10 @@ class SinglePointSearch:
                 yield SinglePoint(what, f"SQL: every {product} server", f"run {product} in at least two locations")
                 if what in servers:  # Its locations need no entry of their own.
                     single_tiers.add(product)
-            if what not in servers and not what.startswith("host:"):
-                for loss in self._current.find_losses(servers):
-                    if loss.role is Role.PD and len(loss.holders) > 1:
-                        yield _build_point(what, loss, "spread the members over three zones")
+
+
+def _name_location(location: Domain) -> str:
+    return f"{location.label}={location.name}" if location.label else location.selector
 
 
 def _build_point(what: str, loss: QuorumLoss, design_remedy: str) -> SinglePoint:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from .cluster import Cluster
 from .component import SERVER_ROLES, Role
@@ -14,10 +14,13 @@ from .placement import Placement
 
 def list_site_levels(cluster: Cluster, placement: Placement) -> list[list[Domain]]:
     """Return the sites of each level, widest level first. Levels that group the stores in the same way count once."""
+    instances = [each for each in cluster.instances.values() if each.role in SERVER_ROLES and each.state != "removed"]
+    stores = {each.service for each in instances if each.role is Role.STORE}
+    locations_by_type = {each: map_locations(each, instances, cluster) for each in DomainType}
     sites_by_label = dict[str, list[Domain]]()
     for domain in list_failure_domains(placement):
         if domain.label != DomainType.HOST:
-            sites_by_label.setdefault(domain.label, []).append(build_site(domain, cluster))
+            sites_by_label.setdefault(domain.label, []).append(_build_site(domain, stores, locations_by_type))
     zones = [domain for domain in list_domains(cluster) if domain.type is DomainType.ZONE]
 
     levels = dict[frozenset[frozenset[str]], list[Domain]]()
@@ -35,14 +38,13 @@ def _group_stores(sites: Iterable[Domain], stores: Collection[str]) -> frozenset
     return frozenset(filter(None, (site.servers.intersection(stores) for site in sites)))
 
 
-def build_site(domain: FailureDomain, cluster: Cluster) -> Domain:
+def _build_site(
+    domain: FailureDomain, stores: set[str], locations_by_type: Mapping[DomainType, Mapping[str, str]]
+) -> Domain:
     """Add to the stores of a location the other servers whose host or zone lies entirely within it."""
-    instances = [each for each in cluster.instances.values() if each.role in SERVER_ROLES and each.state != "removed"]
-    stores = {each.service for each in instances if each.role is Role.STORE}
     name = "/".join(pair.partition("=")[2] for pair in domain.name.split(","))
     servers = set(domain.stores)
-    for domain_type in DomainType:
-        locations = map_locations(domain_type, instances, cluster)
+    for domain_type, locations in locations_by_type.items():
         inside = {normalize_domain_name(domain_type, name), *map(locations.get, domain.stores)}
         inside.difference_update(map(locations.get, stores - domain.stores))
         servers.update(server for server, location in locations.items() if location in inside)
