@@ -24,7 +24,7 @@ from typing import Any
 
 from tests.benchmark.checker import measure_checker
 from tests.benchmark.kill_switch import measure_kill_switch
-from tests.benchmark.metrics_page import measure_metrics_page
+from tests.benchmark.metrics_page import WITHIN_LIMITS, measure_metrics_page
 from tests.benchmark.pty_probe import read_cpu_ms
 from tests.benchmark.search import measure_search
 from tests.benchmark.side_by_side import (
@@ -51,6 +51,7 @@ def main() -> int:
     parser.add_argument("--alone", action="store_true", help="leave out harlequin")
     parser.add_argument("--project", help="only time a kill of tikv1 in this Compose project, beside docker kill")
     parser.add_argument("--checker", action="store_true", help="only measure `history check`, beside Porcupine")
+    parser.add_argument("--metrics-page", action="store_true", help="only measure a 60 MB TiDB metrics page")
     options = parser.parse_args()
     if options.checker:
         print(measure_checker())
@@ -61,15 +62,19 @@ def main() -> int:
             times = _measure_real_kill(options.project, env)
             print(times | {"inject kill / docker kill": round(times["inject kill s"] / times["docker kill s"], 1)})
             return 0
+        if options.metrics_page:
+            figures = measure_metrics_page(env)
+            print(json.dumps(figures, indent=2))
+            return 0 if figures[WITHIN_LIMITS] else 1
         columns = measure_programs(env | {"HOME": home}, is_alone=options.alone)
         code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
-        code |= _measure_cluster_tests(env) | measure_metrics_page()
+        code |= _measure_cluster_tests(env) | measure_metrics_page(env)
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     ratios = _calculate_ratios(columns)
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": columns, "code": code, "ratios": ratios}
     Path("bench.json").write_text(json.dumps(result, indent=2) + "\n")
     _print_table(machine, columns, code | ratios)
-    return 0
+    return 0 if code[WITHIN_LIMITS] else 1
 
 
 def _calculate_ratios(columns: Columns) -> dict[str, float]:

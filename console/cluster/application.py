@@ -22,6 +22,7 @@ from console.model.application import (
 )
 from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
 from console.model.observation import Observation
+from console.model.sql_evidence import SqlMetric, scale_max_age
 from console.util.structs import replace
 
 MAX_PROBES_PER_REPORT = 1000
@@ -32,6 +33,7 @@ MAX_PANICS = 50
 MAX_HANGS = 50
 MAX_SQL_ROUNDS = 600
 MAX_METRICS_AGE_S = 3.0  # a failed server keeps its last rates
+MIN_LOCK_WAITS_PER_S = 0.3  # less is a stray wait averaged over a long scrape interval, not a blocked client
 SAME_REQUEST_S = 0.1  # distinct probes are sent more than this far apart
 MAX_SPENT_US = 2**63
 MIN_REPORT_S = 0.001
@@ -85,8 +87,11 @@ def _sum_lock_waits(cluster: Cluster, t: float) -> float:
     rate = 0.0
     for server in cluster.sql_servers.values():
         metrics = server.metrics
-        if metrics is not None and t - metrics.at <= MAX_METRICS_AGE_S:
-            rate += metrics.rates.get("sql_lock_waits", 0.0)
+        if metrics is None or t - metrics.at > scale_max_age(MAX_METRICS_AGE_S, metrics.seconds):
+            continue
+        server_rate = metrics.rates.get(SqlMetric.LOCK_WAITS, 0.0)
+        if server_rate >= MIN_LOCK_WAITS_PER_S:
+            rate += server_rate
     return rate
 
 

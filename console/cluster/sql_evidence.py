@@ -6,7 +6,15 @@ import msgspec
 
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.observation import Observation
-from console.model.sql_evidence import SqlEvidence, SqlInspection, SqlMetric, SqlProbeRound, SqlSample
+from console.model.sql_evidence import (
+    MIN_SUSTAINED_SAMPLES,
+    SqlEvidence,
+    SqlInspection,
+    SqlMetric,
+    SqlProbeRound,
+    SqlSample,
+    scale_max_age,
+)
 from console.util.finite_number import is_in_counter_range
 from console.util.structs import replace
 
@@ -30,8 +38,12 @@ def add_sample(evidence: SqlEvidence, server: str, before: StoreMetrics | None, 
         in_flight=after.values.get(SqlMetric.IN_FLIGHT, 0.0),
         connections=after.values.get(SqlMetric.CONNECTIONS, 0.0),
     )
-    recent = [each for each in evidence.samples[-MAX_SAMPLES:] if after.at - each.t < SAMPLE_RETENTION_S]
+    recent = [each for each in evidence.samples[-MAX_SAMPLES:] if _is_retained(each, after.at)]
     return replace(evidence, samples=(*recent, sample))
+
+
+def _is_retained(sample: SqlSample, now: float) -> bool:
+    return now - sample.t < scale_max_age(SAMPLE_RETENTION_S, sample.seconds, scrapes=MIN_SUSTAINED_SAMPLES - 1)
 
 
 def fold_probe(cluster: Cluster, obs: Observation) -> Cluster:

@@ -15,11 +15,21 @@ PROBE_KIND = "probe"
 INSPECTION_KIND = "inspection"
 WINDOW_S = 4.0  # Rates are averaged over this long.
 MAX_EVIDENCE_AGE_S = 8.0
+MAX_SQL_PERIOD_S = 10.0  # the scrape interval for the largest metrics pages
+SCRAPE_JITTER = 0.4  # how late a scrape may finish, as a fraction of the interval
 MIN_SUSTAINED_SAMPLES = 3
 MIN_SUSTAINED_S = 2.5  # from the first of these samples to the last
 MAX_ITEMS = 16
 Text = Annotated[str, Meta(max_length=400)]
 Count = Annotated[int, Meta(ge=0, le=10**12)]
+
+
+def scale_max_age(max_age_s: float, interval_s: float, *, scrapes: int = 1) -> float:
+    """Extend an age limit so that a sample lasts until this many further scrapes have arrived.
+
+    Large metrics pages are scraped less often, so a fixed limit would expire their samples between scrapes.
+    """
+    return max(max_age_s, (scrapes + SCRAPE_JITTER) * min(interval_s, MAX_SQL_PERIOD_S))
 
 
 class SqlMetric(StrEnum):
@@ -50,6 +60,9 @@ class SqlSample(Struct, frozen=True):
     increases: Mapping[str, float]
     in_flight: float
     connections: float
+
+    def is_current(self, now: float) -> bool:
+        return now - self.t < scale_max_age(MAX_EVIDENCE_AGE_S, self.seconds)
 
 
 class SqlRates(Struct, frozen=True):
@@ -179,7 +192,7 @@ class SqlEvidence(Struct, frozen=True):
             newer = samples_by_server[sample.server]
             if len(newer) < 2 or newer[0].t - sample.t < WINDOW_S - 0.5:
                 newer.append(sample)
-        series = [each for each in samples_by_server.values() if len(each) > 1 and now - each[0].t < MAX_EVIDENCE_AGE_S]
+        series = [each for each in samples_by_server.values() if len(each) > 1 and each[0].is_current(now)]
         if not series:
             return None
 

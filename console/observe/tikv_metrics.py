@@ -18,7 +18,7 @@ from console.model.cluster import SQL_METRICS_KIND
 from console.model.component import Role
 from console.model.election_settings import RAFT_FIGURES
 from console.model.observation import NOT_FORWARDED_STATUSES, Observation
-from console.model.sql_evidence import SqlMetric
+from console.model.sql_evidence import MAX_SQL_PERIOD_S, SqlMetric
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
 from console.util.finite_number import is_in_counter_range
@@ -33,7 +33,6 @@ SQL_CLIENT_MEMORY_S = 660.0  # longer than any fault, so that fast scrapes conti
 DEADLINE_S = 4.0  # a store on a busy host needs this long, and keeps working after a timeout
 PAGE_DEADLINE_FACTOR = 2  # the whole download may take this many deadlines
 SQL_BYTES_PER_S = 6_000_000  # larger TiDB pages are scraped less often
-MAX_SQL_PERIOD_S = 10.0  # so that their metrics do not go stale
 MAX_PEERS = 64
 SCRAPE_DELAY_S = 0.15  # scrape after the other probes, which would otherwise queue behind it
 

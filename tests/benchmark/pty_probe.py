@@ -161,10 +161,11 @@ class WatchedProgram:
                 times[child.pid] = read_cpu_ms(child.pid)
         return times
 
-    def read_memory_mb(self) -> float:
-        """Return the resident set size in MB."""
+    def read_memory_mb(self, *, peak: bool = False) -> float:
+        """Return the current or peak resident set size in MB."""
         status = Path(f"/proc/{self._process.pid}/status").read_text()
-        match = re.search(r"VmRSS:\s+(\d+)", status)
+        field = "VmHWM" if peak else "VmRSS"
+        match = re.search(rf"{field}:\s+(\d+)", status)
         return int(match[1]) / 1024 if match else float("nan")
 
     def stop(self) -> None:

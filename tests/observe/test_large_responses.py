@@ -2,19 +2,53 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
 
 from console.boundary.caps import Cap, ExcessError
 from console.boundary.http_body import BLOCK_BYTES, stream_lines
+from console.cluster.sql_evidence import add_sample
+from console.model.cluster import StoreMetrics
+from console.model.component import Role
+from console.model.observation import Observation
+from console.model.sql_evidence import SqlEvidence
 from console.observe.clock import Clock
 from console.observe.pace import Pace
 from console.observe.pd import PdMemberProbe
+from console.observe.tikv_metrics import StoreMetricsSource
+from console.tikv.http_connections import HttpConnections
 from console.tikv.pd_client import PdResponse
 from console.tikv.tls import NO_TLS
-from tests.benchmark.metrics_page import scrape_page
+from tests.benchmark.metrics_page import BLOCK
+
+
+async def scrape_page(megabytes: int) -> tuple[float, float]:
+    """Scrape a page with 100 statements per MB. Return the statement count and the interval until the next scrape."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            await reader.readuntil(b"\r\n\r\n")
+            writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (10 * megabytes * len(BLOCK)))
+            for _ in range(10 * megabytes):
+                writer.write(BLOCK)
+                await writer.drain()
+        finally:
+            writer.close()
+
+    seen: list[Observation] = []
+    connections = HttpConnections(NO_TLS)
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        source = StoreMetricsSource("tidb0", lambda: url, Clock(), seen.append, pace=Pace(lambda: 1), role=Role.TIDB)
+        try:
+            await source._observe_once(connections)
+        finally:
+            await connections.close()
+    return seen[0].data["sql_n"], source.health.period_s
 
 
 @pytest.mark.parametrize(("megabytes", "period_s"), [(1, 1), (12, 2)])
@@ -56,3 +90,13 @@ async def test_region_statistics_are_polled_less_often_as_they_grow(regions: int
     for _ in range(24):
         await probe._request_leader_only()
     assert sum(each.kind == "regions" for each in seen) == polls
+
+
+def test_sql_evidence_lasts_between_slow_scrapes() -> None:
+    scrapes = [StoreMetrics(t, {"sql_errors": t}, {"sql_errors": 1}, 10) for t in (0, 10, 20, 30)]
+    evidence = SqlEvidence()
+    for before, after in pairwise(scrapes):
+        evidence = add_sample(evidence, "tidb0", before, after)
+    assert evidence.is_sustained("sql_errors")
+    assert evidence.measure_rates(40).rates == {"sql_errors": 1}
+    assert evidence.measure_rates(45) is None

@@ -35,6 +35,7 @@ def evaluate(
     lock_waits: Sequence[int] = (),
     failed: Container[int] = range(21, 81),
     hangs: tuple[range, ...] = (),
+    scrape_s: int = 1,
 ) -> FaultTrial:
     """Each container has the seconds in which the app, a store, SQL, the SQL probe, a row or tidb0 is unavailable."""
     observations = []
@@ -51,6 +52,7 @@ def evaluate(
             Observation(t, APPLICATION, REPORT_KIND, {**report, "hung_s": hung_s}),
             *([] if t in unprobed else [Observation(t, APPLICATION, SQL_ROUND_KIND, sql)]),
         ]
+    observations = [each for each in observations if each.kind != SQL_METRICS_KIND or each.t % scrape_s == 0]
     return evaluate_trial(PAUSE, fold_all(observations, Cluster(sql_servers={"tidb1": SqlServer()})), INJECTED)
 
 
@@ -70,6 +72,11 @@ def evaluate(
         ({"silent": range(21, 82), "sql_down": range(21, 23)}, Survival.AFTER_REVERT),
         ({"silent": range(21, 42)}, Survival.LATE),
         ({"silent": range(21, 42), "lock_waits": range(25, 41)}, Survival.SURVIVED),  # an orphaned lock
+        (
+            {"silent": range(21, 42), "lock_waits": [*range(121), *[*range(25, 41)] * 3], "scrape_s": 10},
+            Survival.SURVIVED,
+        ),
+        ({"silent": range(21, 42), "lock_waits": (30, 39), "scrape_s": 10}, Survival.LATE),
         ({"silent": range(21, 42), "lock_waits": (30, 41)}, Survival.LATE),  # a background job
         ({"silent": range(21, 42), "lock_waits": range(25, 41), "failed": ()}, Survival.LATE),
         ({"silent": range(21, 70), "lock_waits": range(25, 70)}, Survival.LATE),  # no orphaned lock lasts this long
