@@ -133,7 +133,7 @@ class Actor(LabControl):
             ids = [i.id for i in injections]
             targets = [i.component for i in injections]
             if plan.exceeded_limit is not None:
-                domain = injections[0].domain
+                domain = injections[0].place
                 await self.record_action("exceed-limit", domain=domain, limit=plan.exceeded_limit, targets=targets)
             await self.record_action("inject", **audit_fields, ids=ids, targets=targets)
 

@@ -14,8 +14,8 @@ from msgspec import Struct, field
 from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role, format_names
 from console.model.domains import format_domain
-from console.model.fault import Availability, Fault, Injection, Refusal
-from console.model.fault_catalogue import BACKGROUND_KINDS
+from console.model.fault import Availability, Fault, Injection, Refusal, Target
+from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.model.health.health_problems import describe_unlisted, list_unlisted
 from console.model.health.membership import is_stranger
 from console.model.health.quorum import QuorumLoss, Quorums, build_quorums
@@ -55,7 +55,8 @@ class GuardInput(Struct, frozen=True):
     now: float = 0.0  # on the session's clock
     far_side: Sequence[InstanceFacts] = ()  # the other side of a two-sided partition
     domain: str = ""  # the host or zone that the selector resolved to, such as `zone:b`
-    exceed_limit: bool = False  # the user confirmed that this domain may exceed the limit
+    exceed_limit: bool = False  # the user confirmed that this fault may exceed the limit
+    alongside: tuple[str, ...] = ()  # the faulted components that the confirmation covers
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -246,28 +247,39 @@ def _is_in_conflict(situation: GuardInput, injection: Injection) -> bool:
     return any(t.container_id in target_ids for t in injection.targets)
 
 
-def _list_faulted_ids(situation: GuardInput) -> set[str]:
-    """Return the IDs of the instances that already count against the limit."""
-    faulted_ids = set[str]()
-    for injection in situation.live:
+def _list_faulted_targets(live: Sequence[Injection]) -> list[Target]:
+    """Return the instances that already count against the limit."""
+    targets = list[Target]()
+    for injection in live:
         if not injection.state.undone and injection.kind not in BACKGROUND_KINDS:
-            faulted_ids.update(target.container_id for target in injection.targets)
-    return faulted_ids
+            targets += injection.targets
+    return targets
+
+
+def assume_confirmed(situation: GuardInput) -> GuardInput:
+    """Return the situation as if the user had allowed this fault in addition to the active ones."""
+    faulted = tuple(target.service for target in _list_faulted_targets(situation.live))
+    return replace(situation, exceed_limit=True, alongside=faulted)
+
+
+def _is_confirmed(situation: GuardInput) -> bool:
+    """A confirmation covers one server, host or zone, and lapses if a fault that the user has not seen is active."""
+    is_one_place = bool(situation.domain) or len(situation.targets) == 1
+    has_seen_all = all(target.service in situation.alongside for target in _list_faulted_targets(situation.live))
+    return situation.exceed_limit and is_one_place and has_seen_all
 
 
 def _check_blast_radius(situation: GuardInput) -> str | None:
     if situation.fault.is_background and len(situation.targets) == 1:
         return None
-    faulted_ids = _list_faulted_ids(situation)
+    faulted_ids = {target.container_id for target in _list_faulted_targets(situation.live)}
     simultaneous = list(situation.targets)[:1] if situation.fault.one_by_one else situation.targets
     total = len(faulted_ids | {target.id for target in simultaneous})
-    if total <= situation.limit:
+    if total <= situation.limit or _is_confirmed(situation):
         return None
 
     remedy = f"raise `safety.limit` to {total} in the config file"
     if situation.domain and not faulted_ids:
-        if situation.exceed_limit:
-            return None
         size = f"{format_domain(situation.domain)} has {total} targets"
         return f"{size}; the limit is {situation.limit}: confirm with --exceed-limit, or {remedy}"
 
@@ -318,6 +330,12 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
         if situation.domain and not situation.fault.one_by_one:
             return _describe_domain_loss(situation, losses[0])
         return _describe_loss(situation.cluster, losses[0])
+
+    if situation.alongside:  # The active faults may be too recent for monitoring to show their effect.
+        removing = [each for each in situation.live if each.kind not in FAULTS or FAULTS[each.kind].removes_target]
+        removed = [target.service for target in _list_faulted_targets(removing)]
+        if losses := quorums.find_losses([*removed, *(target.service for target in targets)]):
+            return _describe_loss(situation.cluster, losses[0])
 
     stores = [target.service for target in targets if target.role is Role.STORE]
     if not stores:

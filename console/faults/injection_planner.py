@@ -134,13 +134,16 @@ class InjectionPlanner:
         if far_side := ", ".join(instance.service for instance in guard_input.far_side):
             mechanism += f": {far_side}"
         effect = await self._predict_effect(guard_input) if refusal is None else Effect()
+        confirmed = guard.assume_confirmed(guard_input)
+        is_over_limit = refusal is not None and refusal.code == RefusalCode.BLAST_RADIUS
+        refusal_if_confirmed = guard.find_refusal(confirmed) if is_over_limit else None
         is_predictable = refusal is None or refusal.code in _OVERRIDABLE_REFUSALS
         return Preview(
             kind=request.kind,
             targets=tuple(_freeze_target(target) for target in targets),
             mechanism=mechanism,
             signature=kind.predict_signs(guard_input.cluster, target_names, guard_input.params),
-            quorum=guard.describe_quorum_effect(guard_input),
+            quorum=guard.describe_quorum_effect(confirmed if is_over_limit else guard_input),
             expires_s=_choose_lifetime_s(guard_input),
             undo=revert_steps,
             refusal=refusal,
@@ -149,7 +152,9 @@ class InjectionPlanner:
             client_impact=predict_client_impact(guard_input, effect) if is_predictable else "",
             domain=guard_input.domain,
             unlocated=_list_unlocated(guard_input),
-            needs_confirmation=_needs_confirmation(guard_input),
+            needs_confirmation=is_over_limit and refusal_if_confirmed is None,
+            faulted=confirmed.alongside,
+            refusal_if_confirmed=refusal_if_confirmed,
         )
 
     def _choose_kind(self, request: InjectionRequest) -> FaultKind[Any, Any] | None:
@@ -289,7 +294,7 @@ class InjectionPlanner:
         else:
             availability = await self._check_on_target_hosts(kind, request, targets, general_availability)
 
-        if request.exceed_limit and targets and not domain:
+        if request.exceed_limit and targets and not domain and not request.alongside:
             raise SelectorError("--exceed-limit applies only to one host or zone, as in zone:a or host:b")
 
         fault = kind.spec
@@ -320,6 +325,7 @@ class InjectionPlanner:
             far_side=far_side,
             domain=domain,
             exceed_limit=request.exceed_limit and request.limit is None,
+            alongside=request.alongside,
         )
 
     def _substitute_own_load(self, instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
@@ -492,13 +498,6 @@ def _list_unlocated(guard_input: GuardInput) -> tuple[str, ...]:
     locations = map_locations(domain_type, guard_input.instances, guard_input.cluster)
     servers = (each.service for each in guard_input.instances if each.role in SERVER_ROLES)
     return tuple(name for name in servers if name not in locations)
-
-
-def _needs_confirmation(guard_input: GuardInput) -> bool:
-    """Return whether the guard would allow the request if the user confirmed exceeding the blast radius limit."""
-    if guard_input.exceed_limit or not guard.is_over_limit(guard_input):
-        return False
-    return guard.find_refusal(replace(guard_input, exceed_limit=True)) is None
 
 
 def _freeze_target(target: InstanceFacts) -> Target:

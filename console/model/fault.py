@@ -144,6 +144,7 @@ class InjectionRequest(Struct, frozen=True):
     limit: int | None = None  # can lower the configured blast radius limit, but never raise it
     whole_cluster: bool = False  # lifts the blast radius limit; scratch labs only
     exceed_limit: bool = False  # the user confirmed that this one host or zone may have more targets than the limit
+    alongside: tuple[str, ...] = ()  # extends `exceed_limit`: the faulted components that the user saw when confirming
     servers: tuple[str, ...] = ()  # the members of a site from `model/sites.py`, which the selector cannot resolve
 
 
@@ -386,7 +387,9 @@ class Preview(Struct, frozen=True):
     effect: Effect = Effect()
     domain: str = ""  # the targeted host or zone, such as `zone:b`
     unlocated: tuple[str, ...] = ()  # servers that may be in that domain, but have no known location
-    needs_confirmation: bool = False  # the domain exceeds the blast radius limit; see `InjectionRequest.exceed_limit`
+    needs_confirmation: bool = False  # the fault exceeds the blast radius limit; see `InjectionRequest.exceed_limit`
+    faulted: tuple[str, ...] = ()  # the components that already count against the limit
+    refusal_if_confirmed: Refusal | None = None  # why exceeding the limit would not help
     client_impact: str = ""  # what clients are expected to experience; empty if it cannot be predicted
 
     def describe_unlocated(self) -> str:

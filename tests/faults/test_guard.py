@@ -319,3 +319,19 @@ def test_blast_radius_refusal_gives_the_total(targets: tuple[str, ...], live: ob
     refusal = find_refusal(build_situation(targets=targets, live=live))
     remedy = f"{'revert a fault, or ' if live else ''}raise `safety.limit` to 2 in the config file"
     assert refusal.reason == f"2 targets would have a fault{already}; the limit is 1: {remedy}"
+
+
+@pytest.mark.parametrize(
+    ("targets", "alongside", "code"),
+    [
+        (("pd0",), ("tikv0",), None),
+        (("pd0",), (), "BLAST_RADIUS"),
+        (("pd0",), ("tikv2",), "BLAST_RADIUS"),  # the user saw a different fault
+        (("pd0", "tikv1"), ("tikv0",), "BLAST_RADIUS"),
+        (("tikv1",), ("tikv0",), "QUORUM"),  # although tikv0 still looks healthy
+    ],
+)
+def test_confirmed_second_fault(targets: tuple[str, ...], alongside: tuple[str, ...], code: str | None) -> None:
+    live = (build_live_injection("tikv0"),)
+    situation = build_situation("kill", targets, live=live, exceed_limit=True, alongside=alongside)
+    assert find_refusal_code(situation) == code

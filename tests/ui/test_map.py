@@ -208,6 +208,24 @@ async def test_the_keys_select_on_the_map_and_v_shows_the_table() -> None:
         assert d.overlay.target == "tikv1"
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize(("level", "key"), [("zone", "k"), ("host", "G")])
+async def test_a_zone_or_host_can_be_selected_and_faulted(level: str, key: str) -> None:
+    view = fakes.build_view()
+    instances = {name: replace(each, **{level: f"n{name[-1]}"}) for name, each in view.cluster.instances.items()}
+    async with open_app(view=replace(view, cluster=replace(view.cluster, instances=instances))) as d:
+        await d.press(key)
+        text = d.read_text("#topology")
+        assert all(part in text for part in (f"▸ {level} n2", "▸pd2", "═ ▸tikv2 ═"))
+        await d.press("f", *"kill", "enter")
+        assert d.overlay.build_request().selector == f"{level}:n2"
+        d.overlay.show_preview(replace(d.overlay.preview, needs_confirmation=True, faulted=("tikv0",)))
+        await d.press("o")
+        assert d.overlay.build_request().alongside == ("tikv0",)
+        await d.press("escape", "escape", "v", "f")
+        assert d.overlay.target == "tikv2"
+
+
 async def test_selection_pointer_and_hint_remain_with_stale_source() -> None:
     view = fakes.build_view()
     sources = {name: replace(source, ok=False, last_ok=view.now - 9) for name, source in view.cluster.sources.items()}

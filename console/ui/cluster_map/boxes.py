@@ -62,6 +62,7 @@ class _Border(NamedTuple):
 
 
 _PLAIN_BORDER = _Border(*"╭╮╰╯─│┤├┬")
+_SELECTED_BORDER = _Border(*"╔╗╚╝═║╢╟╤")
 _HEAVY_BORDER = _Border(*"┏┓┗┛━┃┨┠┯")  # Makes an unhealthy store stand out even without color.
 
 
@@ -302,6 +303,8 @@ def _mark_peer_link(canvas: Canvas, content: MapContent, left: Node, right: Node
 
 
 def _choose_border(node: Node) -> _Border:
+    if node.is_outlined:
+        return _SELECTED_BORDER
     is_unhealthy = node.component_status is not None and not node.component_status.is_over
     return _HEAVY_BORDER if is_unhealthy else _PLAIN_BORDER
 
@@ -333,9 +336,9 @@ def _draw_box_content(canvas: Canvas, node: Node, left: int, top: int, plan: Box
 
     is_listed = can_list_stores(node, len(rows))
     # In a store list, the selection and injection markers go on the store's row instead of the title.
-    titled_node = replace(node, is_selected=False, is_injected=False) if is_listed else node
+    titled_node = replace(node, is_selected=node.is_outlined, is_injected=False) if is_listed else node
     title = ((" ", "t"), *titled_node.build_title(inner_width - 2), (" ", "t"))
-    canvas.write(left + (plan.width - measure_width(title)) // 2, top, *title)
+    canvas.write(left + (plan.width - measure_width(title)) // 2, top, *title, name=node.title)
     if is_listed:
         _draw_listed_stores(canvas, node, columns, rows)
     else:

@@ -10,6 +10,7 @@ from console.impact.cluster_status import ClusterStatus, build_cluster_status, e
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
 from console.model.component import Role, natural_sort_key
+from console.model.domains import Domain
 from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.health.component_status import UNSEEN, ComponentStatus
 from console.model.health.membership import list_components, list_plain_servers
@@ -56,15 +57,17 @@ class MapReader:
 
     Args:
         selected: The name of the selected component.
+        domain: The selected zone or host, whose servers are all marked instead.
         shows_load: Whether the map is wide enough to show store load, which changes with every scrape.
     """
 
-    def __init__(self, view: View, selected: str, *, shows_load: bool = False) -> None:
+    def __init__(self, view: View, selected: str, *, domain: Domain | None = None, shows_load: bool = False) -> None:
         self._shows_load = shows_load
         self._view = view
         self._cluster = view.cluster
         self._status = build_cluster_status(view)
-        self._selected = selected
+        self._domain_servers = frozenset[str]() if domain is None else domain.servers
+        self._selected = self._domain_servers or {selected}
         self._zones = map_zones(view.cluster)
 
         self._injected: set[str] = set()
@@ -122,12 +125,12 @@ class MapReader:
         status, style = self._describe_server(name)
         if status:
             text = line(*text, " ", (status, style))
-        is_notable = is_leader or name in self._injected or name == self._selected
+        is_notable = is_leader or name in self._injected or name in self._selected
         return Label(name, text, component_status, is_notable)
 
     def _format_name(self, name: str) -> Line:
         status = self._status.unhealthy_components.get(name)
-        return format_server_name(name, status, is_selected=name == self._selected, is_injected=name in self._injected)
+        return format_server_name(name, status, is_selected=name in self._selected, is_injected=name in self._injected)
 
     def _describe_server(self, name: str) -> Span:
         """Return the server's status if it is unhealthy, otherwise its QPS if it is a TiDB server."""
@@ -154,7 +157,8 @@ class MapReader:
             detail=("", "dim"),
             component_status=self._status.unhealthy_components.get(name),
             is_injected=name in self._injected,
-            is_selected=name == self._selected,
+            is_selected=name in self._selected,
+            is_outlined=name in self._domain_servers,
         )
 
     def _describe_load(self, stores: Sequence[str]) -> str:
@@ -185,7 +189,7 @@ class MapReader:
         selected.
         """
         unhealthy = self._status.unhealthy_components.keys()
-        notable = {*unhealthy, *self._injected, self._selected}
+        notable = {*unhealthy, *self._injected, *self._selected}
         ranked_titles = sorted(
             groups, key=lambda title: (unhealthy.isdisjoint(groups[title]), notable.isdisjoint(groups[title]))
         )
@@ -230,7 +234,8 @@ class MapReader:
             detail=detail,
             component_status=component_status,
             is_injected=is_injected,
-            is_selected=name == self._selected,
+            is_selected=name in self._selected,
+            is_outlined=name in self._domain_servers,
             load=self._describe_load([name]),
         )
 
@@ -272,7 +277,7 @@ class MapReader:
 
     def _rank_store(self, name: str) -> tuple[bool, bool, int]:
         is_healthy = name not in self._status.unhealthy_components
-        is_marked = name in self._injected or name == self._selected
+        is_marked = name in self._injected or name in self._selected
         leaders = self._count_leaders(name) or 0
         return is_healthy, not is_marked, -leaders
 
@@ -329,7 +334,8 @@ class MapReader:
             # The border and links represent all stores in the group, so use the status of the least affected store.
             component_status=unhealthy_components[unhealthy[-1]] if healthy_count == 0 else None,
             is_injected=is_injected,
-            is_selected=self._selected in names,
+            is_selected=not self._selected.isdisjoint(names),
+            is_outlined=self._domain_servers.issuperset(names),
             listed_stores=self._list_stores(names),
             load=self._describe_load(names),
         )
@@ -381,7 +387,9 @@ class MapReader:
         """
         loads = list_components(self._cluster, Role.LOAD)
         is_injected = not self._injected.isdisjoint(loads)
-        head = format_server_name("clients", None, is_selected=self._selected in loads, is_injected=is_injected)
+        head = format_server_name(
+            "clients", None, is_selected=not self._selected.isdisjoint(loads), is_injected=is_injected
+        )
         lost_loads = [name for name in loads if name in self._status.lost]
         if lost_loads:
             status = _name_status(self._status.unhealthy_components[lost_loads[0]])

@@ -14,7 +14,7 @@ from .canvas import INJECTED_MARK
 
 APPLICATION_TITLE = " application "
 MAX_SORTED_BY_NAME = 8  # Larger groups may be truncated, so they are sorted by importance.
-SELECTION_MARK: Span = ("▸", "t")
+SELECTION_MARK: Span = ("▸", "accent")
 LEADER_CELL: Span = ("★", "accent")
 NEW_LEADER_CELL: Span = ("★", "chip-info")
 LOST_LEADER_CELL: Span = ("?", "bad")
@@ -46,6 +46,7 @@ class Node(Struct, frozen=True):
     component_status: ComponentStatus | None = None  # Set for a group only if all its stores are unhealthy.
     is_injected: bool = False
     is_selected: bool = False
+    is_outlined: bool = False  # The whole box is within the selected zone or host.
     listed_stores: tuple[ListedStore, ...] = ()  # Groups only. Large groups list unhealthy stores first.
     load: str = ""  # Request rate and latency, shown in wide boxes.
 
@@ -59,7 +60,7 @@ class Node(Struct, frozen=True):
         """The border style."""
         if self.component_status is not None:
             return choose_status_tone(self.component_status)
-        return "dim"
+        return "accent" if self.is_outlined else "dim"
 
     def get_link_state(self, link: Links) -> LinkState:
         return LinkState.WELL if self.component_status is None else self.component_status.get_link_state(link)

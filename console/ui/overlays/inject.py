@@ -12,7 +12,7 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
-from console.model.domains import Domain
+from console.model.domains import Domain, DomainType
 from console.model.fault import Fault
 from console.model.locations import list_domains
 from console.model.view import FaultEntry, View
@@ -36,6 +36,10 @@ def find_target_roles(view: View, target: str) -> tuple[Role, ...]:
     """Return the roles that a selector matches, or the role of a named component."""
     if roles := ROLES_BY_SELECTOR.get(target):
         return roles
+    if target.partition(":")[0] in tuple(DomainType):
+        for domain in list_domains(view.cluster):
+            if domain.selector == target:
+                return tuple({find_role(view.cluster, name) for name in domain.servers})
     role = find_role(view.cluster, target)
     return () if role is Role.OTHER else (role,)
 
@@ -64,6 +68,10 @@ def list_targets(view: View, fault: Fault | None = None) -> list[str]:
 
 def _has_target(view: View, domain: Domain, fault: Fault | None) -> bool:
     return fault is None or any(find_role(view.cluster, name) in fault.targets for name in domain.servers)
+
+
+def _choose_heading(fault: Fault, roles: set[Role]) -> str:
+    return "for other targets" if roles.isdisjoint(fault.targets) else fault.family
 
 
 class Picker(Overlay):
@@ -133,15 +141,13 @@ class KindPicker(Picker):
         if not entries:
             reason = f"no fault type matches {self.typed!r}" if self.typed else "fault types are not loaded yet"
             return [Row(line((reason, "dim")))]
-        entries.sort(key=lambda entry: not can_inject(self.view, entry.fault, self.target))
+        roles = set(find_target_roles(self.view, self.target))
+        entries.sort(key=lambda entry: roles.isdisjoint(entry.fault.targets))
         rows: list[Row] = []
-        for heading, group in groupby(entries, key=self._choose_heading):
+        for heading, group in groupby(entries, key=lambda entry: _choose_heading(entry.fault, roles)):
             rows.append(Row(line((heading, "head"))))
             rows += [Row(build_entry_line(entry, columns), entry.fault.kind) for entry in group]
         return rows
-
-    def _choose_heading(self, entry: FaultEntry) -> str:
-        return entry.fault.family if can_inject(self.view, entry.fault, self.target) else "for other targets"
 
     def _find_selected_entry(self) -> FaultEntry | None:
         for entry in self.view.faults:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from textual import events
 from textual.timer import Timer
 
+from console.model.component import format_names
 from console.model.domains import format_domain
 from console.model.fault import Fault, InjectionRequest, Param, Preview
 from console.ui.messages import InjectRequested, Notice, PreviewRequested
@@ -64,7 +65,8 @@ class PreviewForm(Overlay):
         self._earlier_ids: set[str] = set()  # IDs of injections that existed before the request.
         self.refusal = ""
         self._is_accepted = False  # `enter` was pressed before the preview arrived.
-        self._is_limit_exceeded = False  # The user allowed this host or zone fault to exceed the limit.
+        self._is_limit_exceeded = False  # The user allowed this fault to exceed the limit.
+        self._alongside: tuple[str, ...] = ()  # The faulted components that were shown at that time.
         self._typed_digits = ""
         self._build_previous = build_previous
         self._preview_timer: Timer | None = None
@@ -82,7 +84,14 @@ class PreviewForm(Overlay):
         """Build the injection request from the field values."""
         params = {k: v for k, v in self.values.items() if k != DURATION_PARAM.name}
         duration_s = self.values[DURATION_PARAM.name] if self._is_duration_chosen else None
-        return InjectionRequest(self.fault.kind, self.target, params, duration_s, exceed_limit=self._is_limit_exceeded)
+        return InjectionRequest(
+            self.fault.kind,
+            self.target,
+            params,
+            duration_s,
+            exceed_limit=self._is_limit_exceeded,
+            alongside=self._alongside,
+        )
 
     def show_preview(self, preview: Preview) -> None:
         """Show the preview, and inject if `enter` was already pressed."""
@@ -139,11 +148,16 @@ class PreviewForm(Overlay):
             if problem:
                 return problem
         if self.preview is not None and self._needs_confirmation:
-            count = len(self.preview.targets)
-            return f"{count} targets exceed safety.limit ({self.view.limit}); press o to allow that for this fault only"
+            return self._describe_confirmation(self.preview)
         if self.preview is not None and self.preview.refusal is not None:
-            return self.preview.refusal.reason
+            return (self.preview.refusal_if_confirmed or self.preview.refusal).reason
         return self.refusal
+
+    def _describe_confirmation(self, preview: Preview) -> str:
+        count = len(preview.targets) + len(preview.faulted)
+        active = f"with {format_names(preview.faulted)} already faulted, " if preview.faulted else ""
+        excess = f"{count} targets exceed safety.limit ({self.view.limit})"
+        return f"{active}{excess}; press o to allow that for this fault only"
 
     @property
     def _needs_confirmation(self) -> bool:
@@ -261,8 +275,9 @@ class PreviewForm(Overlay):
     def action_offer(self) -> None:
         """Handle `o`: allow the fault to exceed the target limit if it needs that, or else use the suggested values."""
         self._typed_digits = ""
-        if self._needs_confirmation:
+        if self.preview is not None and self._needs_confirmation:
             self._is_limit_exceeded = True
+            self._alongside = self.preview.faulted
             self.preview = None
             self.refresh_content()
             self.request_preview()

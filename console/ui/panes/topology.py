@@ -7,10 +7,12 @@ from typing import NamedTuple
 from textual import events
 
 from console.impact.cluster_status import build_cluster_status
-from console.model.component import PLAIN_ROLES, Role
+from console.model.component import PLAIN_ROLES, Role, natural_sort_key
+from console.model.domains import Domain, DomainType
 from console.model.health.component_status import Links, LinkState
 from console.model.health.health_problems import find_health_problems
 from console.model.health.membership import list_components
+from console.model.locations import list_domains
 from console.ui.cluster_map.box_plan import plan_boxes
 from console.ui.cluster_map.boxes import draw_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
@@ -24,14 +26,14 @@ from console.ui.cluster_map.nodes import (
     MapContent,
 )
 from console.ui.cluster_map.stack import LABEL_ROWS, draw_stack
-from console.ui.styled_text import EMPTY_LINE, Line, Span, join_parts, line, measure_width
+from console.ui.messages import Notice
+from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line, measure_width
 from console.ui.vantage_words import choose_status_glyph
 from console.ui.widgets.listing import Row
 from console.util.formatting import pluralize
 
 from .topology_table import TopologyTable
 
-_TARGET_ROLES = (Role.PD, Role.STORE, *PLAIN_ROLES, Role.LOAD)  # In table row order.
 TITLE_MARGIN = 4  # Border cells between the title and the status.
 SEPARATOR_WIDTH = 3
 MIN_LOAD_COLUMNS = 72  # Fits three boxes with their request rate and latency.
@@ -54,6 +56,7 @@ class Topology(TopologyTable):
         self._is_table_toggled_on = False
         self._has_user_selected = False
         self._map_content: MapContent | None = None  # None while the table is shown.
+        self._domains: dict[str, Domain] = {}  # The selectable zones and hosts, by selector.
         self._canvas = Canvas(0, 0)
         self._drawn_input: _MapInput | None = None  # The map is redrawn only when this changes.
         self._drawn_rows: list[Row] = []
@@ -77,21 +80,33 @@ class Topology(TopologyTable):
     def list_keys(self) -> list[str]:
         if not self.is_map_shown:
             return super().list_keys()
-        names: list[str] = []
-        for role in _TARGET_ROLES:
-            names += list_components(self.view.cluster, role, voters=False)
-        return names
+        cluster = self.view.cluster
+        names = [*list_components(cluster, Role.PD, voters=False), *self._list_selectors(DomainType.ZONE)]
+        for role in (Role.STORE, *PLAIN_ROLES, Role.LOAD):
+            names += list_components(cluster, role, voters=False)
+        return names + self._list_selectors(DomainType.HOST)  # Hosts come last, because there can be hundreds.
+
+    def _list_selectors(self, domain_type: DomainType) -> list[str]:
+        return [selector for selector, domain in self._domains.items() if domain.type is domain_type]
 
     def build_rows(self, columns: int) -> list[Row]:
         cluster = self.view.cluster
         has_servers = bool(cluster.stores or cluster.members)
         if self.is_table_requested or not has_servers:
             self._map_content = None
+            if domain := self._domains.get(self.cursor):  # The table has only servers.
+                self.cursor = min(domain.servers.intersection(cluster.stores) or domain.servers)
             return super().build_rows(columns)
+        self._domains = {each.selector: each for each in list_domains(cluster)}
         rows = self.body_height
         # Hide the default selection in a demo, where it would draw attention to an unrelated store.
         hides_selection = self.view.is_presented and self.view.drill is None and not self._has_user_selected
-        reader = MapReader(self.view, "" if hides_selection else self.cursor, shows_load=columns >= MIN_LOAD_COLUMNS)
+        reader = MapReader(
+            self.view,
+            "" if hides_selection else self.cursor,
+            domain=self._domains.get(self.cursor),
+            shows_load=columns >= MIN_LOAD_COLUMNS,
+        )
         self._map_content = reader.read_content(max(1, rows - LABEL_ROWS))
 
         map_input = _MapInput(self._map_content, columns, rows)
@@ -119,6 +134,13 @@ class Topology(TopologyTable):
             index = names.index(self.cursor) + rows
             self.select_row(names[max(0, min(len(names) - 1, index))])
 
+    def action_choose(self) -> None:
+        if domain := self._domains.get(self.cursor):
+            servers = ", ".join(sorted(domain.servers, key=natural_sort_key))
+            self.post_message(Notice(f"{domain.title}: {servers}", "info"))
+        else:
+            super().action_choose()
+
     def action_top(self) -> None:
         self.move_cursor(-len(self.list_keys()))
 
@@ -135,26 +157,35 @@ class Topology(TopologyTable):
         return True
 
     def on_click(self, event: events.Click) -> None:
-        """Select the clicked component. A double click opens its details."""
+        """Select the clicked component, zone or host. A double click opens its details."""
         name = self._canvas.find_name(event.x - BODY_OFFSET[0], event.y - BODY_OFFSET[1])
         if name:
             self._has_user_selected = True
         if not self.is_map_shown:
             return
-        was_selected = self.select_row(name)
+        was_selected = self.select_row(name) or self.select_row(self._find_selector(name))
         if was_selected and event.chain > 1:
             self.action_choose()
+
+    def _find_selector(self, box_title: str) -> str:
+        for selector, domain in self._domains.items():
+            if box_title in (domain.title, domain.name):
+                return selector
+        return ""
 
     # Border
 
     def build_status(self) -> Line:
         selected = line(("▸ ", "t"), (self.cursor, "t")) if self.is_map_shown and self.cursor else ()
+        if domain := self._domains.get(self.cursor):
+            selected = line((f" ▸ {clean_text(domain.title)} ", "chip-info"))
+        hint = line(("↑↓", "key"), (" select", "dim")) if self.is_map_shown and self._domains else ()
         switch = line(("v", "key"), (" map" if self.is_table_requested else " table", "dim"))
         room = self.body_width - measure_width(self.build_heading()) - TITLE_MARGIN
         staleness = self.build_staleness()
         if measure_width(selected) + measure_width(staleness) + SEPARATOR_WIDTH > room:
             staleness = staleness[:1]  # Drop the reason.
-        return join_parts([selected, staleness, switch], room)
+        return join_parts([selected, staleness, switch, hint], room)
 
     def build_footer(self) -> Line:
         """Return problems that the map cannot show, followed by a legend for the visible markers."""

@@ -129,7 +129,7 @@ def build_header_fields(
     fields.append((Variant(_LOAD_PRIORITY, _build_load(view), LOAD_ROOM, slot=Slot.RIGHT),))
     if connected:
         count = f"{len(view.begun)}/{view.limit}"
-        if len(view.begun) > view.limit:  # A confirmed host or zone fault is exempt from the limit.
+        if len(view.begun) > view.limit:  # A confirmed fault is exempt from the limit.
             count = str(len(view.begun)).rjust(len(count))
         injected = line((count, "strong"), (" injected", "dim"))
         fields.append((Variant(_INJECTED_COUNT_PRIORITY, injected, slot=Slot.RIGHT),))
