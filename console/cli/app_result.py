@@ -7,21 +7,17 @@ from collections.abc import Sequence
 import click
 
 from console.model.application import MAX_QUOTED_ERROR_LENGTH, DataStatus
-from console.model.exit_codes import ExitCode
-from console.model.view import Mode
 from console.tikv.server_ends import list_seen_crashes
-from console.trials.app.advice import list_advice
 from console.trials.app.report import ApplicationResult, format_result
 from console.trials.app.result import FaultTrial, Survival
-from console.util.formatting import elide_middle, join_words, pluralize
+from console.trials.app.summary import MAX_FACT_LENGTH, summarize_result
+from console.util.formatting import elide_middle
 from console.util.safe_output import clean_line
 
-from .common import print_table
-from .wrapped_text import wrap_text
+from .result_summary import format_row, print_summary
+from .wrapped_text import print_fitted_table, wrap_text
 
 BRIEF_OUTPUT_LINES = 5  # Shown for an app that did not crash, whose output is mostly routine.
-LABEL_WIDTH = 9
-MAX_FACT_LENGTH = 150
 _DATA_CELLS = {DataStatus.PASSED: "ok", DataStatus.FAILED: "FAIL"}
 
 
@@ -31,15 +27,15 @@ def print_result(result: ApplicationResult) -> None:
     The summary comes last so that it stays visible on a short terminal.
     """
     _print_problems(result.trials)
-    if advice := list_advice(result.trials):
-        click.echo("\nSuggestions")
-        for sentence in advice:
-            _print_wrapped(sentence, "- ")
     click.echo()
-    print_table(map(_build_row, result.trials), ("fault", "cluster up", "app up", "stall", "verdict", "data", "result"))
+    print_fitted_table(
+        map(_build_row, result.trials), ("fault", "cluster up", "app up", "stall", "verdict", "data", "result")
+    )
     click.echo()
     for label, text in _list_facts(result):
-        _print_wrapped(text, label.ljust(LABEL_WIDTH))
+        click.echo(format_row(label, text))
+    click.echo()
+    print_summary(summarize_result(result))
 
 
 def _print_problems(trials: Sequence[FaultTrial]) -> None:
@@ -83,32 +79,11 @@ def _format_recovery_time(seconds: float | None) -> str:
 
 
 def _list_facts(result: ApplicationResult) -> list[tuple[str, str]]:
-    facts = [("Data", _describe_data(result)), ("Regions", result.regions_text)]
+    facts = [("Regions", result.regions_text)]
     if result.tables:
         facts.append(("Tables", clean_line(", ".join(result.tables), MAX_FACT_LENGTH)))
-    if result.probe_uses_cluster is None and result.exit_code is ExitCode.OK:
-        facts.append(("Warning", "no cluster outage interrupted the probe; make sure that it uses the cluster"))
     facts += [("Crash", crash.summary) for crash in list_seen_crashes(result.view.cluster, result.view.incidents)]
-    passed = sum(format_result(trial) == "PASS" for trial in result.trials)
-    cluster = "the simulator" if result.view.mode is Mode.SIMULATED else "a live cluster"
-    return [
-        *facts,
-        ("Result", f"{result.overall}: {passed} of {pluralize(len(result.trials), 'fault')} passed on {cluster}"),
-    ]
-
-
-def _describe_data(result: ApplicationResult) -> str:
-    trial = result.reported_verification_trial
-    if not result.application.verify:
-        return "not checked; pass --verify COMMAND to check the app's invariants"
-    if trial is None:
-        return "not checked after any fault"
-    if trial.data.status is DataStatus.PASSED:
-        retried = [each.fault for each in result.trials if each.data.attempts > 1]
-        caveat = f", but only on a retry after {join_words(retried)}" if retried else ""
-        return f"verify passed before the first fault and after each recovery{caveat}"
-    outcome = "first failed" if trial.data.status is DataStatus.FAILED else "was inconclusive"
-    return f"verify {outcome} after {trial.fault}: {elide_middle(trial.data.describe(), MAX_FACT_LENGTH)}"
+    return facts
 
 
 def _print_output(title: str, lines: Sequence[str]) -> None:

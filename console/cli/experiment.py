@@ -14,10 +14,12 @@ from console.experiments import library
 from console.experiments.analysis import MANUAL_MARK, is_marked_manual, list_manual_steps
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.run_state import RunState
+from console.experiments.summary import describe_criterion, summarize_result
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run, Status
 from console.model.fault import Refusal
+from console.model.fault_record import FaultRecord
 from console.model.refusal_code import RefusalCode
 from console.model.run_values import RunEvent
 from console.reports.finding_archive import ARCHIVE_NAME
@@ -25,7 +27,6 @@ from console.reports.results import Results
 from console.session.options import Options
 from console.storage import StorageError, started_runs
 from console.storage.runs import find_run
-from console.util.formatting import compact_units
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
@@ -60,10 +61,12 @@ from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs, group_options
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
+from .result_summary import print_summary
 from .run_harness import require_harness
 from .scratch import LabArgs, lab_options, open_own_lab, request_own_lab
 from .tune import tune
 from .verify import verify
+from .wrapped_text import wrap_text
 
 _CODES_THAT_END_SERIES = (ExitCode.REFUSED, ExitCode.ROLLBACK)  # The remaining `--repeat` runs are skipped.
 
@@ -381,7 +384,7 @@ async def _execute_runs(
             assert stored_run is not None, "a run that has ended is stored"
             results.add_run(stored_run)
             if not quiet:
-                _print_result(ended_run, options.home)
+                _print_result(ended_run, session.view().fault_records, options.home)
             if ended_run.exit_code in _CODES_THAT_END_SERIES:
                 break
     except StorageError as error:
@@ -391,21 +394,16 @@ async def _execute_runs(
     return _Series(finished_runs)
 
 
-def _print_result(run: Run, home: Path) -> None:
-    for verdict in run.verdicts:
-        word = {True: "PASS", False: "FAIL", None: "?"}[verdict.passed]
-        measured = compact_units(verdict.actual)
-        click.echo(f"          {word:<14} {compact_units(verdict.criterion)} (measured {measured})")
-    for gate in run.gates:
-        if gate.mandatory and not gate.passed:
-            click.echo(f"          gate failed    {gate.name}: {clean_line(gate.message, 300)}")
-    click.echo(f"{run.status.value}, rollback {run.rollback.value}: {clean_line(run.why, 400)}")
-    if run.outage:
-        click.echo(f"{run.outage}.")
-    for step in run.manual_steps:
-        click.echo(f"manual step: {clean_line(step, 300)}")
-    if run.exit_code != ExitCode.OK and run.experiment.on_call:
-        click.echo(f"on call: {clean_line(run.experiment.on_call, 200)}")
+def _print_result(run: Run, records: Sequence[FaultRecord], home: Path) -> None:
+    click.echo()
+    print_summary(summarize_result(run, records))
+    click.echo()
+    rows = [describe_criterion(verdict) for verdict in run.verdicts]
+    rows += [(gate.name, gate.message, gate.passed) for gate in run.gates if gate.mandatory and not gate.passed]
+    name_width = max((len(name) for name, _, _ in rows), default=0)
+    for name, measured, passed in rows:
+        word = {True: "PASS", False: "FAIL", None: "?"}[passed]
+        click.echo(wrap_text(measured, f"{word:<4} {name:<{name_width}}  "))
     click.echo(f"report: {home / 'experiments' / run.id / 'report.md'}")
     if run.status is Status.REJECTED:
         click.echo(f"for TiKV maintainers: {home / 'experiments' / run.id / ARCHIVE_NAME}")

@@ -11,9 +11,11 @@ import click
 
 from console.model.listed_rows import ComparisonRow
 from console.trials.tuning.report import TuningReport
+from console.trials.tuning.summary import summarize_result
 from console.trials.tuning.verdict import TuningSide
 
-from .common import print_table
+from .result_summary import print_summary
+from .wrapped_text import print_fitted_table
 
 BARS = "_▁▂▃▄▅▆▇█"  # The first bar represents a stall.
 LABEL_WIDTH = 11
@@ -22,7 +24,7 @@ MAX_COLUMNS = 100
 
 
 def print_report(report: TuningReport) -> None:
-    """Print the comparison, both throughput curves, the cost and the verdict.
+    """Print the comparison, both throughput curves, the cost and the summary.
 
     If the candidate is better, also print a config snippet with its settings.
     """
@@ -30,18 +32,17 @@ def print_report(report: TuningReport) -> None:
     click.echo()
     if report.rows:
         _print_measurements(report, columns)
-    click.echo(textwrap.fill(f"{report.headline}: {report.reason}.", columns))
     for cost in report.candidate.costs:
         for crash in cost.crashes:
             click.echo(textwrap.fill(crash, columns))
     if report.snippet:
-        click.echo(f"\n{report.snippet}\n")
-    if report.rollout:
-        click.echo(textwrap.fill(" ".join(report.rollout), columns, break_on_hyphens=False) + "\n")
+        click.echo(f"{report.snippet}\n")
     if report.rows:
         click.echo(f"runs: chaos-console experiment compare {report.baseline.runs[0].id} {report.candidate.runs[0].id}")
     elif report.candidate.runs:
         click.echo(f"report: chaos-console experiment report {report.candidate.runs[0].id}")
+    click.echo()
+    print_summary(summarize_result(report))
 
 
 def _print_measurements(report: TuningReport, columns: int) -> None:
@@ -56,7 +57,7 @@ def _print_measurements(report: TuningReport, columns: int) -> None:
 
 def _print_rows(rows: Sequence[ComparisonRow], title: str) -> None:
     marks = {True: "better", False: "worse", None: ""}
-    print_table(
+    print_fitted_table(
         [(row.name, row.first, row.second, marks[row.better]) for row in rows], (title, "baseline", "candidate", "")
     )
 

@@ -14,6 +14,7 @@ from .fault_record import FaultRecord
 from .health.cluster_level import Level
 from .incident import Incident
 from .labeled_enum import LabeledEnum
+from .result_summary import ResultSummary
 
 SIMULATED_SOURCE = "simulated"  # timeline source for simulator events
 ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # the first two are worth the most points
@@ -186,12 +187,10 @@ class ExperimentRun(Struct, frozen=True):
     verdicts: tuple[ResultRow, ...] = ()  # one for each criterion
     gates: tuple[ResultRow, ...] = ()
     status: str = ""  # empty while it runs
-    rollback: str = ""  # the rollback outcome
-    why: str = ""  # the reason for the status
+    summary: ResultSummary | None = None  # None while it runs
     report: str = ""  # path of the report
     phase: str = ""  # baseline, fault or recovery
     gauges: tuple[Gauge, ...] = ()
-    outage: str = ""  # outage summary shown next to the status
     phase_ends: float | None = None  # planned end on the session clock; recovery may end earlier
     awaits_confirmation: bool = False  # faults were reverted, but the user has not confirmed the rollback
 

@@ -248,8 +248,7 @@ KEY_TABLE: tuple[Key, ...] = (
 
     Key("choose", "enter", "run", "run the selected experiment after confirmation", Where.EXPERIMENTS, footer_rank=96),
 
-    Key("confirm", "enter", "confirm rollback", "confirm the rollback in the audit log after the run", Where.RUN,
-        footer_rank=96),
+    Key("confirm", "enter", "confirm rollback", "confirm the rollback in the audit log after the run", Where.RUN),
 
     Key("choose", "enter", "read", "scroll the report; esc returns to the list", Where.REPORTS, footer_rank=96),
     Key("mark", "m", "mark", "mark two runs to compare them", Where.REPORTS, footer_rank=95),

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from console.model.checks import CheckStatus
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
 from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.health.cluster_level import Level
+from console.model.result_summary import ResultSummary
 from console.model.view import (
     Chapter,
     ExperimentEntry,
@@ -95,8 +97,13 @@ def build_ended_experiment() -> View:
         (("throughput >= 50%", "96.1%", True), ("recovery < 120s", "130s", False)),
         (("Rollback Complete", "COMPLETE: reverted and verified", True), ("No Data Corruption", "no client", None)),
         "HYPOTHESIS_REJECTED",
-        "COMPLETE",
-        "recovery < 120s failed: 130s",
+        ResultSummary(
+            status=CheckStatus.FAIL,
+            verdict="FAIL (hypothesis rejected): recovery < 120s failed: 130s",
+            client_impact="kill tikv1: clients stalled 12s",
+            data="not checked",
+            next_steps=("find what delays recovery after the revert",),
+        ),
         "/home/op/.local/state/chaos-console/experiments/20251120T120000-ab12cd/report.md",
     )
     return build_view(experiment=ended)

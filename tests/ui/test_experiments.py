@@ -43,10 +43,10 @@ async def test_ended_run_shows_its_result() -> None:
     async with open_app(size=(120, 40), view=fakes.build_ended_experiment()) as d:
         await d.press("e")
         text = d.read_text("#course")
-        for said in ("kill on tikv1", "PASS throughput >= 50%", "FAIL recovery < 120s", "HYPOTHESIS_REJECTED"):
+        for said in ("kill on tikv1", "PASS throughput >= 50%", "FAIL recovery < 120s", "Verdict        FAIL"):
             assert said in text
         await d.press("j")
-        assert "HYPOTHESIS_REJECTED" not in d.read_text("#course"), "it belongs to the other one"
+        assert "Verdict        FAIL" not in d.read_text("#course"), "it belongs to the other one"
 
 
 @pytest.mark.thorough
@@ -93,6 +93,6 @@ async def test_enter_confirms_the_rollback_of_a_run_that_has_ended() -> None:
     async with open_app(size=(80, 24), view=fakes.build_running_experiment()) as d:
         await d.press("e")
         await d.show(replace(ended, experiment=replace(ended.experiment, awaits_confirmation=True)))
-        assert "enter confirm rollback" in d.screen_text
+        assert "confirm rollback" not in d.screen_text, "the sign-off is optional, so only the help lists it"
         await d.press("enter")
         assert d.session.list_calls("confirm_rollback") == [()]

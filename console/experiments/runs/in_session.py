@@ -8,17 +8,19 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from console.model.checks import CheckStatus
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
 from console.model.fault import Outcome
+from console.model.result_summary import ResultSummary
 from console.model.run_values import Gate
 from console.model.session_api import RefusedError
 from console.model.view import ExperimentEntry, ExperimentRun
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
-from console.util.formatting import compact_units
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
+from ..summary import describe_criterion, summarize_result
 from .harness import RunHarness
 
 if TYPE_CHECKING:
@@ -109,18 +111,23 @@ class LibraryExperiments:
             run = await run_experiment(harness, experiment, add_step, on_sample=self._update_status)
         except (StorageError, OSError) as error:
             reason = f"failed to save the run: {error}"
+            summary = ResultSummary(
+                status=CheckStatus.UNKNOWN,
+                verdict=clean_line(f"INCONCLUSIVE: {reason}", 400),
+                client_impact="unknown",
+                data="unknown",
+                next_steps=("check the data directory with `chaos-console doctor`",),
+            )
             if self.run is not None:
-                self.run = replace(self.run, status=Status.FAILED.value, rollback="", why=reason)
+                self.run = replace(self.run, status=Status.FAILED.value, summary=summary)
             self._session.report_action(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")
         else:
             if self.run is not None:
                 self.run = replace(
                     self.run,
                     status=run.status.value,
-                    rollback=run.rollback.value,
-                    why=clean_line(run.why, 400),
-                    outage=run.outage,
-                    verdicts=_build_verdict_rows(run.verdicts),
+                    summary=summarize_result(run, self._session.view().fault_records),
+                    verdicts=tuple(map(describe_criterion, run.verdicts)),
                     gates=_build_gate_rows(run.gates),
                     report=self._get_report_path(run),
                     awaits_confirmation=bool(run.reverts) and run.rollback is Outcome.COMPLETE,
@@ -154,7 +161,8 @@ class LibraryExperiments:
 
 
 def _build_verdict_rows(verdicts: Sequence[CriterionVerdict]) -> tuple[tuple[str, str, bool | None], ...]:
-    return tuple((compact_units(v.criterion), compact_units(v.actual), v.passed) for v in verdicts)
+    """Return provisional results, without the explanations that would push the gauges off the screen."""
+    return tuple(describe_criterion(replace(verdict, meaning="")) for verdict in verdicts)
 
 
 def _build_gate_rows(gates: Sequence[GateResult]) -> tuple[tuple[str, str, bool | None], ...]:

@@ -100,7 +100,7 @@ def build_report(
     if baseline.runs and candidate.runs:
         comparison = compare_runs(baseline.runs, candidate.runs)
         rows = [row for row in comparison.rows if row.name != "experiment" and not row.is_detail]
-        rows.append(ComparisonRow("consistency", _describe_consistency(baseline), _describe_consistency(candidate)))
+        rows.append(ComparisonRow("consistency", describe_consistency(baseline), describe_consistency(candidate)))
         rows += _compare_settings(sides)
         cost_rows = _compare_costs(baseline, candidate)
     return TuningReport(
@@ -115,7 +115,7 @@ def build_report(
     )
 
 
-def _describe_consistency(side: TuningSide) -> str:
+def describe_consistency(side: TuningSide) -> str:
     """Return how many runs had each consistency verdict, such as `valid (3 of 3)`."""
     counts = Counter(Verdict.find_label(verdict) for verdict in side.consistency)
     return ", ".join(f"{label} ({count} of {counts.total()})" for label, count in sorted(counts.items()))

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import zip_longest
 
+from console.model import result_summary
+from console.model.checks import CheckStatus
 from console.model.run_behaviour import format_number
 from console.model.run_values import RunEvent
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
@@ -14,7 +16,8 @@ from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.widgets.listing import Listing, Row
 from console.util.formatting import compact_units, pluralize
 
-STATUS_TONES = {"HYPOTHESIS_CONFIRMED": "ok", "HYPOTHESIS_REJECTED": "warn", "EXPERIMENT_FAILED": "bad"}
+STATUS_TONES = {"HYPOTHESIS_CONFIRMED": "ok", "HYPOTHESIS_REJECTED": "bad", "EXPERIMENT_FAILED": "warn"}
+_TONE_BY_CHECK = {CheckStatus.PASS: "ok", CheckStatus.FAIL: "bad", CheckStatus.UNKNOWN: "warn"}
 LABEL_WIDTH = 12
 STEP_LABEL_WIDTH = 15
 MIN_MEASUREMENT_WIDTH = 10
@@ -99,11 +102,8 @@ def _build_preview(entry: ExperimentEntry, columns: int) -> list[Line]:
     return lines
 
 
-def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
-    """Return the run's status and gauges, followed by its steps."""
-    phase = _PHASE_MESSAGES.get(run.phase, run.phase)
-    rows = _build_result(run, columns) if run.status else [line((phase, "act"))]
-
+def _build_live_status(run: ExperimentRun, columns: int) -> list[Line]:
+    rows = [line((_PHASE_MESSAGES.get(run.phase, run.phase), "act"))]
     criteria_width = columns - GAUGES_WIDTH - 2
     gauges = _build_gauges(run.gauges, min(columns, GAUGES_WIDTH))
     if gauges and criteria_width >= MIN_CRITERIA_WIDTH:
@@ -111,7 +111,18 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
         rows += [line(*pad(left, GAUGES_WIDTH + 2), *right) for left, right in pairs]
     else:
         rows += [*_build_analyses(run, run.verdicts, columns), *gauges]
-    rows += [EMPTY_LINE, *_build_analyses(run, run.gates, columns), EMPTY_LINE]
+    return [*rows, EMPTY_LINE, *_build_analyses(run, run.gates, columns)]
+
+
+def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
+    """Return the run's live status or its result, followed by its steps."""
+    if run.summary is None:
+        rows = _build_live_status(run, columns)
+    else:
+        unmet_gates = [(name, message, passed) for name, message, passed in run.gates if not passed]
+        rows = [*_build_result(run.summary, columns), EMPTY_LINE]
+        rows += _build_analyses(run, [*run.verdicts, *unmet_gates], columns)
+    rows.append(EMPTY_LINE)
 
     for elapsed_s, event, detail in run.steps:
         label = _STEP_WORDS.get(event) or RunEvent.find_label(event)
@@ -129,9 +140,10 @@ def _build_analyses(run: ExperimentRun, evaluated: Sequence[tuple[str, str, bool
     """
     marks = _FINAL_MARKS if run.status else _INTERIM_MARKS
     lines: list[Line] = []
+    name_width = min(columns // 3, max((len(name) for name, _, _ in evaluated), default=0))
     for name, measured, passed in evaluated:
         mark, tone = marks[passed]
-        head = line((f"{mark} ", tone), (f"{name}  ", "strong"))
+        head = line((f"{mark} ", tone), (f"{name:<{name_width}}  ", "strong"))
         lines += wrap_after(head, measured, max(MIN_MEASUREMENT_WIDTH, columns - measure_width(head)), "dim")
     return lines
 
@@ -164,8 +176,10 @@ def _format_metric(value: float | None, signed: bool = False) -> str:
     return "0" if round(value, 2) == 0 else format_number(value, signed)
 
 
-def _build_result(run: ExperimentRun, columns: int) -> list[Line]:
-    head = line((run.status, STATUS_TONES.get(run.status, "t")), (f"  rollback {run.rollback}", "dim"))
-    outage = [line((part, "warn")) for part in wrap(run.outage, columns) if part]
-    reason = [line((part, "t")) for part in wrap(run.why, columns)]
-    return [head, *outage, *reason]
+def _build_result(summary: result_summary.ResultSummary, columns: int) -> list[Line]:
+    lines: list[Line] = []
+    for label, text in summary.list_rows():
+        head = pad(line((label, "head")), result_summary.LABEL_WIDTH)
+        tone = "t" if lines else _TONE_BY_CHECK[summary.status]
+        lines += wrap_after(head, text, columns - result_summary.LABEL_WIDTH, tone)
+    return lines

@@ -53,8 +53,6 @@ class RunScreen(ConsoleScreen):
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
         self._progress.show_experiment(self._entry, new.experiment, new.now)
-        if _awaits_confirmation(old) != _awaits_confirmation(new):
-            self.refresh_chrome()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         if action == "confirm":

@@ -53,7 +53,7 @@ class ExperimentSession:
         return self.t
 
     def view(self) -> Any:
-        return SimpleNamespace(cluster=self.cluster)
+        return SimpleNamespace(cluster=self.cluster, fault_records=())
 
     def report_action(self, text: str) -> None:
         self.notes.append(text)
@@ -148,7 +148,8 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
     assert len(seen.gates) == 5
     run = ours.run
     assert run is not None
-    assert (run.running, run.status, run.rollback) == (False, "HYPOTHESIS_CONFIRMED", "COMPLETE")
+    assert (run.running, run.status) == (False, "HYPOTHESIS_CONFIRMED")
+    assert run.summary.verdict.startswith("PASS")
     assert run.verdicts == (("stores >= 2", "3", True),)
     assert run.gates == (("Rollback Complete", "COMPLETE", True),), "those that decide, and no others"
     assert run.report == str(HOME_FOLDER / "experiments" / "r1" / "report.md")
@@ -208,7 +209,7 @@ async def test_run_that_cannot_be_saved_has_failed(execution: Execution, error: 
     await stage.wait_until_ended()
     assert ours.run is not None
     assert (ours.run.status, ours.run.running) == ("EXPERIMENT_FAILED", False)
-    assert str(error) in ours.run.why
+    assert str(error) in ours.run.summary.verdict
     assert stage.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, failed to save the run: {error}"]
 
 

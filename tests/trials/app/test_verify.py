@@ -110,7 +110,8 @@ def test_only_the_fault_after_which_it_first_failed_is_blamed(tmp_path: Path, mo
         ["FAIL", "FAIL"],
         ["-", "PASS"],
     ]
-    assert "verify first failed after pd-leader-kill" in text
+    assert "\nVerdict        FAIL: 2 of 3 faults passed" in text
+    assert "\nData           verify first failed after pd-leader-kill" in text
     assert "  | transfer 7 was booked twice" in text
     assert max(len(line) for line in text.splitlines() if "log:" not in line) <= 80
 

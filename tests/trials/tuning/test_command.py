@@ -96,7 +96,8 @@ def test_a_candidate_identical_to_the_baseline_is_no_improvement(
     code = run(["experiment", "tune", "domain-n-1", "--set", "raftstore.raft-base-tick-interval=1s"])
     output = capsys.readouterr()
     assert (code, len(labs)) == (1, 6 + 2 * output.err.count("adding one run per side")), output.err
-    assert "No significant difference" in output.out
+    assert "Verdict        No significant difference" in output.out
+    assert "Next step      keep the current settings" in output.out
     assert "[raftstore]" not in output.out
     assert re.search(r"^baseline +[▇█]{3,}.*_{8,}", output.out, re.MULTILINE)
 

@@ -1,0 +1,48 @@
+"""Test the wording of an experiment's result."""
+
+from types import SimpleNamespace
+
+from console.experiments.criteria import take_sample
+from console.experiments.summary import describe_criterion, summarize_result
+from console.model.cluster import Cluster
+from console.model.experiment import CriterionVerdict, Run, Status
+from console.model.fault import Injection, Outcome
+from console.model.fault_record import FaultRecord
+
+
+def build_run(status: Status, rollback: Outcome) -> Run:
+    samples = (take_sample(Cluster(), 100, "baseline", (), "GREEN"),)
+    return Run(
+        "r1",
+        SimpleNamespace(on_call=""),
+        status,
+        rollback,
+        why="a reason",
+        project="lab",
+        mode="LIVE",
+        began_wall=0,
+        ended_wall=1,
+        samples=samples,
+    )
+
+
+def test_client_impact_comes_from_the_records_of_this_run() -> None:
+    injections = (Injection("x1", "lab", "kill", ()),)
+    records = [
+        FaultRecord("kill pd0", 10, injections),
+        FaultRecord("kill tikv1", 110, injections, reverted=150, healthy=152),
+    ]
+    impact = summarize_result(build_run(Status.CONFIRMED, Outcome.COMPLETE), records).client_impact
+    assert impact.startswith("kill tikv1: ")
+    assert impact.endswith("healthy 2.0s after the revert")
+
+
+def test_incomplete_revert_is_the_first_next_step() -> None:
+    summary = summarize_result(build_run(Status.FAILED, Outcome.PARTIAL), ())
+    assert "revert PARTIAL" in summary.verdict
+    assert "chaos-console revert" in summary.next_steps[0]
+
+
+def test_health_levels_are_words() -> None:
+    verdict = CriterionVerdict("level >= YELLOW", "GREEN", passed=False, meaning="worst level")
+    assert describe_criterion(verdict) == ("level >= degraded", "healthy (worst level)", False)
