@@ -20,6 +20,7 @@ from console.ui.terminal.plain_characters import make_plain
 from console.ui.widgets.chart import AXIS_WIDTH, average_by_column, draw_chart, draw_latencies
 from console.ui.widgets.chart_marks import MAX_SHIFT_COLUMNS, draw_mark
 from console.ui.widgets.time_axis import TimeAxis, fit_time_axis, scroll_time_axis
+from console.util.structs import replace
 
 WIDTH = 100
 
@@ -67,9 +68,23 @@ def test_stall_is_shaded_and_labeled_with_duration() -> None:
     assert sum("▒ stalled 20s ▒" in row for row in area) == 1
 
 
-def test_a_catch_up_is_clipped_at_the_top() -> None:
-    _, headroom, *_ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [10_000.0] * 10)
-    assert headroom[AXIS_WIDTH:] == " " * 90 + "╭" + "─" * 9
+def test_a_clipped_catch_up_is_marked_with_its_peak() -> None:
+    _, headroom, *_ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [6_000.0] * 10)
+    assert headroom[AXIS_WIDTH:] == "peak 6k ".rjust(90) + "↑" * 10
+
+
+def test_normal_traffic_fits_after_the_baseline_adapted_to_throttling() -> None:
+    _, top, *_ = draw_rows([31.0] * 60 + [10.0] * 200 + [31.0] * 10)
+    assert top == "  30 ┤" + " " * 90 + "╭" + "─" * 9
+
+
+def test_app_availability_does_not_set_the_scale_of_its_probe_rate() -> None:
+    intervals = build_intervals([4.0] * 50 + [0.0] * 20 + [4.0] * 30)
+    stall = ImpactPeriod(ImpactType.STALLED, Source.APPLICATION, 50.0, 70.0, baseline_ops=100.0)
+    measured = measure_impact(Cluster(t=100.0, workload=Workload(intervals)), ()).shown
+    app = replace(measured, source=Source.APPLICATION, periods=(stall,))
+    _, top, *_ = draw_chart(app, app.periods, (), fit_time_axis(intervals, (), WIDTH), 5)
+    assert get_plain_text(top).startswith("   4 ┤───")
 
 
 def test_every_glyph_has_an_ascii_form() -> None:
@@ -92,7 +107,7 @@ def test_dip_without_incident_is_not_shaded() -> None:
 def test_a_new_load_has_its_own_baseline_rate() -> None:
     intervals = (*build_intervals([3_000.0] * 60), *build_intervals([200.0] * 10, start=80))
     _, _, *area, axis = (get_plain_text(row) for row in draw_lines(intervals))
-    assert area[0].startswith(" 200 ┤")
+    assert area[0].startswith("  3k ┤───"), "the earlier load is still visible"
     assert "░" not in "".join(area)
     assert "╌" in axis, "no data is not zero"
 
@@ -112,7 +127,7 @@ def test_marks_are_drawn_above_plot_area() -> None:
     assert area == draw_rows([10_000.0] * 100)[1:-1]
 
 
-def test_short_chart_draws_marks_in_headroom() -> None:
+def test_short_chart_draws_marks() -> None:
     assert "fault ◆▲ detected" in draw_rows([10_000.0] * 100, rows=4, marks=((60.1, "fault"), (60.3, "detected")))[0]
 
 
@@ -143,16 +158,17 @@ def test_a_stall_is_red_and_a_slowdown_is_amber() -> None:
 def test_errors_and_blocked_transactions_are_a_band_on_the_axis() -> None:
     blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 20.0, 31.0)
     errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 62.0, 80.0, errors=12)
-    axis = draw_rows([3_000.0] * 100, periods=(blocked, errors))[-1][AXIS_WIDTH:]
-    assert axis[20:49] == "▀" * 11 + " txns blocked 11s "
+    *_, above, axis = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, periods=(blocked, errors)))
+    assert axis[20:33] == "▀" * 11 + "──"
+    assert above.index("↓ txns blocked 11s") == 20
     assert axis[60:80] == "──▀▀▀ 12 errors ▀▀▀▀"
 
 
-def test_labels_of_overlapping_bands_never_precede_them() -> None:
+def test_labels_of_overlapping_bands_point_at_their_visible_parts() -> None:
     blocked = ImpactPeriod(ImpactType.BLOCKED, Source.PROBES, 40.0, 51.0)
     errors = ImpactPeriod(ImpactType.FAILING, Source.CLIENT, 41.0, 58.0, errors=15)
-    axis = draw_rows([3_000.0] * 100, periods=(blocked, errors))[-1][AXIS_WIDTH:]
-    assert 40 < axis.index("txns blocked 11s") < axis.index("15 errors")
+    *_, upper, lower, _ = (row[AXIS_WIDTH:] for row in draw_rows([3_000.0] * 100, periods=(blocked, errors)))
+    assert (lower.index("↓ txns blocked 11s"), upper.index("↓ 15 errors")) == (40, 51)
 
 
 @pytest.mark.thorough

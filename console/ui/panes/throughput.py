@@ -39,10 +39,10 @@ from console.ui.widgets.chart import (
     draw_chart,
     draw_latencies,
     draw_throughput_line,
-    is_catching_up,
     read_mean_ms,
 )
 from console.ui.widgets.chart_periods import AREA_STYLES
+from console.ui.widgets.chart_scale import is_catching_up
 from console.ui.widgets.listing import Row
 from console.ui.widgets.time_axis import MIN_WINDOW_S, scroll_time_axis
 from console.util.formatting import format_duration, pluralize

@@ -6,20 +6,22 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 
 from console.impact.measurement import Measurement
-from console.impact.thresholds import DEGRADED_SHARE
 from console.model.cluster import Interval
 from console.model.impact_periods import ImpactPeriod, Source
 from console.ui.formatting import format_axis_number, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
 
+from .chart_labels import label_burst, label_periods
 from .chart_marks import BLANK_CELL, draw_marks
-from .chart_periods import draw_band, label_areas, map_fills
+from .chart_periods import AREA_STYLES, draw_band, map_drops
+from .chart_scale import Scale, choose_scale, find_period_baseline
 from .time_axis import Marks, TimeAxis, draw_ticks, scroll_time_axis
 
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
 FLOOR_CELL: Span = ("▁", "curve")  # Drawn for a value that rounds to zero.
-MIN_MARK_ROW_ROWS = 6  # Shorter charts draw the markers in the headroom instead of a separate row.
-BASELINE_HEIGHT_SHARE = 0.8  # The rest of the height is headroom.
+CLIPPED_CELL: Span = ("↑", "curve")  # Drawn for a value above the top row.
+MIN_MARK_ROW_ROWS = 3  # Shorter charts have no markers.
+BURST_LABEL_ROWS = 3  # A burst's label stays this close to the top.
 AXIS_WIDTH = 6  # Width of the y-axis labels and line.
 SPARKLINE_STEP_S = 2
 POINT_LIFETIME_S = 12.0  # A point is extended until the next one, for at most this long.
@@ -80,11 +82,11 @@ def draw_throughput_line(measurement: Measurement, periods: Sequence[ImpactPerio
     axis = scroll_time_axis(measurement.samples, (), now, columns, columns * SPARKLINE_STEP_S)
     values = average_by_column(measurement.samples, axis)
     scale_max = _choose_reference(measurement, values)
-    shading = map_fills(periods, axis)
+    drops = map_drops(periods, axis)
     cells: list[Span] = []
     for column, value in enumerate(values):
-        if column in shading:
-            cells.append(shading[column])
+        if column in drops:
+            cells.append(AREA_STYLES[drops[column].type].fill)
         elif value is None:
             cells.append(("·", "faint"))
         else:
@@ -135,14 +137,6 @@ def average_by_column(
     return means
 
 
-def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
-    """Return whether a rate is well above the baseline.
-
-    This mirrors the test for degraded throughput: the baseline must be below `DEGRADED_SHARE` of the rate.
-    """
-    return baseline_ops is not None and 0 < baseline_ops < DEGRADED_SHARE * ops
-
-
 def draw_chart(
     measurement: Measurement, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
 ) -> list[Line]:
@@ -153,25 +147,23 @@ def draw_chart(
         return []
 
     values = average_by_column(measurement.samples, axis)
-    reference = _choose_reference(measurement, values)
-    baseline_level = max(1, min(top_level - 1, round(BASELINE_HEIGHT_SHARE * top_level)))
-    levels = _find_levels(values, reference / baseline_level, top_level)
-    plot = _draw_shaded_curve(values, levels, map_fills(periods, axis), baseline_level, top_level)
-    label_areas(plot.get_rows_down_from(baseline_level), periods, axis)
+    scale = choose_scale(measurement, values, axis, top_level)
+    plot = _draw_shaded_curve(measurement, values, map_drops(periods, axis), scale)
+    clipped_ops = _mark_clipped(plot, values, scale)
+    cell_rows = [draw_marks(marks, axis), *plot.rows] if has_mark_row else plot.rows
+    axis_row = draw_band(draw_ticks(axis, values), periods, axis)
 
-    if has_mark_row:
-        cell_rows = [draw_marks(marks, axis), *plot.rows]
-    elif top_level > baseline_level:  # The markers share the top row of the headroom.
-        top_row, *lower_rows = plot.rows
-        cell_rows = [_overlay_row(top_row, draw_marks(marks, axis)), *lower_rows]
-    else:
-        cell_rows = plot.rows
+    label_periods(cell_rows, axis_row, periods, axis)
+    if clipped_ops:
+        peak_column = max(clipped_ops, key=clipped_ops.__getitem__)
+        peak = format_axis_number(round_to_two_digits(clipped_ops[peak_column]))
+        label_burst(plot.rows[:BURST_LABEL_ROWS], f"peak {peak}", peak_column)
 
     unit = "%" if measurement.source is Source.PROBES else ""
-    label_by_level = {baseline_level: format_axis_number(reference) + unit}
-    if baseline_level % 2 == 0:
-        label_by_level[baseline_level // 2] = format_axis_number(reference / 2) + unit
-    return _add_axes(cell_rows, label_by_level, draw_band(draw_ticks(axis, values), periods, axis))
+    label_by_level = {}
+    for level in scale.list_labeled_levels():
+        label_by_level[level] = format_axis_number(level * scale.ops_per_level) + unit
+    return _add_axes(cell_rows, label_by_level, axis_row)
 
 
 def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
@@ -189,7 +181,7 @@ def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis
 
 
 def _choose_reference(measurement: Measurement, values: Sequence[float | None]) -> float:
-    """Return the rate that sets the scale: the baseline, or the peak rate if there is no baseline yet."""
+    """Return the rate that sets a sparkline's scale: the baseline, or the peak rate if there is no baseline yet."""
     highest = max((value for value in values if value is not None), default=0.0)
     return round_to_two_digits(measurement.baseline_ops or highest) or 1.0
 
@@ -258,30 +250,42 @@ def _choose_curve_glyph(*, left: bool, right: bool, up: bool, down: bool) -> str
 
 
 def _draw_shaded_curve(
-    values: Sequence[float | None], levels: Levels, shading: Mapping[int, Span], baseline_level: int, top_level: int
+    measurement: Measurement, values: Sequence[float | None], drops: Mapping[int, ImpactPeriod], scale: Scale
 ) -> _Plot:
-    """Draw a curve, shading the given columns between the curve and the baseline."""
-    shown_levels = list(levels)
-    for column in shading:
+    """Draw a curve, shading each drop between the curve and the baseline at that time."""
+    levels = _find_levels(values, scale.ops_per_level, scale.top_level)
+    baseline_levels = {column: _find_baseline_level(measurement, period, scale) for column, period in drops.items()}
+    for column, baseline_level in baseline_levels.items():
         if (level := levels[column]) is not None:
-            shown_levels[column] = min(level, baseline_level - 1)  # Rounding must not hide a small drop.
-    plot = _draw_curve(shown_levels, top_level)
-    for column, shade in shading.items():
-        for row in plot.get_rows_down_from(baseline_level):  # Shade downward until the curve is reached.
-            is_empty_floor = row[column] == FLOOR_CELL and not values[column]
-            if row[column] != BLANK_CELL and not is_empty_floor:
+            levels[column] = min(level, baseline_level - 1)  # Rounding must not hide a small drop.
+    plot = _draw_curve(levels, scale.top_level)
+    for column, period in drops.items():
+        for row in plot.get_rows_down_from(baseline_levels[column]):  # Shade downward until the curve is reached.
+            is_only_row = baseline_levels[column] == 1
+            can_shade_floor = row[column] == FLOOR_CELL and (is_only_row or not values[column])
+            if row[column] != BLANK_CELL and not can_shade_floor:
                 break
-            row[column] = shade
+            row[column] = AREA_STYLES[period.type].fill
     return plot
 
 
-def _overlay_row(row: Sequence[Span], mark_row: Sequence[Span]) -> list[Span]:
-    """Overlay the markers on a row, with one blank cell on each side."""
-    covered = set[int]()
-    for column, cell in enumerate(mark_row):
-        if cell != BLANK_CELL:
-            covered.update((column - 1, column, column + 1))
-    return [mark_row[column] if column in covered else cell for column, cell in enumerate(row)]
+def _find_baseline_level(measurement: Measurement, period: ImpactPeriod, scale: Scale) -> int:
+    baseline_ops = find_period_baseline(measurement, period)
+    if not baseline_ops:
+        return scale.reference_level
+    return max(1, min(scale.top_level, scale.find_level(baseline_ops)))
+
+
+def _mark_clipped(plot: _Plot, values: Sequence[float | None], scale: Scale) -> dict[int, float]:
+    """Mark the curve where it exceeds the scale, and return those values by column."""
+    top_row = plot.get_row(plot.top_level)
+    clipped_ops = {}
+    for column, ops in enumerate(values):
+        _, style = top_row[column]
+        if ops is not None and style == "curve" and scale.find_level(ops) > plot.top_level:
+            top_row[column] = CLIPPED_CELL
+            clipped_ops[column] = ops
+    return clipped_ops
 
 
 def _add_axes(rows: Sequence[Sequence[Span]], label_by_level: Mapping[int, str], ticks: Sequence[Span]) -> list[Line]:
