@@ -25,6 +25,7 @@ from console.experiments.runs.experiment import create_run_id
 from console.experiments.runs.run_files import write_run_files
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.election_advice import ElectionSettings
+from console.model.exit_codes import ExitCode
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
 from console.model.fault_record import FaultRecord
@@ -146,6 +147,8 @@ def _evaluate_criteria(
 
 
 def _decide_status(demo_end: DemoEnd, verdicts: Sequence[CriterionVerdict]) -> tuple[Status, str]:
+    if demo_end.code == ExitCode.INTERRUPTED and not demo_end.deviations:
+        return Status.FAILED, "the demo was stopped before its end"
     unmet = [f"{compact_units(verdict.criterion)} failed" for verdict in verdicts if not verdict.passed]
     if demo_end.deviations or unmet:
         return Status.FAILED, "; ".join([*demo_end.deviations, *unmet])

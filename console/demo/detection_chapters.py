@@ -11,7 +11,6 @@ from console.model.cluster import name_vantage
 from console.model.diagnosis import Diagnosis, DiagnosisRun, format_confidence
 from console.model.incident import Vantage
 from console.model.vocabulary import FaultWord
-from console.observe.supervised_source import run_meanwhile
 
 from . import captions
 
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
     from .stage import DemoStage
 
 DIAGNOSIS_TIMEOUT_S = 60.0
-PD_TIMEOUT_S = 600.0  # How long to keep watching for PD's report while the presenter talks.
 
 
 class DetectionChapters:
@@ -52,17 +50,15 @@ class DetectionChapters:
         """Wait until the chapter's sources have detected the fault, and report their detection times."""
         sources = self._choose_sources(chapter)
         if await self._wait_for_detection(lambda: bool(self._list_detecting_sources())):
-            self._stage.show_caption(self._build_detection_caption(chapter))
+            self._stage.show_live_caption(lambda: self._build_detection_caption(chapter))
             await self._wait_for_all_sources(sources)
-            self._stage.show_caption(self._build_detection_caption(chapter))
 
         self._print_detection_times()
         self._track_diagnosis()
         if not self._list_detecting_sources() and not self._has_noted_timeout:
             self._has_noted_timeout = True
             self._note_deviation(f"nothing was detected within {self._timeout_s:.0f}s")
-        async with run_meanwhile("PD status", self._wait_for_pd(chapter)):
-            await self._stage.wait_for_presenter(chapter)
+        await self._stage.wait_for_presenter(chapter)
 
     def _choose_sources(self, chapter: ScriptChapter) -> list[Vantage]:
         """Return the chapter's detection sources, except those that cannot see the fault or were already waited for."""
@@ -110,14 +106,6 @@ class DetectionChapters:
             f"the demo continued after {waited_s:.0f}s, before {' and '.join(missing)} detected the fault"
         )
         self._stage.print_line(self.skipped[-1])
-
-    async def _wait_for_pd(self, chapter: ScriptChapter) -> None:
-        """Update the caption if PD reports the fault while the chapter is still open."""
-        self._track_diagnosis()
-        if not self._list_detecting_sources() or self._is_pd_decided():
-            return
-        if await self._session.wait_until(self._is_pd_decided, PD_TIMEOUT_S):
-            self._stage.show_caption(self._build_detection_caption(chapter))
 
     def _is_pd_decided(self) -> bool:
         """Return whether PD has noticed the fault or is unable to see it."""

@@ -39,7 +39,7 @@ from .demo_run import DemoEnd
 from .detection_chapters import DetectionChapters
 from .election_chapter import show_elections
 from .script import ChapterAct, Script, ScriptChapter
-from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError
+from .stage import MAX_DEMO_S, DemoAbortedError, DemoStage, PlayOptions, WentBackError
 from .stopped_instances import list_stopped_instances, start_instances
 from .tuning_chapters import TuningChapters
 
@@ -52,7 +52,6 @@ LOAD_TIMEOUT_S = 30.0
 MIN_LOAD_INTERVALS = 10  # Reporting intervals to wait for before showing the throughput.
 AVERAGED_INTERVALS = 5
 RECOVERY_TIMEOUT_S = 90.0
-MAX_DEMO_S = 1e6
 
 # Performs a chapter's action (`chapter.does`). Returns None to continue, or an exit code to end the demo.
 ChapterHandler = Callable[[ScriptChapter], Awaitable[int | None]]
@@ -75,7 +74,6 @@ class GuidedDemo:
         self._tuning = TuningChapters(session, self._stage, self._note_deviation)
         self._detection = DetectionChapters(session, self._stage, options.detect_s, self._note_deviation)
         self._injected_indexes: list[int] = []  # The chapters whose faults are still active.
-        self._was_healthy_after_revert = False
         self._app_trial: FaultTrial | None = None  # The verdict of an application demo.
         self.reverts: list[Revert] = []
         self.deviations: list[str] = []  # Any deviation makes the demo a failure.
@@ -100,7 +98,10 @@ class GuidedDemo:
         self._session.set_demo(self)
         code = int(ExitCode.NOT_RUN)
         try:
-            async with run_meanwhile("kill switch", self._watch_kill_switch()):
+            async with (
+                run_meanwhile("kill switch", self._watch_kill_switch()),
+                run_meanwhile("captions", self._stage.refresh_captions()),
+            ):
                 code = await self._play_chapters()
         except DemoAbortedError:
             code = ExitCode.INTERRUPTED
@@ -120,7 +121,7 @@ class GuidedDemo:
         remaining_acts = [each.does for each in self._chapters[self._stage.index :]]
         has_shown_result = remaining_acts == [ChapterAct.REPORT]
         if remaining_acts == [ChapterAct.REVERT, ChapterAct.REPORT]:
-            has_shown_result = self._was_healthy_after_revert
+            has_shown_result = not self._injected_indexes and self._is_healthy()
         if code == ExitCode.INTERRUPTED and has_shown_result and _are_complete(self.reverts):
             code = ExitCode.OK
         return DemoEnd(
@@ -211,6 +212,7 @@ class GuidedDemo:
         )
         if not healthy:
             level = self._session.view().level.value
+            self._stage.show_caption(f"The cluster did not become healthy in time ({self._describe_unhealthy()}).")
             self._note_deviation(f"the cluster is {level}, so no fault is injected ({self._describe_unhealthy()})")
         await self._stage.wait_for_presenter(chapter, next_step="" if healthy else "ends the demo")
         return None if healthy else ExitCode.NOT_RUN
@@ -224,7 +226,7 @@ class GuidedDemo:
         stopped_instances = await list_stopped_instances(self._session)
         names = ", ".join(c.service for c in stopped_instances)
         if not stopped_instances:
-            self._stage.show_caption(f"The cluster is not healthy yet: {self._describe_unhealthy()}.")
+            self._stage.show_live_caption(lambda: f"The cluster is not healthy yet: {self._describe_unhealthy()}.")
         elif self._options.auto:
             command = shlex.join(["docker", "start", *(c.name for c in stopped_instances)])
             self._stage.print_line(f"{names} is not running; on Docker, start it with `{command}`")
@@ -323,7 +325,6 @@ class GuidedDemo:
             return ExitCode.REFUSED
 
         self._injected_indexes.append(self._stage.index)
-        self._was_healthy_after_revert = False
         if expected_refusal:
             self._note_deviation(f"the guard should have refused this ({expected_refusal})")
         first = result[0]
@@ -374,18 +375,20 @@ class GuidedDemo:
         if self._check.is_violated():
             await self._check.end_check()
             await self._stage.wait_until(self._is_fault_over, RECOVERY_TIMEOUT_S)
-        self._was_healthy_after_revert = self._session.view().level is Level.GREEN
 
         if results and not self._has_guess:
-            healthy = "The fault is fully reverted and the cluster is healthy."
-            unhealthy = f"The fault is reverted, but the cluster is not healthy ({self._describe_unhealthy()})."
-            self._stage.show_caption(healthy if self._was_healthy_after_revert else unhealthy)
-        if self._was_healthy_after_revert:
+            self._stage.show_live_caption(self._describe_recovery)
+        if self._is_healthy():
             self._stage.print_line("the cluster has recovered")
         else:
             self._stage.print_line(f"the cluster is not healthy yet: {self._describe_unhealthy()}")
         await self._check.end_check()
         await self._stage.wait_for_presenter(chapter)
+
+    def _describe_recovery(self) -> str:
+        if self._is_healthy():
+            return "The fault is fully reverted and the cluster is healthy."
+        return f"The fault is reverted, but the cluster is not healthy yet ({self._describe_unhealthy()})."
 
     @property
     def _has_guess(self) -> bool:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from console.session.live import Session
 
 DETECTION_TIMEOUT_S = 30.0  # PD can take 20s or more to detect a fault. The demo continues after this timeout.
+MAX_DEMO_S = 1e6
 MIN_SKIP_DELAY_S = 2.0  # Keeps an accidental second `space` from skipping a step that just started.
 
 
@@ -53,6 +54,7 @@ class DemoStage:
         self.tuned_settings = ""
         self._next_step = ""  # What `space` does, if it does not open the next chapter.
         self._caption = ""
+        self._describe_state: Callable[[], str] | None = None  # Set while the caption follows the cluster.
         self._failed_index: int | None = None
         # `_is_waiting` is set while waiting for the presenter, and `_skip` asks to end a wait for the cluster.
         self._is_aborted = self._going_back = self._skip = self._is_waiting = False
@@ -91,6 +93,24 @@ class DemoStage:
     def show_caption(self, caption: str) -> None:
         """Set the current chapter's caption."""
         self._caption = caption
+        self._describe_state = None
+        self._publish_chapter()
+
+    def show_live_caption(self, describe_state: Callable[[], str]) -> None:
+        """Set a caption about the current state, which `refresh_captions` updates until the next caption is set."""
+        self.show_caption(describe_state())
+        self._describe_state = describe_state
+
+    async def refresh_captions(self) -> None:
+        """Keep live captions up to date until canceled."""
+        while await self._session.wait_until(lambda: self._read_caption() != self._caption, MAX_DEMO_S):
+            self._caption = self._read_caption()
+            self._publish_chapter()
+
+    def _read_caption(self) -> str:
+        return self._caption if self._describe_state is None else self._describe_state()
+
+    def _publish_chapter(self) -> None:
         self._session.set_chapter(self._build_chapter())
 
     def mark_failed(self) -> None:
@@ -134,12 +154,12 @@ class DemoStage:
             self._continue.clear()
             self._is_waiting = True
             self._next_step = next_step
-            self.show_caption(self._caption)
+            self._publish_chapter()
             if not (self._is_aborted or self._going_back):
                 await self._continue.wait()
             self._is_waiting = False
             self._next_step = ""
-            self.show_caption(self._caption)
+            self._publish_chapter()
         self._raise_if_stopped()
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float, *, is_skippable: bool = True) -> bool:
@@ -159,11 +179,11 @@ class DemoStage:
 
         if is_skippable and not self._options.auto and not condition():
             self._wait_deadline = began + seconds
-            self.show_caption(self._caption)
+            self._publish_chapter()
         await self._session.wait_until(is_over, real_s)
         if self._wait_deadline is not None:
             self._wait_deadline = None
-            self.show_caption(self._caption)
+            self._publish_chapter()
         self._raise_if_stopped()
         return condition()
 

@@ -12,9 +12,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from console.demo.captions import ANSWER_FORM
-from console.demo.guided_demo import MAX_DEMO_S, GuidedDemo
+from console.demo.guided_demo import GuidedDemo
 from console.demo.script import load_scripts
-from console.demo.stage import PlayOptions
+from console.demo.stage import MAX_DEMO_S, PlayOptions
+from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.cluster import Cluster, Interval, PdStore, Probe, Store, Workload
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
@@ -401,3 +402,23 @@ async def test_an_automatic_demo_names_the_command_for_a_stopped_store(monkeypat
     code, lines, _ = await play_demo(DemoSession(level=Level.YELLOW))
     assert code == 6
     assert any("`docker start lab-tikv1-1`" in line for _, line in lines)
+
+
+@pytest.mark.thorough
+def test_caption_and_result_follow_a_recovery_whose_wait_was_skipped() -> None:
+    async def present() -> None:
+        async with open_virtual_session(seed=1) as session:
+            demo = GuidedDemo(session, load_scripts()["store-kill"], PlayOptions(lambda *_: None))
+            running = asyncio.create_task(demo.run())
+            await asyncio.sleep(1)
+            while not session.view().chapter.caption.startswith("The fault is reverted, but"):
+                chapter = session.view().chapter
+                if chapter.waiting or chapter.number == chapter.total - 1:
+                    demo.next_chapter()
+                await asyncio.sleep(0.5)
+            await asyncio.sleep(30)
+            assert session.view().chapter.caption.endswith("the cluster is healthy.")
+            await demo.abort()
+            assert demo.summarize_end(await running).code == 0
+
+    run_in_virtual_time(present())

@@ -169,3 +169,8 @@ def test_demo_runs_the_given_seed(option: list[str], seed: int, monkeypatch: pyt
     monkeypatch.setattr("console.demo.tape.virtual_session.play_demo", report_seed)
     with pytest.raises(CommandError, match=f"^seed {seed}$"):
         demo.main(["--sim", "--auto", "--plain", *option], standalone_mode=False)
+
+
+def test_recording_refuses_a_kubernetes_cluster(tmp_path: Path) -> None:
+    with pytest.raises(CommandError, match="requires a simulated cluster"):
+        demo.main(["--record", str(tmp_path / "demo.cast"), "--kube", "lab"], standalone_mode=False)
