@@ -223,7 +223,7 @@ class Fusion:
             finding = episode.finding
             if finding.onset < end < min(episode.end, t):
                 remaining_finding = replace(finding, onset=end, seen=max(end, finding.seen))
-                remainder = Episode(remaining_finding, episode.role, is_remainder=True)
+                remainder = Episode(remaining_finding, episode.role, is_remainder=True, domains=episode.domains)
                 episode.finding = replace(finding, cleared=end)
                 self._has_pending_changes = True
                 self._recent.append(remainder)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import IntEnum, auto
 
+from console.model.domains import find_failed_domain
 from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
@@ -65,6 +66,21 @@ def join_same_domain(episode: Episode, cause: Cause, _t: float) -> Relation | No
     is_simultaneous = abs(finding.onset - root.finding.onset) <= DOMAIN_SPREAD_S and cause.evidence_end > finding.onset
     is_colocated = any(domain.servers >= cause.components for domain in episode.domains)
     return Relation.OWN if is_alike and is_simultaneous and is_colocated else None
+
+
+def join_rest_of_domain(episode: Episode, cause: Cause, _t: float) -> Relation | None:
+    """Join a server that shows a network problem later than most of its zone or host.
+
+    Its onset is only an estimate, and an earlier fault on the server can mask the start of the problem.
+    """
+    finding = episode.finding
+    if cause.is_reported or finding.component in cause.components or finding.is_fact:
+        return None
+    is_alike = Kind.PATH in episode.row.indicates & cause.root.row.indicates and episode.strength in DIRECT_OR_STRONGER
+    is_during = cause.root.finding.onset <= finding.onset < cause.evidence_end
+    if is_alike and is_during and find_failed_domain(episode.domains, cause.components) is not None:
+        return Relation.OWN
+    return None
 
 
 def join_announced_exit(episode: Episode, cause: Cause, _t: float) -> Relation | None:
@@ -231,6 +247,7 @@ def join_aftermath(episode: Episode, cause: Cause, t: float) -> Relation | None:
 FUSION_RULES: tuple[Callable[[Episode, Cause, float], Relation | None], ...] = (
     join_same_moment,
     join_same_domain,
+    join_rest_of_domain,
     join_announced_exit,
     join_crash_loop,
     reject_stronger,

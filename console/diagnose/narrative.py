@@ -126,7 +126,8 @@ def diagnose(
     is_tso_measured = bool(impact.select(ImpactType.BLOCKED))
     title_placeholders = dict(placeholders)
     if was_pd_leader(placeholders["c"], incident):
-        title_placeholders["c"] += " (PD leader)"
+        is_replaced = cluster.leader not in (None, placeholders["c"])
+        title_placeholders["c"] += " (former PD leader)" if is_replaced else " (PD leader)"
     sentences = _Sentences(
         headline=_write_headline(signature, shown_fault, best.confidence, incident, placeholders),
         title=_write_headline(signature, shown_fault, best.confidence, incident, title_placeholders),

@@ -291,7 +291,7 @@ def test_gradual_leader_loss_is_counted_from_initial_count(
         incidents = feed_all(detection, stream.run(30 + 4 * n, 34 + 4 * n))
     texts = [f.text for f in get_only(incidents).findings]
     assert [f.value for f in incidents[0].findings if f.symptom is Symptom.LEADERS_LEFT] == [4]
-    assert "tikv0's leaders moved to tikv1" in texts, texts
+    assert "tikv0's leaders moved to other stores" in texts, texts
 
 
 @pytest.mark.thorough

@@ -9,6 +9,7 @@ from console.detect.symptoms import SYMPTOMS
 from console.diagnose.narrative import diagnose
 from console.diagnose.rules import rank_hypotheses
 from console.model.cluster import Cluster, Observer
+from console.model.domains import Domain, DomainType
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
 from console.util.structs import replace
@@ -35,8 +36,9 @@ def build_restart(component: str, began: float) -> Finding:
     return build(Symptom.EXITED, component, began, began + 3, fault=FaultWord.RESTART, value=0)
 
 
-def fuse(*findings: Finding) -> tuple[Incident, ...]:
+def fuse(*findings: Finding, domains: tuple[Domain, ...] = ()) -> tuple[Incident, ...]:
     fusion = Fusion()
+    fusion.domains = domains
     for t in range(400):
         raised = [replace(f, cleared=None) for f in findings if f.seen == t]
         fusion.update_incidents(t, [*(f for f in findings if f.cleared == t), *raised])
@@ -236,3 +238,14 @@ def test_unexplained_slowdown_on_busy_host_has_info_severity(symptom: Symptom, p
 def test_pd_config_change_does_not_inherit_start_of_earlier_slowdown(symptom: Symptom) -> None:
     incidents = fuse(build(Symptom.CLIENT_SLOW, None, 10, 60), build(symptom, "tikv1", 30, 60))
     assert [(i.components, i.began) for i in incidents] == [((), 10), (("tikv1",), 30)]
+
+
+@pytest.mark.parametrize(
+    ("symptom", "server", "incident_count"),
+    [(Symptom.DELAYED, "pd1", 1), (Symptom.DELAYED, "pd2", 2), (Symptom.EXITED, "pd1", 2)],
+)
+def test_zone_latency_includes_a_server_that_shows_it_late(symptom: Symptom, server: str, incident_count: int) -> None:
+    zone = Domain(DomainType.ZONE, "b", frozenset(("tikv1", "tikv4", "pd1")))
+    stores = [build(Symptom.DELAYED, name, began=10, ended=60) for name in ("tikv1", "tikv4")]
+    late = build(symptom, server, began=18, ended=60)
+    assert len(fuse(*stores, late, domains=(zone,))) == incident_count

@@ -76,7 +76,7 @@ def test_pd_settings_account_for_a_tso_outage() -> None:
 
 def test_pd_failover_has_one_duration() -> None:
     (diagnosis,) = play(ClusterSpec(), "kill", 20, "pd-leader").view.verdicts.values()
-    assert "(PD leader) was killed" in diagnosis.sections.headline
+    assert "(former PD leader) was killed" in diagnosis.sections.headline
     assert "blocking transactions for" in diagnosis.narrative
     assert " took over." in diagnosis.narrative
     assert "leaderless" not in diagnosis.narrative

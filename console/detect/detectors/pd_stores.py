@@ -8,17 +8,14 @@ from collections.abc import Mapping
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import SYMPTOMS, Kind, Signal
 from console.model.cluster import Cluster, PdStore
-from console.model.component import natural_sort_key
 from console.model.health.component_health import MAX_BUSY_HEARTBEAT_AGE_S
 from console.model.health.health_problems import is_joining, is_tombstone
 from console.model.vocabulary import Symptom
-from console.util.formatting import join_words
 
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2
 LATE_HEARTBEAT_S = 12.5  # the interval, plus a margin for delivery and host load
 MIN_KNOWN_SHARE = 0.9  # fraction of the previous total leader count
 LEAVING_S = 20.0  # a pause this long ends a series of leader departures
-MAX_NAMED_SUCCESSORS = 3
 
 
 class PdStoreDetector(Detector):
@@ -66,8 +63,8 @@ class PdStoreDetector(Detector):
             before = before if is_same_cause else self._leaders
             self._leader_departures[name] = t, before
             if not count:
-                successors = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
-                detail = join_words(successors) if 0 < len(successors) <= MAX_NAMED_SUCCESSORS else "other stores"
+                # The new leaders are not named, because PD rebalances them within seconds.
+                detail = "another store" if before[name] == 1 else "other stores"
                 ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], detail=detail)
         self._leaders = leaders
 
