@@ -21,6 +21,7 @@ from console.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.structs import replace
 
+from .expected_symptoms import describe_symptoms
 from .lab import Lab
 from .pd.admin import find_leader
 
@@ -252,7 +253,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """Return the symptoms to expect on these targets, given the current cluster state."""
-        return self.spec.signature
+        return describe_symptoms(self.spec, cluster, targets)
 
     def describe_revert(self, undo: UndoT) -> str:
         """Return a one-line description of how the fault will be reverted."""

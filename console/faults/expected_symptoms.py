@@ -1,0 +1,39 @@
+"""Adapts a fault's expected symptoms to the roles of its targets, for the preview."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from console.model.cluster import Cluster
+from console.model.component import Role
+from console.model.fault import Fault
+from console.model.vocabulary import FaultWord
+from console.tikv.names import find_role
+
+# In the signatures of these faults, the first clause applies to any server, and the others only to a store.
+_OUTAGE_FAULTS = (
+    FaultWord.KILL,
+    FaultWord.STOP,
+    FaultWord.PAUSE,
+    FaultWord.RESTART,
+    FaultWord.CRASH_LOOP,
+    FaultWord.PARTITION,
+    FaultWord.ISOLATE_PEERS,
+    FaultWord.FLAPPING,
+)
+
+
+def describe_symptoms(fault: Fault, cluster: Cluster, targets: Sequence[str]) -> str:
+    """Return the catalog's symptoms. If no target is a store, replace those that only a store can have."""
+    roles = {find_role(cluster, target) for target in targets}
+    if fault.kind not in _OUTAGE_FAULTS or not roles or Role.STORE in roles:
+        return fault.signature
+    server_symptom, _, _ = fault.signature.partition("; ")
+    symptoms = [server_symptom]
+    if cluster.leader in targets:
+        symptoms.append("transactions are blocked while PD has no leader")
+    elif Role.PD in roles:
+        symptoms.append("transactions continue if PD keeps its leader and quorum")
+    if Role.TIDB in roles:
+        symptoms.append("its SQL connections fail or hang")
+    return "; ".join(symptoms)
