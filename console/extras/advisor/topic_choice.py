@@ -117,7 +117,8 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
 
     is_suggested = bool(question.components) or best.topic in _list_likely_topics(view)
     is_known_question = asks_for_state and split_words(best.example) == split_words(question.text)
-    is_likely = is_certain or is_suggested or is_known_question
+    has_live_answer = asks_for_state and view is not None and QUESTION_TOPICS[best.topic].needs_cluster
+    is_likely = is_certain or is_suggested or is_known_question or has_live_answer
     return Choice(QUESTION_TOPICS[best.topic], best.details[0], best.example, is_certain, is_likely)
 
 

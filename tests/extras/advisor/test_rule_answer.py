@@ -276,3 +276,9 @@ async def test_specific_question_gets_direct_answer(view: View | None, question:
 async def test_proposal_uses_requested_fault_type_and_duration() -> None:
     answer = await ask_advisor(fakes.build_view(), "how do I simulate a partition for 30 seconds")
     assert "inject partition random 30" in [p.line for p in answer.proposals]
+
+
+async def test_live_answer_precedes_manual_sections() -> None:
+    answer = await ask_advisor(DIAGNOSED_VIEW, "Which store has the most leaders right now")
+    before_manual, _, _ = answer.text.partition("### ")
+    assert "tikv0" in before_manual
