@@ -204,16 +204,16 @@ def format_database(run_id: str) -> str:
 
 
 def format_counts(analysis: Analysis) -> str:
-    """Return text such as `4,812 operations checked, 7 writes unconfirmed, no violation`."""
+    """Return text such as `4,812 operations checked, 7 writes got no response, no violation`."""
     words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
     return f"{format_operation_counts(analysis)}, {words.get(analysis.verdict, analysis.verdict.label)}"
 
 
 def format_operation_counts(analysis: Analysis) -> str:
-    """Return `4,812 operations checked, 7 writes unconfirmed`. An unconfirmed write may or may not have committed."""
+    """Return `4,812 operations checked, 7 writes got no response`. Such a write may or may not have committed."""
     text = f"{pluralize(analysis.checked, 'operation')} checked"
     if analysis.unknown:
-        text += f", {pluralize(analysis.unknown, 'write')} unconfirmed"
+        text += f", {pluralize(analysis.unknown, 'write')} got no response"
     return text
 
 

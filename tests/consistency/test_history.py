@@ -165,7 +165,7 @@ def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check:
     code, output = check((tmp_path / "own.jsonl").read_bytes())
     assert code == 1
     assert output.splitlines()[:2] == [
-        "violated: 2 operations checked, 1 write unconfirmed",
+        "violated: 2 operations checked, 1 write got no response",
         "Client 3 found nothing in a swap on tikv2 at 12.4s, although the write of 41 was acknowledged at 11.9s.",
     ]
 

@@ -120,7 +120,7 @@ async def test_stale_reads_are_limited_to_fault_and_marked_in_report() -> None:
     assert calls == ["check", "inject kill n-1", "stale True", "stale False", "put back", "check ended"]
     assert [gate.name for gate in run.gates if gate.mandatory and not gate.passed] == ["No Data Corruption"]
     report, lanes = build_report(run), build_journal(run)["chaos-console"]["consistency"]["lanes"]
-    assert "4,812 operations checked, 7 writes unconfirmed, VIOLATED" in report
+    assert "4,812 operations checked, 7 writes got no response, VIOLATED" in report
     assert "| 3 | r1 | read 41 | tikv2 | ok | 30.000 | 30.100 |" in report
     assert "\n".join(lanes) in report
     (marked,) = (lane for lane in lanes if "!" in lane)

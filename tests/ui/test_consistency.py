@@ -37,7 +37,7 @@ async def test_a_wide_bar_has_the_longest_write_gap() -> None:
 
 async def test_bar_shows_counts_and_check_screen_keys_work() -> None:
     async with open_app(size=(80, 24), view=fakes.build_checking()) as d:
-        assert "4,812 operations checked, 7 writes unconfirmed, no violation" in d.read_text("#throughput")
+        assert "4,812 operations checked, 7 writes got no response, no violation" in d.read_text("#throughput")
         await d.press("C", "S", "x")
         assert " kill on tik" in d.screen_text
         assert (d.session.list_calls("stale reads"), d.session.list_calls("stop check")) == ([(True,)], [()])

@@ -7,10 +7,11 @@ import re
 
 import pytest
 
-from console.model.cluster import Cluster
+from console.model.cluster import ClientErrorBurst, Cluster
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault_record import FaultRecord
 from console.model.view import TimelineEvent, View
+from console.model.vocabulary import ClientErrorKind
 from console.ui.panes.diagnosis import build_other_incidents
 from console.ui.panes.shown_diagnosis import find_contradiction, find_deciding_test, find_shown_run
 from console.ui.panes.strip import filter_events
@@ -474,3 +475,15 @@ async def test_every_size_shows_cause_impact_and_action(size: tuple[int, int]) -
     labels = re.findall(r"│ (Cause|Evidence|Impact|Action)\b", text)
     assert labels == ["Cause", "Evidence", "Impact", "Action"]
     assert "more below" not in text
+
+
+@pytest.mark.thorough
+async def test_errors_are_shown_with_their_time_window() -> None:
+    view = fakes.build_view()
+    load = view.cluster.workload
+    burst = ClientErrorBurst(at=NOW, first=NOW - 30, kind=ClientErrorKind.REFUSED, address="tikv1:20160", count=40)
+    intervals = (*load.intervals[:-1], replace(load.intervals[-1], errors=7))
+    load = replace(load, intervals=intervals, complaints={("tikv1", burst.kind): burst})
+    text = await read_pane(replace(view, cluster=replace(view.cluster, workload=load)), "#throughput")
+    assert "7 failed in 1s" in text
+    assert "errors in the last 10s: refused or reset" in text

@@ -8,6 +8,8 @@ from console.diagnose.ambiguity import compare_diagnoses
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.component import Role
 from console.model.diagnosis import Diagnosis
+from console.model.impact_periods import ImpactPeriod, ImpactType, Source
+from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Incident, Vantage
 from console.model.sql_causes import Layer, SqlCause, SqlExplanation
 from console.model.sql_evidence import ConnectResult, SqlEvidence, SqlProbeRound
@@ -15,6 +17,7 @@ from console.model.view import View
 from console.model.vocabulary import Symptom
 from console.session.records.milestones import build_observed_record
 from console.ui.cluster_map.endpoint import describe_endpoint
+from console.ui.panes.timer import describe_client_impact
 from console.util.structs import replace
 
 from . import fakes, parts
@@ -58,3 +61,11 @@ def test_endpoint_failure_is_a_warning_until_confirmed_and_hidden_when_stale() -
 def test_sql_outage_does_not_wait_for_pd_or_offer_a_server_test() -> None:
     assert not build_observed_record(DiagnosedIncident(INCIDENT, DIAGNOSIS)).pd_sees
     assert not compare_diagnoses(DIAGNOSIS, replace(DIAGNOSIS, fault="pause", sql=None)).probe
+
+
+@pytest.mark.parametrize(("is_rejection", "caption"), [(True, "clients failing"), (False, "clients slowed")])
+def test_timer_reports_rejected_requests_as_failing(is_rejection: bool, caption: str) -> None:
+    diagnosis = replace(DIAGNOSIS, sql=replace(EXPLANATION, is_rejection=is_rejection))
+    drop = ImpactPeriod(ImpactType.DEGRADED, Source.CLIENT, BEGAN, parts.NOW, is_ongoing=True)
+    record = build_observed_record(DiagnosedIncident(INCIDENT, diagnosis))
+    assert describe_client_impact(replace(record, impact=ImpactSummary(periods=(drop,)))).caption == caption

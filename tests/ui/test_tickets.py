@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.model.ticket import TicketAct
+from console.ui.screens.incidents import build_incident_cells
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app
@@ -51,3 +53,20 @@ async def test_incident_without_a_ticket_says_so() -> None:
         assert "a record has none" in d.read_text("#incidents")
         assert d.notice == "a record has none"
         assert d.session.list_calls("act") == []
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("size", "has_times"), [((80, 24), False), ((120, 40), True)])
+async def test_detection_times_have_clear_gaps_and_a_caption(size: tuple[int, int], has_times: bool) -> None:
+    async with open_app(view=fakes.build_detected(), size=size) as d:
+        await d.press("i")
+        shown = d.read_text("#incidents")
+        assert ("  PD NOTICED  " in shown) is has_times
+        assert ("to detection" in shown) is has_times
+
+
+def test_incident_ends_when_its_fault_record_is_healthy() -> None:
+    record = fakes.build_detected().fault_records[-1]
+    incident = replace(record.incidents[0].incident, ended=300.0)
+    cells = build_incident_cells(incident, record=replace(record, healthy=304.0))
+    assert cells["ended"] == ("05:04", "dim")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import deque
 
 from console.impact.cluster_status import build_cluster_status
 from console.impact.lag import is_serving
@@ -180,7 +180,9 @@ class Throughput(Pane):
                 self.view.cluster.workload.counted_by, find_tool_name(self.view)
             )
         rate = self._build_rate(interval, UNIT_BY_STATE.get(load_state, "ops/s"))
-        failed = line((f"{format_count(interval.errors)} failed", "bad")) if interval.errors else EMPTY_LINE
+        failed = EMPTY_LINE
+        if interval.errors:
+            failed = line((f"{format_count(interval.errors)} failed in {format_duration(interval.seconds)}", "bad"))
         latency = (
             self._build_latency(interval) if interval.count else EMPTY_LINE
         )  # With no requests, latency looks healthy.
@@ -297,12 +299,12 @@ class Throughput(Pane):
         if load.by_stores and cluster.reads.pause_reason:
             return [line((f"read probes off: {cluster.reads.pause_reason}", "dim"))]
 
-        counts = Counter[str]()
-        for burst in load.complaints.values():
-            if cluster.t - burst.at <= PRESENT_ERRORS_S:
-                counts[ERROR_CLASSES[burst.kind]] += burst.count
-        words = ", ".join(f"{count} {_ERROR_WORDS[name]}" for name, count in counts.most_common())
-        return [line(("errors in the client log: ", "dim"), (words, "warn"))] if counts else []
+        # Counts are omitted, because each burst covers a different time and is dropped when its server responds.
+        recent_bursts = [burst for burst in load.complaints.values() if cluster.t - burst.at <= PRESENT_ERRORS_S]
+        error_classes = {ERROR_CLASSES[burst.kind] for burst in recent_bursts}
+        words = ", ".join(word for name, word in _ERROR_WORDS.items() if name in error_classes)
+        label = f"client log errors in the last {format_duration(PRESENT_ERRORS_S)}: "
+        return [line((label, "dim"), (words, "warn"))] if words else []
 
     def _build_server_rate(self) -> Line:
         """Return the request rate that the servers report, or the workload hint if they report none."""

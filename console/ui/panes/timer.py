@@ -116,6 +116,8 @@ def describe_client_impact(record: FaultRecord) -> Figure:
     for impact_type, caption in _CAPTION_BY_IMPACT_TYPE.items():
         period = impact.find_longest(impact_type)
         if period is not None:
+            if _is_rejection(record) and impact_type in (ImpactType.STALLED, ImpactType.DEGRADED):
+                caption = "{subject} failing" if period.is_ongoing else "{subject} failed"
             subject = "reads" if period.source is Source.PROBES else period.source.subject
             return Figure(f"{period.seconds:.0f}", caption.format(subject=subject), choose_impact_tone(impact))
     if impact.is_elsewhere:
@@ -123,6 +125,12 @@ def describe_client_impact(record: FaultRecord) -> Figure:
     if not impact.is_complete:
         return Figure(UNKNOWN_FIGURE, "not measured", "dim")
     return Figure("0", "reads stalled" if impact.source is Source.PROBES else "client impact", "dim")
+
+
+def _is_rejection(record: FaultRecord) -> bool:
+    """Return whether throughput fell because requests were rejected, which the header reports as failing."""
+    diagnosis = record.diagnosis
+    return diagnosis is not None and diagnosis.sql is not None and diagnosis.sql.is_rejection
 
 
 def list_timings(record: FaultRecord, view: View) -> list[Timing]:

@@ -23,8 +23,8 @@ from console.ui.formatting import format_clock, format_seconds
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice, TicketActRequested, TicketsChanged
-from console.ui.styled_text import EMPTY_LINE, Line, Span, line, wrap
-from console.ui.table import Cell, Column, fit_grid
+from console.ui.styled_text import EMPTY_LINE, Line, Span, get_plain_text, line, wrap
+from console.ui.table import MINOR_COLUMN, Cell, Column, Grid, fit_column, fit_grid, normalize_cell
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
 from console.util.formatting import format_utc_minute, pluralize
@@ -53,7 +53,7 @@ _STATE_CELLS: dict[TicketState, Span] = {
     TicketState.RESOLVED: ("○ resolved", "dim"),
 }
 _SEVERITY_STYLES = {"critical": "bad", "warning": "warn"}
-MIN_SOURCE_WIDTH = 6
+MAX_COLUMN_WIDTH = 20
 FLICKER_KEY = "flickers"
 NO_TICKET = "no ticket: withdrawn and info-level incidents do not create one"
 
@@ -108,22 +108,30 @@ class NotePrompt(Prompt):
         self.host.post_message(TicketActRequested(self.ticket, TicketAct.NOTE, text))
 
 
-def _list_columns(cluster: Cluster) -> tuple[Column, ...]:
+def _fit_incident_table(cluster: Cluster, rows: Sequence[dict[str, Cell]], room: int) -> Grid:
+    """Size the columns to their content. The detection times are shown together, if they fit with clear gaps."""
+
+    def fit(key: str, title: str, *, keep: int, right: bool = False) -> Column:
+        texts = [get_plain_text(normalize_cell(row[key])) for row in rows if key in row]
+        return fit_column(Column(key, title, len(title), keep, right), texts, MAX_COLUMN_WIDTH)
+
+    main_columns = [
+        fit("state", "", keep=100),
+        fit("id", "INCIDENT", keep=90),
+        fit("component", "COMPONENT", keep=95),
+        fit("ticket", "TICKET", keep=88),
+        fit("diagnosis", "DIAGNOSIS", keep=85),
+        fit("began", "BEGAN", keep=80, right=True),
+        fit("ended", "ENDED", keep=MINOR_COLUMN - 2, right=True),
+    ]
     source_columns = []
-    for index, vantage in enumerate(Vantage):
+    for vantage in Vantage:
         title = "PD NOTICED" if vantage is Vantage.PD else name_vantage(vantage.value, cluster).upper()
-        width = max(MIN_SOURCE_WIDTH, len(title))
-        source_columns.append(Column(vantage.value, title, width=width, keep=70 - index, right=True))
-    return (
-        Column("state", "", width=9, keep=100),
-        Column("id", "INCIDENT", width=10, keep=90),
-        Column("component", "COMPONENT", width=16, keep=95),
-        Column("ticket", "TICKET", width=15, keep=88),
-        Column("diagnosis", "DIAGNOSIS", width=20, keep=85),
-        Column("began", "BEGAN", width=7, keep=80, right=True),
-        Column("ended", "ENDED", width=7, keep=60, right=True),
-        *source_columns,
-    )
+        source_columns.append(fit(vantage.value, title, keep=MINOR_COLUMN - 1, right=True))
+    table = fit_grid([*main_columns, *source_columns], room)
+    if all(column in table.columns for column in source_columns):
+        return table
+    return fit_grid(main_columns, room)
 
 
 def build_incident_cells(
@@ -138,17 +146,20 @@ def build_incident_cells(
     """
     is_open = incident.ended is None
     began = incident.began
+    ended_at = incident.ended
     detection_times: dict[str, float | None] = dict(incident.find_detection_times())
     # As on the dashboard, PD has noticed a fault when it reports it. Its metrics may show symptoms earlier.
     detection_times[Vantage.PD] = incident.filter_to_pd_reports().find_detection_times().get(Vantage.PD)
     if record is not None and record.injection and record.incident == incident.id:
         began = record.began
+        if not is_open and len(record.incidents) == 1:
+            ended_at = record.healthy or ended_at  # The ticket and the diagnosis use this time too.
         detection_times = {**dict(record.lanes), Vantage.PD: record.pd_noticed}
 
     state = ("● open", "bad") if is_open else ("○ ended", "dim")
     component = incident.component if incident.domain is None else incident.domain.selector
     summary = ("—", "dim") if diagnosis is None else (f"{diagnosis.fault} {100 * diagnosis.confidence:.0f}%", "t")
-    ended = "—" if incident.ended is None else format_clock(incident.ended)
+    ended = "—" if ended_at is None else format_clock(ended_at)
     values: dict[str, Cell] = {
         "state": state,
         "id": (incident.id, "t"),
@@ -194,6 +205,7 @@ class IncidentList(Listing):
         self.tickets_loaded = False  # Whether the first ticket request has completed.
         self.tickets: tuple[Ticket, ...] = ()
         self.problem = ""  # Why the tickets could not be loaded.
+        self._shows_detection_times = False
 
     def watch_view(self) -> None:
         self.rebuild()
@@ -212,7 +224,7 @@ class IncidentList(Listing):
         return None
 
     def build_footer(self) -> Line:
-        return line(("seconds from BEGAN to detection", "dim"))
+        return line(("seconds from BEGAN to detection", "dim")) if self._shows_detection_times else EMPTY_LINE
 
     def build_heading(self) -> Line:
         return line(("Incidents", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
@@ -232,11 +244,14 @@ class IncidentList(Listing):
     def _build_incident_rows(self, columns: int) -> list[Row]:
         newest_first = sorted(self.view.incidents, key=lambda i: -i.began)
         if not newest_first:
+            self._shows_detection_times = False
             return [Row(line(("No incidents.", "dim")))]
-        table = fit_grid(_list_columns(self.view.cluster), columns)
-        shown_rows = [Row(table.build_row(self._build_cells(i)), i.id) for i in newest_first if not i.flicker]
+        cells_by_key = {i.id: self._build_cells(i) for i in newest_first if not i.flicker}
         if flickers := [i for i in newest_first if i.flicker]:
-            shown_rows.append(Row(table.build_row(build_flicker_cells(flickers)), FLICKER_KEY))
+            cells_by_key[FLICKER_KEY] = build_flicker_cells(flickers)
+        table = _fit_incident_table(self.view.cluster, list(cells_by_key.values()), columns)
+        self._shows_detection_times = any(column.key == Vantage.PD for column in table.columns)
+        shown_rows = [Row(table.build_row(cells), key) for key, cells in cells_by_key.items()]
         return [Row(table.build_header()), *filter_rows(shown_rows, self.filter_text)]
 
     def _build_cells(self, incident: Incident) -> dict[str, Cell]:
