@@ -38,7 +38,7 @@ demo: .venv/run.stamp ## Run a guided demo
 	@$(BIN)/python -m console demo $(ARGS)
 
 test: .venv/dev.stamp ## Run the quick tests (slow tests: ARGS=--rest, ARGS=--longest)
-	@$(BIN)/python -m tests.run $(ARGS)
+	@$(BIN)/python -m tests.tools.run $(ARGS)
 
 check: .venv/dev.stamp ## Check lint, formatting, types and import contracts
 	$(BIN)/ruff check .
@@ -55,11 +55,11 @@ cov: .venv/dev.stamp ## Measure branch coverage and enforce the minimum
 		$(patsubst %,--cov=console/%,$(COVERED)) --cov-branch --cov-report=term --cov-fail-under=$(COVERAGE_FLOOR) $(ARGS)
 
 bench: .venv/dev.stamp ## Benchmark the console against a minimal Textual app
-	@$(BIN)/python -m tests.bench $(ARGS)
+	@$(BIN)/python -m tests.tools.bench $(ARGS)
 
 # PROGRAMS is the directory containing pd-server and tikv-server. They listen on loopback.
 bystander: .venv/dev.stamp ## Measure monitoring overhead on real servers (PROGRAMS=DIR)
-	@$(BIN)/python -m tests.bystander $(PROGRAMS) $(ARGS)
+	@$(BIN)/python -m tests.tools.bystander $(PROGRAMS) $(ARGS)
 
 eval-quick: .venv/run.stamp ## Evaluate diagnosis accuracy on the simulator
 	@$(BIN)/python -m console eval --quick $(ARGS)
@@ -78,15 +78,15 @@ library-live: .venv/dev.stamp ## Run the experiment library in Docker
 
 # ENGINE=real uses mock servers in Docker. Reusing a SEED resumes an interrupted run.
 crash: .venv/dev.stamp ## Test crash recovery (CRASHES=100 ENGINE=sim|real SEED=N)
-	@$(BIN)/python -m tests.crash --crashes $(or $(CRASHES),100) --engine $(or $(ENGINE),sim) $(if $(SEED),--seed $(SEED)) $(ARGS)
+	@$(BIN)/python -m tests.tools.crash --crashes $(or $(CRASHES),100) --engine $(or $(ENGINE),sim) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 # HOURS is simulated time. ARGS="--full --speed 10" adds real network and disk I/O; --why lists growing object types.
 HOURS := 4
 soak: .venv/dev.stamp ## Check a long simulated session for resource leaks (HOURS=4)
-	@nice -n 19 $(BIN)/python -m tests.soak --hours $(HOURS) $(ARGS)
+	@nice -n 19 $(BIN)/python -m tests.tools.soak --hours $(HOURS) $(ARGS)
 
 screenshots: .venv/dev.stamp ## Regenerate screenshots and the GIF (requires DejaVu Sans Mono)
-	@$(BIN)/python -m tests.screenshots
+	@$(BIN)/python -m tests.tools.screenshots
 
 nettools: .venv/run.stamp ## Build the fault helper image
 	@$(BIN)/python -m console nettools $(ARGS)

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from console.util import secrets
-from tests.run import DEADLINE_VARIABLE, OUT_OF_TIME
+from tests.tools.run import DEADLINE_VARIABLE, OUT_OF_TIME
 
 # Disable Hypothesis timing checks, so that a busy machine cannot fail a test. Use the same examples in every run, so
 # that results depend only on the code. `make fuzz` searches for new examples.
@@ -47,7 +47,7 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup() -> None:
-    """Skip tests after the CI deadline. `tests/run.py` counts these skips and fails if there are any."""
+    """Skip tests after the CI deadline. `tests/tools/run.py` counts these skips and fails if there are any."""
     if time.time() > float(os.environ.get(DEADLINE_VARIABLE) or "inf"):
         pytest.skip(OUT_OF_TIME)
 

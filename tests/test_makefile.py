@@ -8,7 +8,7 @@ import zipfile
 
 import pytest
 
-from .source_copy import ROOT
+from tests.support.source_copy import ROOT
 
 pytestmark = pytest.mark.thorough
 WHEEL = "console-1-py3-none-any.whl"

@@ -13,7 +13,7 @@ import click
 import pytest
 
 from console.cli.main import cli
-from tests.pages import DOCS_FOLDER
+from tests.tools.pages import DOCS_FOLDER
 
 ROOT = DOCS_FOLDER.parent
 PAGES = sorted([*DOCS_FOLDER.rglob("*.md"), *ROOT.glob("*.md")])

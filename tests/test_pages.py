@@ -6,12 +6,12 @@ import click
 import pytest
 
 from console.cli.main import COMMANDS, UNLISTED_COMMANDS, cli
-from tests.pages import DOCS_FOLDER, PAGES
+from tests.tools.pages import DOCS_FOLDER, PAGES
 
 
 @pytest.mark.parametrize("name", PAGES)
 def test_generated_page_is_current(name: str) -> None:
-    assert (DOCS_FOLDER / name).read_text() == PAGES[name](), "`python -m tests.pages` writes it anew"
+    assert (DOCS_FOLDER / name).read_text() == PAGES[name](), "`python -m tests.tools.pages` writes it anew"
 
 
 @pytest.mark.parametrize("name", [name for name in COMMANDS if name not in UNLISTED_COMMANDS])

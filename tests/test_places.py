@@ -110,7 +110,7 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_is_in_the_manual(kind: str) -> None:
     manual = (ROOT / "docs/reference/faults.md").read_text(encoding="utf-8")
-    assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.pages` writes docs/reference/faults.md anew"
+    assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.tools.pages` writes docs/reference/faults.md anew"
 
 
 def test_every_diagnosis_value_is_documented() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from .run import DEADLINE_VARIABLE, OUT_OF_TIME, count_skipped, record_skips, run_together
+from tests.tools.run import DEADLINE_VARIABLE, OUT_OF_TIME, count_skipped, record_skips, run_together
 
 REPORT = """<testsuites><testsuite>
 <testcase name="a"/>

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from pytest_textual_snapshot import normalize_svg
 
-from tests.animation import build_digest, record_frames
-from tests.screenshots import OUTPUT_FOLDER, draw_demo, play_store_kill
+from tests.tools.animation import build_digest, record_frames
+from tests.tools.screenshots import OUTPUT_FOLDER, draw_demo, play_store_kill
 
 
 @pytest.mark.thorough

@@ -21,7 +21,7 @@ from console.model.cluster import Cluster
 from console.observe.supervised_source import run_meanwhile
 from console.settings import ApplicationSettings
 from console.util.secrets import redact_known_secrets
-from tests.local_http import CLOSE, LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import CLOSE, LocalHttp, LocalResponse, serve_http
 
 
 async def probe_once(**settings) -> ProbeResult:

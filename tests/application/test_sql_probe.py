@@ -15,8 +15,8 @@ from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.session.application_sql import build_sql_probe
 from console.settings import ApplicationSettings, SqlSettings
-from tests.mariadb import MariaDb, run_mariadb
-from tests.ports import reserve_port
+from tests.support.mariadb import MariaDb, run_mariadb
+from tests.support.ports import reserve_port
 
 pytestmark = pytest.mark.thorough
 

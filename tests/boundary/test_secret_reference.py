@@ -8,7 +8,7 @@ import pytest
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.util.safe_output import clean_line
-from tests.local_http import LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import RECORDS
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .console_process import ROOT, run_console
 

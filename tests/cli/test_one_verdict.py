@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from console.cli.main import run
-from tests.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
+from tests.support.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
 
 PREFIX = "/pd/api/v1"
 SCHEDULE = {"leader-schedule-limit": 4, "region-schedule-limit": 2048, "replica-schedule-limit": 64}

@@ -11,7 +11,7 @@ import pytest
 
 from console.cli.main import run
 from console.sim.server import SimServer
-from tests.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
+from tests.support.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
 
 pytestmark = pytest.mark.thorough
 

@@ -13,7 +13,7 @@ from console.extras.drills.drill import load_drills
 from console.model.fault_catalogue import FAULTS
 from console.session import game_master
 from console.sim.scenarios import load_scenarios
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 ROOT = Path(__file__).resolve().parents[2]
 

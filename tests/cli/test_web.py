@@ -15,7 +15,7 @@ import aiohttp
 import pytest
 
 from console.cli.run import remove_web_options
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 from .chromium import CHROMIUM_PATH, open_page
 from .web_process import run_console

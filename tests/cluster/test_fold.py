@@ -15,7 +15,7 @@ from console.model.cluster import Cluster, Workload
 from console.model.observation import HttpResponse, Observation, Reach
 from console.observe.record import read_record
 from tests.conftest import RECORDS
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 
 def observe(t: float, src: str, kind: str, data: Any) -> Observation:

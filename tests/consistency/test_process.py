@@ -21,8 +21,8 @@ from tests.cli.console_process import ROOT, run_console
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.kubernetes.settings import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
-from tests.pki import build_server_context
 from tests.sim.wires import wait_until
+from tests.support.pki import build_server_context
 
 from .stored_state import count_keys, list_journal
 

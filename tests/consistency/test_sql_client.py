@@ -38,8 +38,8 @@ from console.sim.physics.world import World
 from console.storage import Database
 from console.tikv.cluster_identity import ClusterIdentity
 from console.util.structs import replace
-from tests.mariadb import MariaDb, run_mariadb
-from tests.ports import reserve_port
+from tests.support.mariadb import MariaDb, run_mariadb
+from tests.support.ports import reserve_port
 
 pytestmark = pytest.mark.thorough
 SERVER_ID = "2bc87d9c-9500-43b4-95f0-43dbea2ad3d5"

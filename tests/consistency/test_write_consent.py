@@ -58,7 +58,7 @@ def register_tidb(world: World) -> None:
 
 
 def run_console(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "tests.unhurried", *words]
+    command = [sys.executable, "-m", "tests.support.unhurried", *words]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
 
 

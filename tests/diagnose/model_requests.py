@@ -13,7 +13,7 @@ from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.fault_catalogue import FAULTS
 from console.model.observation import Observation
 from tests.detect.builders import REFUSED_ANSWER, Stream, build_event
-from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
+from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
 API_KEY = "sk-ant-api03-canary-0123456789"
 

@@ -12,8 +12,8 @@ from console.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinkin
 from console.diagnose.llm.model_client import ModelClient, build_model_settings
 from console.settings import DiagnoseSettings
 from console.util.structs import replace
-from tests.local_http import LocalHttp, LocalResponse, serve_http
-from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
+from tests.support.local_http import LocalHttp, LocalResponse, serve_http
+from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
 from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure
 

@@ -23,7 +23,7 @@ from console.model.cluster import Cluster, Instance, Store
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.util.structs import replace
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 from tests.util.secret_shapes import PASSWORD_TEXTS
 
 from .model_answers import KILL_BUNDLE, build_answer

@@ -17,7 +17,7 @@ from console.extras.advisor.advisor import calculate_price
 from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.fault_catalogue import FAULTS
 from console.session.diagnoser import Diagnoser, save_prompt
-from tests.model_server import ScriptedEndpoint
+from tests.support.model_server import ScriptedEndpoint
 
 from .model_requests import API_KEY, build_kill_bundle, collect_chunks, collect_failure, create_diagnostician
 

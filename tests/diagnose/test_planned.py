@@ -8,7 +8,7 @@ from console.cluster import fold_all
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.observation import DOCKER, Observation
 from tests.detect.builders import REFUSED_ANSWER, Stream
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 
 def build_event(t: float, action: str, ident: str, name: str, service: str, **attributes: str) -> Observation:

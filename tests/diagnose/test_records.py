@@ -13,7 +13,7 @@ import pytest
 from console.observe.record import read_record
 from console.session.replay.json_report import ALL_VANTAGES, build_report
 from tests.conftest import RECORDS
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 
 @dataclass(frozen=True)

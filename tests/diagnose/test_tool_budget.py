@@ -18,7 +18,7 @@ from console.observe.addresses import ComponentAddresses
 from console.observe.instance_facts import InstanceFacts
 from console.session.diagnoser import ModelTools, save_tool_calls
 from console.tikv.pd_client import PdClient
-from tests.model_server import ScriptedEndpoint
+from tests.support.model_server import ScriptedEndpoint
 
 from .model_requests import build_kill_bundle, create_diagnostician
 

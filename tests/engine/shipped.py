@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.faults.shell import CommandResult, Shell
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 from . import images
 from .realbed import RealBed

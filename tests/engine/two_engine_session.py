@@ -16,7 +16,7 @@ from console.session.live import Session
 from console.session.options import Options
 from console.util.structs import replace
 from tests.faults.journal_file import kill_watchdog
-from tests.unhurried import relax_deadlines
+from tests.support.unhurried import relax_deadlines
 
 from .two_engines import TwoEngineBed
 

@@ -10,7 +10,7 @@ import pytest
 
 from console.platforms.docker.platform import DockerPlatform
 from console.session import game_master
-from tests import unhurried
+from tests.support import unhurried
 
 from .bed import Bed
 from .fixtures import ALL_KINDS, Sessions

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .bed import Bed
 from .crash_cases import Case, crash_console, snapshot_cluster, wait_until_restored, wait_until_reverted

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from console.model.fault import InjectionState, Outcome
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .bed import Bed
 from .cases import CASES, check_refusal

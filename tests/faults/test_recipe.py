@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.source_copy import ROOT, copy_source, run_tests_in
+from tests.support.source_copy import ROOT, copy_source, run_tests_in
 
 
 def read_snippets() -> list[str]:

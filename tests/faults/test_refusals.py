@@ -20,7 +20,7 @@ from console.model.placement import Placement, RegionPeers, RegionVoters
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.storage import audit
 from console.util.structs import replace
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands, build_monitored_cluster, read_monitored_cluster

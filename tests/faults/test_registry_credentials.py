@@ -17,7 +17,7 @@ from console.platforms.docker import images
 from console.platforms.docker.compose_lab import ComposeLab
 from console.platforms.docker.engine import Engine, EngineError, credentials, find_endpoint
 from console.platforms.docker.engine.credentials import DOCKER_HUB, find_registry
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 PASSWORD = "correct-horse"
 HELPER_SCRIPTS = {

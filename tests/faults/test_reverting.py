@@ -9,7 +9,7 @@ import pytest
 from console.faults.revert_procedure import RevertPace
 from console.model.fault import InjectionState, Outcome, Refusal
 from console.util.structs import replace
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import unhurried
+from tests.support import unhurried
 from tests.ui.terminal import Terminal
 
 from .bed import Bed

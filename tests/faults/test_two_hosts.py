@@ -174,7 +174,7 @@ async def test_status_names_an_engine_that_is_frozen(hosts: TwoHosts) -> None:
     hosts.door.hold("HTTP")
     words = ["status", f"--project={hosts.project}", "--wait=60", *(f"--engine={e}" for e in hosts.address.split())]
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "tests.unhurried", *words, cwd=ROOT, stdout=asyncio.subprocess.PIPE
+        sys.executable, "-m", "tests.support.unhurried", *words, cwd=ROOT, stdout=asyncio.subprocess.PIPE
     )
     output = (await process.communicate())[0].decode()
     hosts.door.let_go()

@@ -23,7 +23,7 @@ from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 STEP_S = 0.25
 RATE = 1000

@@ -16,7 +16,7 @@ from aiohttp import web
 from console.boundary.listener import close_listener
 from console.platforms.kubernetes.api.client import KubeApi
 from console.platforms.kubernetes.api.config import PLUGIN_VERSIONS, load_access
-from tests.pki import build_server_context
+from tests.support.pki import build_server_context
 
 CERTIFICATE = {"client-certificate": "cert.pem", "client-key": "key.pem"}
 UNAUTHORIZED = {"kind": "Status", "message": "Unauthorized"}

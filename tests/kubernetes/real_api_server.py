@@ -20,8 +20,8 @@ from console.model.platform import PlatformError
 from console.platforms.kubernetes.api.client import KubeApi
 from console.platforms.kubernetes.api.config import load_access
 from console.platforms.kubernetes.faults.chaos_objects import GROUP_PATH, RESOURCE_BY_KIND
-from tests.pki import create_certificates
-from tests.ports import reserve_port
+from tests.support.pki import create_certificates
+from tests.support.ports import reserve_port
 
 TIMEOUT_S, POLL_S = 180, 0.2
 PODS, CUTS = "/api/v1/namespaces/tidb/pods", f"{GROUP_PATH}/namespaces/tidb/networkchaos"

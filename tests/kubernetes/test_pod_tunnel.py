@@ -31,7 +31,7 @@ from console.sim.server import SimServer
 from console.sim.wire.kubernetes import server as api_server
 from console.sim.wire.kubernetes.server import KubeServer
 from console.tikv.tls import SPEAKS_TLS
-from tests.pki import build_server_context
+from tests.support.pki import build_server_context
 
 from ..faults.journal_file import kill_watchdog
 from .conftest import ADDRESS, TIMEOUT_S

@@ -28,7 +28,7 @@ from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 from console.storage import Database
 from console.util.structs import replace
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .conftest import ADDRESS
 

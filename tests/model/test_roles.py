@@ -10,7 +10,7 @@ import pytest
 from console.model.component import SERVER_ROLES, Role
 from console.tikv.command_line import find_program_role
 from console.tikv.names import extract_service_name, guess_role
-from tests.source_copy import ROOT, copy_source, run_tests_in
+from tests.support.source_copy import ROOT, copy_source, run_tests_in
 
 
 @pytest.mark.parametrize("role", SERVER_ROLES)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.pki import create_certificates
+from tests.support.pki import create_certificates
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from console.platforms.docker.engine import Engine, EngineError, find_endpoint, 
 from console.platforms.docker.engine.api_version import choose_version
 from console.sim.server import SimServer
 from console.sim.wire.docker.profile import ENGINE_PROFILES
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 
 @pytest.mark.parametrize(

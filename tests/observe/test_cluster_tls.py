@@ -16,7 +16,7 @@ from console.observe import probe
 from console.observe.tls_check import TlsCheck, is_tls_port
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import NO_TLS, SPEAKS_TLS, TlsAccess, TlsError, load_tls
-from tests.pki import OPENSSL, build_server_context, create_certificates
+from tests.support.pki import OPENSSL, build_server_context, create_certificates
 
 needs_openssl = pytest.mark.skipif(shutil.which(OPENSSL) is None, reason="no openssl on this machine")
 

@@ -15,7 +15,7 @@ import pytest
 
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 SSHD_PATH = shutil.which("sshd") or ("/usr/sbin/sshd" if Path("/usr/sbin/sshd").exists() else None)
 MISSING_PROGRAMS = [

@@ -13,7 +13,7 @@ import pytest
 
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
-from tests.pki import build_server_context
+from tests.support.pki import build_server_context
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pytest
 from console.model.observation import HttpResponse, Reach
 from console.observe import probe
 from console.tikv.pd_client import PdClient, use_fixed_members
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 from .servers import Handler, answer_ok, run_server, send_and_close
 

@@ -30,7 +30,7 @@ from console.observe.clock import Clock
 from console.session.factory import open_on_lab
 from console.session.live import Session
 from console.session.options import Options
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 CLONE_NEWNET = 0x40000000
 DEADLINE_S = 60.0

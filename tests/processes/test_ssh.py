@@ -18,7 +18,7 @@ from console.model.platform import PlatformError
 from console.platforms.processes.host_fault import check_need
 from console.platforms.processes.shell import MAX_LOCAL_SCRIPTS, LoginError, Shell
 from console.platforms.processes.ssh import MAX_SESSIONS, SshShell
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 from .conftest import SSHD_PATH, is_listening, wait_until
 

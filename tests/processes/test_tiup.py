@@ -28,7 +28,7 @@ from console.platforms.processes.inventory import Inventory
 from console.platforms.processes.topology import find_cluster_folder, read_topology
 from console.settings import Settings
 from console.tikv.tls import TlsError
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 from .conftest import (
     DEADLINE_S,

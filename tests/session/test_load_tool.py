@@ -23,7 +23,7 @@ from console.session import load_tool_controller
 from console.session.live import Session
 from console.session.options import Options
 from console.tikv.ycsb_output import parse_interval
-from tests.mariadb import run_mariadb
+from tests.support.mariadb import run_mariadb
 
 pytestmark = pytest.mark.thorough
 REPORT = "echo '[ 1s ] thds: 1 tps: 7.00 qps: 7.00 err/s: 0.00 reconn/s: 0.00'"

@@ -17,7 +17,7 @@ from console.sim.server import SimServer
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.kubernetes.settings import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
-from tests.pki import build_server_context
+from tests.support.pki import build_server_context
 
 from .read_probe_session import run_session
 

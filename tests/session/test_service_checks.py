@@ -12,7 +12,7 @@ from console.model.listed_rows import ServiceState, ServiceStatus
 from console.session import service_checks
 from console.session.service_checks import ServiceChecks
 from console.settings import AlertRoute, DiscordSettings, GitHubSettings, ServiceSettings, Settings
-from tests.local_http import LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 
 
 async def check_services(settings: Settings, home: Path, **environ: str) -> dict[str, ServiceStatus]:

@@ -14,7 +14,7 @@ import pytest
 
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .flights import Signals, SimFlight, read_signals, sort_signals
 

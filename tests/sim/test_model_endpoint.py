@@ -15,7 +15,7 @@ import pytest
 
 from console.sim.server import SimServer
 from console.sim.wire.anthropic.server import fill_schema
-from tests.model_server import SCENARIO_NAMES, ModelBehaviour, ScriptedEndpoint
+from tests.support.model_server import SCENARIO_NAMES, ModelBehaviour, ScriptedEndpoint
 
 from .wires import create_client, wait_until
 

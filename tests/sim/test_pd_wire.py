@@ -12,7 +12,7 @@ import pytest
 
 from console.sim.physics.pd.config import parse_go_duration
 from console.sim.server import SimServer
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .wires import call_engine, create_client, read_samples, wait_until
 

@@ -13,7 +13,7 @@ from textual.pilot import Pilot
 
 from console.model.fault import Refusal
 from console.ui.app import ConsoleApp
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 from tests.ui import fakes
 from tests.ui.fake_session import FakeSession
 from tests.ui.happenings import COMPLETE_REVERT, PARTIAL_REVERT

@@ -22,7 +22,7 @@ from console.ui.panes.timer import format_detection_time
 from console.ui.widgets.header import Header
 from console.util.structs import replace
 from tests.conftest import RECORDS
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .driving import open_app, read_board
 from .playing import play, play_and_record

@@ -14,7 +14,7 @@ from console.ui.overlays.preview import DURATION_PARAM, PreviewForm, choose_step
 from console.ui.screens.base import ConsoleScreen
 from console.ui.screens.details import DetailsScreen
 from console.util.structs import replace
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import open_app

@@ -8,7 +8,7 @@ import pytest
 
 from console.model.fault import InjectionState
 from console.ui.overlays.revert import ArmPrompt, QuitOverlay, RevertOverlay
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import Driver, open_app

@@ -20,7 +20,7 @@ from console.ui.panes.faults import Faults
 from console.ui.screens.audit import AuditScreen
 from console.ui.screens.dashboard import Dashboard
 from console.ui.terminal.error_boundary import ErrorBoundary
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from . import fake_session, fakes
 from .driving import open_app, open_failing_app

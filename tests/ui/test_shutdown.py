@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .terminal import Terminal
 

@@ -18,7 +18,7 @@ from console.ui.panes.base import Pane
 from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import Header, build_header_fields, compose_header
 from console.util.structs import replace
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import open_app, read_board

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from console.util.redaction import REDACTED_TEXT, redact_shapes
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .secret_shapes import HARMLESS_TEXTS, PASSWORD_TEXTS, TOKEN_TEXTS
 

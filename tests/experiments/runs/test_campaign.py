@@ -16,8 +16,8 @@ from console.model.experiment import Status
 from console.model.fault import Outcome
 from console.reports.campaign_report import build_report, choose_exit_code, describe_trend, to_data
 from console.util.structs import replace
-from tests import unhurried
 from tests.experiments.served import build_short_experiment, open_runner
+from tests.support import unhurried
 
 from .campaigns import CampaignSession, begin_campaign, build_campaign, create_runner, read_campaign_record
 

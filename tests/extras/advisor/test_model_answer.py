@@ -14,7 +14,7 @@ from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.settings import AdvisorSettings as Budget
 from console.settings import DiagnoseSettings, Settings
 from console.util.structs import replace
-from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
+from tests.support.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
 from .grounds import build_advisor, build_diagnosed_view, wait_for_answer
 

@@ -20,7 +20,7 @@ from console.sim.evaluate.record_score import (
     summarize_records,
 )
 from tests.conftest import RECORDS
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", 10.0, 30.0)
 

@@ -10,7 +10,7 @@ import pytest
 from console.sim.evaluate.eval_report import list_violations, render_markdown
 from console.sim.evaluate.harness import build_result
 from console.sim.evaluate.sequences import FaultClass, SequenceResult, plan_sequence, run_sequence, summarize_sequences
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
 

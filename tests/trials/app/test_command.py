@@ -16,7 +16,7 @@ from console.cli.main import run
 from console.cli.run import remove_web_options
 from console.experiments.runs.session_application import list_application_options
 from console.settings import ApplicationSettings
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 URL = "http://127.0.0.1:9/order"
 # A shop that panics and ends when PD has another leader.
@@ -47,7 +47,7 @@ def write_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str) -
 
 
 def run_console(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "tests.unhurried", *words]
+    command = [sys.executable, "-m", "tests.support.unhurried", *words]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 

@@ -15,7 +15,7 @@ from console.model.probe_errors import ProbeCounts
 from console.session.application_controller import NotReadyError
 from console.sim.application import SimulatedApplication
 from console.trials.app.result import FaultTrial, Survival
-from tests.marks import parametrize_first_quick
+from tests.support.marks import parametrize_first_quick
 
 from .simulated_runs import play_faults
 

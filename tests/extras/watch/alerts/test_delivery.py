@@ -19,7 +19,7 @@ from console.extras.watch.alerts import delivery
 from console.extras.watch.alerts.alert import Alert, Phase
 from console.extras.watch.alerts.delivery import DeliveryError, check_address, deliver_alert, deliver_report
 from console.util.structs import replace
-from tests.local_http import CLOSE, HANG, LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import CLOSE, HANG, LocalHttp, LocalResponse, serve_http
 
 
 def build_alert(phase: Phase = Phase.BEGAN) -> Alert:

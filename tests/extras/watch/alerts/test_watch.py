@@ -13,7 +13,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.cli.web_process import run_console
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 
 @pytest.mark.thorough

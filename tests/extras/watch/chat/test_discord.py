@@ -15,7 +15,7 @@ from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord, register_commands
 from console.extras.watch.chat.slash_commands import build_commands
 from console.util.structs import replace
-from tests.local_http import LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 from tests.ui.fake_session import FakeSession
 
 from .bench import DISCORD_SETTINGS, Bench, build_interaction, sign_discord_request

@@ -11,7 +11,7 @@ from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.slack import Slack
 from console.util.structs import replace
-from tests.local_http import LocalHttp, serve_http
+from tests.support.local_http import LocalHttp, serve_http
 
 from .bench import SLACK_SECRET, SLACK_SETTINGS, Bench, sign_slack_request
 

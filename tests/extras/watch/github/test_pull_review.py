@@ -16,7 +16,7 @@ from console.extras.watch.repository_hook import build_webhook
 from console.settings import GitHubSettings
 from console.storage import audit
 from console.storage.database import open_database
-from tests.local_http import LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 
 PULL = PullRequest(7, "c0ffee")
 COMMENT_URL = "https://github.com/ann/shop/pull/7#issuecomment-1"

@@ -14,7 +14,7 @@ from console.extras.watch.github.github_api import open_ticket_issue
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database, tickets
 from console.storage.tickets import TicketError
-from tests.local_http import LocalHttp, LocalResponse, serve_http
+from tests.support.local_http import LocalHttp, LocalResponse, serve_http
 
 ISSUE_URL = "https://github.com/ann/shop/issues/12"
 

@@ -1,4 +1,4 @@
-"""Regenerates the reference docs from the code: `python -m tests.pages`. A test checks that they are up to date."""
+"""Regenerates the reference docs from the code: `python -m tests.tools.pages`. A test detects outdated pages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from console.session.game_master import GAME_MASTER_SPEC
 from console.ui.keys import KEY_TABLE, Key, list_keys
 from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
-DOCS_FOLDER = Path(__file__).resolve().parents[1] / "docs"
+DOCS_FOLDER = Path(__file__).resolve().parents[2] / "docs"
 
 
 KEYS_INTRODUCTION = """# Keybindings

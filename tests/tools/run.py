@@ -112,7 +112,7 @@ def run_together(runs: list[list[str]], skip_log: str = "") -> list[int]:
                 print(f"{count} left out: {reason}", flush=True)
             unexpected = record_skips(skipped, Path(skip_log)) if skip_log else []
             for reason in unexpected:
-                print(f"FAILED: skip not in ALLOWED_SKIPS (tests/run.py): {reason}", flush=True)
+                print(f"FAILED: skip not in ALLOWED_SKIPS (tests/tools/run.py): {reason}", flush=True)
             if (unexpected or skipped[OUT_OF_TIME]) and not codes[-1]:
                 codes[-1] = 1
     return codes

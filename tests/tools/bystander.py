@@ -27,8 +27,8 @@ from pathlib import Path
 import httpx
 
 from console.tikv.tls import build_client_context
-from tests.pki import create_certificates
-from tests.ports import reserve_port
+from tests.support.pki import create_certificates
+from tests.support.ports import reserve_port
 
 SERVERS_OF_A_ROLE = 3
 TIMEOUT_S = 120.0

@@ -23,9 +23,9 @@ from console.model.health.cluster_level import Level
 from console.model.view import View
 from console.sim.server import SimServer
 from console.util.structs import replace
-from tests.animation import record_frames, write_animation
+from tests.tools.animation import record_frames, write_animation
 
-OUTPUT_FOLDER = Path(__file__).resolve().parents[1] / "screenshots"
+OUTPUT_FOLDER = Path(__file__).resolve().parents[2] / "screenshots"
 SEED = 1
 DEADLINE_S = 120.0
 WIDE_SIZE, COMPACT_SIZE = (120, 40), (80, 24)

@@ -17,7 +17,7 @@ from typing import Any
 import pymysql
 import pytest
 
-from tests.ports import reserve_port
+from tests.support.ports import reserve_port
 
 START_TIMEOUT_S = 120.0
 MAX_DATA_BYTES = 2 << 30

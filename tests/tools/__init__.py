@@ -1,0 +1,1 @@
+"""Development tools: the test runner, doc generators, benchmarks and long-running checks."""
