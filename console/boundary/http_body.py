@@ -10,7 +10,8 @@ from .caps import STREAMED_LINE, Cap, ExcessError
 
 # Compression is disabled: one kilobyte can expand to a gigabyte, and all servers are close enough not to need it.
 PLAIN_ONLY = {"Accept-Encoding": "identity"}
-BLOCK_BYTES = 64_000  # processed per event loop iteration
+BLOCK_BYTES = 64_000  # processed without yielding to the event loop
+YIELDS_PER_BLOCK = 8  # A key takes dozens of loop iterations to paint, and would otherwise wait for a block in each.
 
 
 class HttpResponse(Protocol):
@@ -62,8 +63,9 @@ async def stream_lines(response: HttpResponse, cap: Cap, consume: Callable[[str]
         size += len(part)
         cap.check_size(size)
         for start in range(0, len(part), BLOCK_BYTES):
-            if start:
-                await asyncio.sleep(0)
+            if size > BLOCK_BYTES:
+                for _ in range(YIELDS_PER_BLOCK):
+                    await asyncio.sleep(0)
             lines, newline, unfinished = (unfinished + part[start : start + BLOCK_BYTES]).rpartition(b"\n")
             STREAMED_LINE.check_size(len(unfinished))
             consume((lines + newline).decode(errors="replace"))

@@ -100,3 +100,12 @@ def test_sql_evidence_lasts_between_slow_scrapes() -> None:
     assert evidence.is_sustained("sql_errors")
     assert evidence.measure_rates(40).rates == {"sql_errors": 1}
     assert evidence.measure_rates(45) is None
+
+
+async def test_other_tasks_get_several_turns_per_block() -> None:
+    reading = asyncio.create_task(read_blocks(b"a 1\n" * 100_000))
+    turns = 0
+    while not reading.done():
+        await asyncio.sleep(0)
+        turns += 1
+    assert turns > 4 * len(reading.result())
