@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from console.impact.fault_outcome import build_outcome
@@ -18,6 +19,7 @@ from console.util.formatting import compact_units
 from console.util.safe_output import clean_line
 
 MAX_TEXT_LENGTH = 600
+MAX_ADVICE_LENGTH = 240
 MAX_LISTED_FAULTS = 3  # With more, the client impact is given for the whole run.
 _VERDICT_BY_STATUS = {
     Status.CONFIRMED: (CheckStatus.PASS, "PASS (hypothesis confirmed)"),
@@ -75,13 +77,22 @@ def _list_next_steps(run: Run) -> list[str]:
     if run.rollback is not Outcome.COMPLETE:
         steps.append("a fault may still be active: run `chaos-console revert`")
     steps += [f"manual step: {step}" for step in run.manual_steps]
-    steps += run.advice[:1]
+    if run.advice:
+        steps.append(_shorten_advice(run.advice[0]))
     if run.exit_code is not ExitCode.OK:
         if not steps:
             steps.append("fix the cause above, then run the experiment again")
         if run.experiment.on_call:
             steps.append(f"on call: {run.experiment.on_call}")
     return steps
+
+
+def _shorten_advice(advice: str) -> str:
+    """Reduce long advice to its goal, because settings are unsafe to apply without the rollout steps after them."""
+    if len(advice) <= MAX_ADVICE_LENGTH:
+        return advice
+    goal, *_ = re.split(r"[:.] ", advice)
+    return f"{goal}; see the report for details"
 
 
 def describe_criterion(verdict: CriterionVerdict) -> ResultRow:

@@ -8,6 +8,7 @@ from console.model.cluster import Cluster
 from console.model.experiment import CriterionVerdict, Run, Status
 from console.model.fault import Injection, Outcome
 from console.model.fault_record import FaultRecord
+from console.util.structs import replace
 
 
 def build_run(status: Status, rollback: Outcome) -> Run:
@@ -46,3 +47,9 @@ def test_incomplete_revert_is_the_first_next_step() -> None:
 def test_health_levels_are_words() -> None:
     verdict = CriterionVerdict("level >= YELLOW", "GREEN", passed=False, meaning="worst level")
     assert describe_criterion(verdict) == ("level >= degraded", "healthy (worst level)", False)
+
+
+def test_settings_are_not_shown_without_their_rollout_steps() -> None:
+    advice = "shorten elections: set a=1. " + "Restart first. " * 30
+    run = replace(build_run(Status.CONFIRMED, Outcome.COMPLETE), advice=(advice,))
+    assert summarize_result(run, ()).next_steps == ("shorten elections; see the report for details",)
