@@ -10,23 +10,20 @@ import click
 from msgspec import Struct
 
 from console.application.interface import asks_for_sql
-from console.faults.api_version import USES_API_V2, requests_api_v2, uses_api_v2
+from console.faults.api_version import requests_api_v2
 from console.faults.guard import describe_disarmed
-from console.faults.lab import Lab
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
-from console.model.platform import PlatformError
-from console.model.run_values import RunEvent
 from console.model.scratch import ScratchSpec
+from console.model.tasks import Task
 from console.reports.results import Results
 from console.session.options import Options
 from console.storage import Database, StorageError
 from console.storage.runs import find_run
-from console.trials.app.faults import APPLICATION_FAULTS, ApplicationFault
+from console.trials.app.faults import API_V2_REFUSAL, APPLICATION_FAULTS, ApplicationFault
 from console.trials.app.report import ApplicationResult, to_data
 from console.trials.app.result import FaultTrial
-from console.util.safe_output import clean_line
 from console.util.structs import replace
 
 from .app_result import print_result
@@ -55,7 +52,6 @@ from .standard_streams import set_exit_code
 
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
 DEFAULT_TIDB_SERVERS = 2  # The minimum needed for failover.
-_API_V2_REFUSAL = f"{USES_API_V2}, so `app test` cannot measure its availability; use an API V1 cluster"
 
 
 class _TestArgs(Struct, frozen=True, kw_only=True):
@@ -194,17 +190,8 @@ def _request_lab(options: Options, lab_args: LabArgs, *, needs_sql: bool, has_en
     if needs_sql and not request.spec.tidb:
         raise CommandError("a SQL placeholder or TiDB fault requires --tidb 1 or more", ExitCode.USAGE)
     if requests_api_v2(request.spec):
-        raise CommandError(_API_V2_REFUSAL, ExitCode.NOT_RUN)
+        raise CommandError(API_V2_REFUSAL, ExitCode.NOT_RUN)
     return request
-
-
-async def _refuse_api_v2(lab: Lab) -> None:
-    try:
-        is_v2 = await uses_api_v2(lab, await lab.list_reachable())
-    except PlatformError as error:
-        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
-    if is_v2:
-        raise CommandError(_API_V2_REFUSAL, ExitCode.NOT_RUN)
 
 
 async def _run_test(
@@ -222,8 +209,12 @@ async def _run_test(
         keep_result: Receives the result before the session closes, even after an interrupt.
     """
     from console.session.application_controller import NotReadyError
-    from console.trials.app.series import ApplicationTest
-    from console.trials.progress import ProgressEvent
+    from console.trials.app.result_rows import add_result
+    from console.trials.app.series import ApplicationTest, refuse_api_v2
+    from console.trials.checklist import create_checklist
+    from console.trials.runner import TrialError
+
+    from .live_checklist import LiveChecklist, store_checklist
 
     async with contextlib.AsyncExitStack() as stack:
         if lab is not None:
@@ -232,23 +223,23 @@ async def _run_test(
         harness = require_harness(session, options.home)
         if disarmed := session.view().disarmed:
             raise CommandError(f"DISARMED: {describe_disarmed(disarmed)}", ExitCode.REFUSED)
-        await _refuse_api_v2(harness.actor.lab)
 
-        def print_step(event: ProgressEvent) -> None:
-            if event.step:
-                minutes, seconds = divmod(int(session.now()), 60)
-                label = RunEvent.find_label(event.step)
-                click.echo(f"{minutes:3}:{seconds:02}  {label:<12} {clean_line(event.detail, 300)}", err=True)
-
-        test = ApplicationTest(harness, print_step)
+        checklist = create_checklist(Task.APP_TEST, session.project, session.mode, session.clock.speed)
+        display = LiveChecklist(checklist, session.now, is_virtual=options.can_use_virtual_time)
+        test = ApplicationTest(harness, display.handle_event)
         try:
+            await refuse_api_v2(harness.actor.lab)
             await test.prepare()
             try:
-                await test.run_faults(faults, is_chosen=is_chosen)
+                with display.show():
+                    await test.run_faults(faults, is_chosen=is_chosen)
             finally:
                 result = test.build_result()
                 keep_result(result)
+                store_checklist(add_result(display.checklist, result), options.home)
                 await _add_trials(results, harness.db, result.trials)
+        except TrialError as error:
+            raise CommandError(str(error), error.code) from error
         except NotReadyError as error:
             if lab is not None and not lab.spec.tidb:
                 click.echo("this lab has no TiDB; for a SQL app, use {sql} in its command, or pass --tidb 2", err=True)

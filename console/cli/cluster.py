@@ -6,8 +6,7 @@ import asyncio
 import os
 import shutil
 import sys
-import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import click
@@ -15,31 +14,22 @@ from msgspec import Struct
 
 from console.application.load_command import LoadCommand
 from console.experiments.runs.harness import RunHarness
+from console.model.checklist import Checklist
 from console.model.exit_codes import ExitCode
-from console.model.platform import PlatformError
 from console.model.scratch import SETTING_FORM
-from console.model.session_api import RefusedError
+from console.model.tasks import Task
 from console.reports.results import Results
 from console.session.options import Options
-from console.trials.cluster.plan import PlannedScenario, UnknownLocationError, plan_test
+from console.trials.checklist import create_checklist
+from console.trials.cluster.lifecycle import ClusterTest, add_report, prepare_test, save_page
 from console.trials.cluster.report import ClusterOverview
 from console.trials.cluster.results import DEFAULT_RTO_S, ClusterReport, ScenarioVerdict
 from console.trials.cluster.scenarios import MAINTENANCE, SCENARIOS, Scenario
-from console.trials.cluster.series import run_scenarios
-from console.trials.cluster.setup import (
-    check_prerequisites,
-    describe_workload,
-    list_servers,
-    list_warnings,
-    start_workload,
-)
-from console.trials.cluster.watch import ClusterWatch
-from console.trials.progress import ProgressEvent
-from console.util.safe_output import clean_line
+from console.trials.runner import TrialError
 from console.util.structs import replace
 from console.util.virtual_time import stop_virtual_time
 
-from .cluster_result import format_plan, plan_to_data, print_result, save_page, to_data
+from .cluster_result import format_plan, plan_to_data, print_result, to_data
 from .common import (
     ClusterCommand,
     CommandError,
@@ -53,6 +43,7 @@ from .common import (
 )
 from .help_text import CommandGroup, WholeNumber
 from .history_record import raw_option
+from .live_checklist import LiveChecklist, store_checklist
 from .load_option import add_load_command, load_option
 from .observation import build_unobserved_failure, wait_until_observed
 from .option_groups import ClusterArgs, group_options
@@ -64,7 +55,6 @@ MIN_RTO_S = 1.0
 MAX_RTO_S = 500.0  # A fault can last at most 600s.
 MAX_REPEATS = 20
 OBSERVE_TIMEOUT_S = 60.0
-HEALTH_TIMEOUT_S = 20.0
 MAX_ANSWER_BYTES = 1024
 _SCENARIO_NAMES = [scenario.name for scenario in SCENARIOS]
 
@@ -178,121 +168,92 @@ def _build_maintenance(text: str, args: _TestArgs) -> Scenario:
     return replace(MAINTENANCE, command=command)
 
 
-async def _prepare(
-    harness: RunHarness, scenarios: Sequence[Scenario], args: _TestArgs
-) -> tuple[ClusterReport, list[PlannedScenario]]:
-    """Wait for a healthy cluster, then return an empty report and the plan. Raises CommandError."""
-    session = harness.session
-    if not await wait_until_observed(session, OBSERVE_TIMEOUT_S, trusts_healthy_startup=True):
-        raise build_unobserved_failure(session)
-    watch = ClusterWatch(harness, args.rto_s)
-    if not await harness.wait_until(lambda: not watch.find_unhealthy_server(), HEALTH_TIMEOUT_S):
-        problem = f"the test requires a healthy cluster, but {watch.find_unhealthy_server()}"
-        raise CommandError(f"{problem}; see `chaos-console status`", ExitCode.NOT_RUN)
+async def _prepare(harness: RunHarness, scenarios: Sequence[Scenario], args: _TestArgs) -> ClusterTest:
+    """Wait until the cluster is observed, and plan the test. Raises CommandError."""
+    if not await wait_until_observed(harness.session, OBSERVE_TIMEOUT_S, trusts_healthy_startup=True):
+        raise build_unobserved_failure(harness.session)
     try:
-        plan = await plan_test(harness, scenarios, watch.fault_duration_s, args.location)
-    except UnknownLocationError as error:
-        raise CommandError(f"--location: {error}", ExitCode.USAGE) from error
-    except RefusedError as error:
-        raise CommandError(str(error), ExitCode.REFUSED) from error
-    except PlatformError as error:
-        raise CommandError(str(error), ExitCode.UNREACHABLE) from error
-    report = ClusterReport(
-        project=harness.project,
-        mode=harness.mode.value,
-        began_wall=time.time(),
-        rto_s=args.rto_s,
-        client_timeout_s=args.client_timeout_s,
-        warnings=await list_warnings(harness),
-        servers=await list_servers(harness),
-        workload=describe_workload(harness),
-        record=str(harness.record_path or ""),
-    )
-    return report, plan
+        return await prepare_test(
+            harness,
+            scenarios,
+            rto_s=args.rto_s,
+            client_timeout_s=args.client_timeout_s,
+            location=args.location,
+            repeats=args.repeat,
+        )
+    except TrialError as error:
+        raise CommandError(str(error), error.code) from error
 
 
 async def _print_plan(options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
     async with run_session(options, "plan printed") as session:
-        harness = require_harness(session, options.home)
-        report, plan = await _prepare(harness, scenarios, args)
-        problem = await check_prerequisites(harness, report)
+        test = await _prepare(require_harness(session, options.home), scenarios, args)
     if args.as_json:
-        emit_json({**plan_to_data(report, plan, args.repeat), "problem": problem or None})
+        emit_json({**plan_to_data(test.report, test.plan, args.repeat), "problem": test.problem or None})
     else:
-        click.echo(format_plan(report, plan, args.repeat, options))
-    has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in plan)
-    if problem:
-        raise CommandError(problem, ExitCode.CHECK_FAILED if has_failure else ExitCode.NOT_RUN)
+        click.echo(format_plan(test.report, test.plan, args.repeat, options))
+    has_failure = any(each.result and each.result.verdict is ScenarioVerdict.FAIL for each in test.plan)
+    if test.problem:
+        raise CommandError(test.problem, ExitCode.CHECK_FAILED if has_failure else ExitCode.NOT_RUN)
     return ExitCode.CHECK_FAILED if has_failure else ExitCode.OK
 
 
 def _test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> int:
     """Run the test. Once it has started, the result is printed even if it is interrupted."""
+    kept: list[Checklist] = []
     try:
-        run_async(_run_test(results, options, scenarios, args), in_virtual_time=options.can_use_virtual_time)
+        work = _run_test(results, options, scenarios, args, kept.append)
+        run_async(work, in_virtual_time=options.can_use_virtual_time)
     except (KeyboardInterrupt, SystemExit):
-        if isinstance(results.overview, ClusterOverview):
-            _print(results.overview.report, options, args, ExitCode.INTERRUPTED)
+        if kept and isinstance(results.overview, ClusterOverview):
+            _publish(results.overview.report, kept[0], options.home, args, ExitCode.INTERRUPTED)
         raise
     assert isinstance(results.overview, ClusterOverview)
-    _print(results.overview.report, options, args, results.overview.report.exit_code)
-    return results.overview.report.exit_code
+    report = results.overview.report
+    _publish(report, kept[0], options.home, args, report.exit_code)
+    return report.exit_code
 
 
-def _print(report: ClusterReport, options: Options, args: _TestArgs, exit_code: int) -> None:
-    page = save_page(report, options.home)
+def _publish(report: ClusterReport, checklist: Checklist, home: Path, args: _TestArgs, exit_code: int) -> None:
+    page = None
+    try:
+        page = save_page(report, home)
+    except OSError as error:
+        click.echo(f"chaos-console: failed to write the HTML report: {error}", err=True)
+    checklist = add_report(checklist, report, page)
+    store_checklist(checklist, home)
     if args.as_json:
         emit_json(to_data(report, page, exit_code))
     else:
-        print_result(report, page)
+        print_result(report, checklist.notes)
 
 
-async def _run_test(results: Results, options: Options, scenarios: Sequence[Scenario], args: _TestArgs) -> None:
+async def _run_test(
+    results: Results,
+    options: Options,
+    scenarios: Sequence[Scenario],
+    args: _TestArgs,
+    keep_checklist: Callable[[Checklist], None],
+) -> None:
     async with run_session(options, "test finished") as session:
-        harness = require_harness(session, options.home)
-        report, plan = await _prepare(harness, scenarios, args)
-        problem = await check_prerequisites(harness, report)
-        click.echo(format_plan(report, plan, args.repeat, options) + "\n", err=True)
-        names = [each.scenario.name for each in plan if each.result is None]
-        if names and problem:
-            raise CommandError(problem, ExitCode.NOT_RUN)
-        if names and not args.yes and not await _confirm("Run the test?"):
+        test = await _prepare(require_harness(session, options.home), scenarios, args)
+        click.echo(format_plan(test.report, test.plan, args.repeat, options) + "\n", err=True)
+        if test.running_names and test.problem:
+            raise CommandError(test.problem, ExitCode.NOT_RUN)
+        if test.running_names and not args.yes and not await _confirm("Run the test?"):
             raise CommandError("nothing was run", ExitCode.USAGE)
 
-        began = session.now()
-
-        def print_step(step: str, detail: str) -> None:
-            minutes, seconds = divmod(int(session.now() - began), 60)
-            click.echo(f"{minutes:3}:{seconds:02}  {step:<12} {clean_line(detail, 300)}", err=True)
-
-        def print_event(event: ProgressEvent) -> None:
-            if event.step:
-                print_step(event.step, event.detail)
-
-        if names:
-            confirmed_by = "--yes" if args.yes else "prompt"
-            await harness.actor.record_action(
-                "cluster-test",
-                scenarios=names,
-                rto_s=args.rto_s,
-                client_timeout_s=args.client_timeout_s,
-                confirmed=confirmed_by,
-            )
-            await _start_workload(harness, report)
-            print_step("workload", report.workload)
-        results.overview = ClusterOverview(report)
+        checklist = create_checklist(Task.CLUSTER_TEST, session.project, session.mode, session.clock.speed)
+        display = LiveChecklist(checklist, session.now, is_virtual=options.can_use_virtual_time)
         try:
-            await run_scenarios(harness, plan, report, args.repeat, print_event)
+            with display.show():
+                await test.start(display.handle_event, confirmed_by="--yes" if args.yes else "prompt")
+                results.overview = ClusterOverview(test.report)
+                await test.run(display.handle_event)
+        except TrialError as error:
+            raise CommandError(str(error), error.code) from error
         finally:
-            await harness.actor.record_action("cluster-test-ended", result=report.verdict.value)
-
-
-async def _start_workload(harness: RunHarness, report: ClusterReport) -> None:
-    harness.session.reading.set_wanted(is_wanted=True)  # Distinguishes storage outages from proxy outages.
-    try:
-        report.workload = await start_workload(harness, report.client_timeout_s)
-    except RefusedError as error:
-        raise CommandError(f"failed to start the workload: {error}", ExitCode.NOT_RUN) from error
+            keep_checklist(display.checklist)
 
 
 async def _confirm(question: str) -> bool:

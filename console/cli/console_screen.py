@@ -16,6 +16,7 @@ from console.util.own_process import pause_garbage_collection
 from console.util.safe_output import clean_line
 
 from .common import CommandError
+from .task_launcher import replace_process
 
 if TYPE_CHECKING:
     from console.model.view import DrillEntry
@@ -107,6 +108,8 @@ def show_console(
         code = run_app(app, mouse=settings.screen.mouse and not no_mouse)
     if code != ExitCode.OK:
         return code
+    if app.next_command:
+        replace_process(app.next_command)
     if app.chosen_drill:
         return code if open_drill is None else open_drill(app.chosen_drill)
     if settings.alerts and app.view.unsent_alert:

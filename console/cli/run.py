@@ -21,6 +21,7 @@ from .help_text import WholeNumber
 from .load_option import add_load_command, load_option
 from .option_groups import ClusterArgs
 from .result_output import send_run_report
+from .task_launcher import install_launcher
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
@@ -82,6 +83,7 @@ def run(
 
         session = await open_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
+        install_launcher(session, options.home, cluster_args)
         await session.start(draws_first=True)
         if session.load_tool is not None:
             await session.load_tool.begin()

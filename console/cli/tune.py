@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from functools import partial
 from itertools import count
@@ -17,11 +18,14 @@ from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.model.session_api import RefusedError
+from console.model.tasks import Task
+from console.model.view import Mode
 from console.reports.results import Results
 from console.reports.run_comparison import MIN_RUNS
 from console.session.options import Options
 from console.storage import StorageError
 from console.trials.tuning.report import TuningReport
+from console.trials.tuning.summary import summarize_result
 from console.trials.tuning.verdict import MAX_UNCLEAR_RUNS
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -38,7 +42,6 @@ from .tune_result import print_report
 
 if TYPE_CHECKING:
     from console.experiments.runs.harness import RunHarness
-    from console.trials.progress import ProgressEvent
 
 MAX_RUNS = 20
 _REPEAT_HELP = f"Runs per side (default {MIN_RUNS}). An unclear result adds runs, up to {MAX_UNCLEAR_RUNS}."
@@ -85,7 +88,11 @@ def tune(name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
 
 
 def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabArgs) -> int:
-    from console.trials.tuning.tuner import LabOpener, Tuner, TuningError
+    from console.trials.checklist import create_checklist, finish_checklist
+    from console.trials.runner import TrialError
+    from console.trials.tuning.tuner import LabOpener, Tuner
+
+    from .live_checklist import LiveChecklist, store_checklist
 
     experiment = load_experiment(name, with_library_checks=True)
     results.title = f"Tuning: {experiment.title}"
@@ -104,18 +111,27 @@ def _tune_and_print(results: Results, name: str, args: _TuneArgs, lab_args: LabA
     if args.is_simulated:
         open_lab = partial(_open_simulated_lab, baseline, _select_simulator(options, baseline), count(1))
         experiment = replace(experiment, lab=None)
-    tuner = Tuner(experiment, baseline.spec.settings, open_lab, _print_step, results)
+    checklist = create_checklist(Task.TUNE, name, Mode.SIMULATED if args.is_simulated else Mode.LIVE)
+    display = LiveChecklist(checklist, time.monotonic, is_virtual=args.is_simulated)
+    tuner = Tuner(experiment, baseline.spec.settings, open_lab, display.handle_event, results)
+
+    def publish(stop_reason: str = "") -> int:
+        report = tuner.build_report(stop_reason)
+        store_checklist(finish_checklist(display.checklist, summarize_result(report), [report.rollback]), options.home)
+        return _publish_report(report, results, args)
+
     try:
-        run_async(tuner.compare(lab_args.settings, args.repeat), in_virtual_time=args.is_simulated)
+        with display.show():
+            run_async(tuner.compare(lab_args.settings, args.repeat), in_virtual_time=args.is_simulated)
     except (KeyboardInterrupt, SystemExit):
-        _publish_report(tuner.build_report("the comparison was interrupted"), results, args)
+        publish("the comparison was interrupted")
         raise
-    except (CommandError, TuningError) as error:
+    except (CommandError, TrialError) as error:
         if not tuner.is_candidate_unsafe():
             raise CommandError(str(error), error.code) from error
         # The error is often a side effect, so report the crash or violation.
         click.echo(f"  {clean_line(error, 1000)}", err=True)
-    return _publish_report(tuner.build_report(), results, args)
+    return publish()
 
 
 def _publish_report(report: TuningReport, results: Results, args: _TuneArgs) -> int:
@@ -130,12 +146,6 @@ def _publish_report(report: TuningReport, results: Results, args: _TuneArgs) -> 
     else:
         print_report(report)
     return report.exit_code
-
-
-def _print_step(event: ProgressEvent) -> None:
-    if event.step:
-        indent = "  " if event.trial else ""
-        click.echo(clean_line(f"{indent}{event.step}: {event.detail}", 1000), err=True)
 
 
 @contextlib.asynccontextmanager

@@ -28,6 +28,7 @@ from console.cli.console_screen import require_terminal, show_console
 from console.cli.load_option import add_load_command, load_option
 from console.cli.option_groups import ClusterArgs
 from console.cli.result_output import send_run_report
+from console.cli.task_launcher import install_launcher
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
@@ -64,6 +65,7 @@ def tutorial() -> int:
 
         session = await start_session(options)
         install_experiments(session, options.home)
+        install_launcher(session, options.home, ClusterArgs())
         session.start_task("tutorial", Tutorial(session).run())
         await asyncio.sleep(0)
         return session
@@ -229,7 +231,7 @@ def demo(
         return PlayOptions(say, auto=auto or not on_screen, target=target, detect_s=timeout)
 
     if on_screen:
-        return _play_on_screen(options, script, build_play_options, theme)
+        return _play_on_screen(options, cluster_args, script, build_play_options, theme)
     return run_async(_play_in_lines(options, script, build_play_options))
 
 
@@ -351,7 +353,13 @@ def _report_unsaved(error: Exception) -> None:
 # Terminal UI
 
 
-def _play_on_screen(options: Options, script: Script, build_play_options: PlayOptionsBuilder, theme: str | None) -> int:
+def _play_on_screen(
+    options: Options,
+    cluster_args: ClusterArgs,
+    script: Script,
+    build_play_options: PlayOptionsBuilder,
+    theme: str | None,
+) -> int:
     demo_code = 0
 
     async def connect() -> SessionApi:
@@ -361,6 +369,7 @@ def _play_on_screen(options: Options, script: Script, build_play_options: PlayOp
 
         session = await start_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
+        install_launcher(session, options.home, cluster_args)
         notes = NotesFile(options.home)
 
         def show_line(chapter: Chapter, _: str) -> None:

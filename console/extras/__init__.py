@@ -26,6 +26,7 @@ EXTRA_PARTS = {
     "import_file": "console.extras.converters.importer:import_file",
 
     "demo command": "console.demo.commands:demo",
+    "load_demo_scripts": "console.demo.script:load_scripts",
     "tutorial command": "console.demo.commands:tutorial",
     "write_replay_tape": "console.demo.commands:write_replay_tape",
 

@@ -205,8 +205,12 @@ def format_database(run_id: str) -> str:
 
 def format_counts(analysis: Analysis) -> str:
     """Return text such as `4,812 operations checked, 7 writes got no response, no violation`."""
+    return f"{format_operation_counts(analysis)}, {format_verdict(analysis)}"
+
+
+def format_verdict(analysis: Analysis) -> str:
     words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
-    return f"{format_operation_counts(analysis)}, {words.get(analysis.verdict, analysis.verdict.label)}"
+    return words.get(analysis.verdict, analysis.verdict.label)
 
 
 def format_operation_counts(analysis: Analysis) -> str:

@@ -28,3 +28,14 @@ class ResultSummary(Struct, frozen=True, kw_only=True):
             ("Next step", first_step),
             *(("", step) for step in other_steps),
         ]
+
+
+def build_unmeasured_summary(verdict: str, next_step: str) -> ResultSummary:
+    """Return the summary of a test that has no measurements."""
+    return ResultSummary(
+        status=CheckStatus.UNKNOWN,
+        verdict=verdict,
+        client_impact="not measured",
+        data="not checked",
+        next_steps=(next_step,),
+    )

@@ -6,14 +6,16 @@ capability and tell the user if it is missing.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Collection
 from typing import Protocol
 
+from .checklist import Checklist
 from .consistency import CheckPreview, CheckRequest, CheckState
 from .diagnosis import Advice, AttachedFile
 from .fault import Injection, InjectionRequest, Preview, Refusal, Revert
 from .listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
 from .own_load import LoadRequest
+from .tasks import Task, TaskPlan
 from .ticket import Ticket, TicketAct, TicketEntry
 from .view import ComponentDetails, ExperimentEntry, View
 
@@ -34,6 +36,9 @@ class ReportsApi(Protocol):
 
     async def list_runs(self) -> tuple[ReportEntry, ...]:
         """Return the runs, newest first. Raises UnavailableError."""
+
+    async def list_tests(self) -> tuple[Checklist, ...]:
+        """Return the stored cluster tests, app tests and tuning comparisons, newest first."""
 
     async def read_report(self, run: str) -> tuple[str, ...]:
         """Return the lines of a run's report (Markdown)."""
@@ -171,6 +176,16 @@ class ConsistencyApi(Protocol):
         """Stop the check, wait for its final reads and cleanup, and return its final state."""
 
 
+class TasksApi(Protocol):
+    """Plans tasks and starts tests. A test's progress is in `View.checklist`, and the kill switch stops it."""
+
+    async def plan(self, task: Task) -> TaskPlan:
+        """Describe what a task would do, or why it cannot start. This can take several seconds."""
+
+    def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
+        """Run the selected scenarios of the latest plan in this session. Raises RefusedError."""
+
+
 class Live(Protocol):
     """Operations that change a live cluster. The guard evaluates every injection."""
 
@@ -202,6 +217,11 @@ class Live(Protocol):
     @property
     def check(self) -> ConsistencyApi:
         """The consistency check."""
+        ...
+
+    @property
+    def tasks(self) -> TasksApi:
+        """The task launcher."""
         ...
 
     async def toggle_load(self) -> str:

@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
+from .checklist import Checklist
 from .cluster import EMPTY_MAPPING, Cluster
 from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, InjectionState, Revert
@@ -254,6 +255,7 @@ class View(Struct, frozen=True):
 
     # Special modes
     experiment: ExperimentRun | None = None
+    checklist: Checklist | None = None  # the running or most recent test
     drill: DrillSheet | None = None
     why_simulated: str = ""  # why the simulator replaced a real cluster; empty if it was requested
     is_opinion_hidden: bool = False  # incidents and diagnoses are hidden so that participants can find the fault
@@ -264,6 +266,11 @@ class View(Struct, frozen=True):
     def latest_record(self) -> FaultRecord | None:
         """The record of the latest fault."""
         return self.fault_records[-1] if self.fault_records else None
+
+    @property
+    def is_testing(self) -> bool:
+        """Whether a test controls the faults and the workload."""
+        return self.checklist is not None and self.checklist.is_running
 
     def find_record(self, incident: str) -> FaultRecord | None:
         """Return the latest fault record that contains an incident."""

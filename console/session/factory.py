@@ -291,7 +291,7 @@ async def _open_simulated(options: Options, fallback_reason: str) -> Session:
         run_clients_in_process(session.resources)
     if fallback_reason:
         session.why_simulated = fallback_reason
-        session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {fallback_reason}", "warn"))
+        session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {fallback_reason}"))
     for line in addresses.format_client_lines():
         session.emit(Noted(0.0, SIMULATED_SOURCE, line))
     return session

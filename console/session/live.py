@@ -109,6 +109,10 @@ class Session(SessionParts):
         """Return the reverts that are due now, as coroutines to be started."""
         return self.operations.collect_due_reverts()
 
+    @property
+    def is_closing(self) -> bool:
+        return self._closing is not None
+
     async def close(self, reason: str) -> tuple[Revert, ...]:
         """Revert active injections, stop the sources and finish the recording. Repeated calls await the first."""
         if self._closing is None:

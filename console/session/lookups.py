@@ -37,6 +37,7 @@ _SENTENCE_BY_ACTION = {
     "revoke": "revoked fault permission for cluster {cluster_id}",
     "cluster-test": "started a cluster test: {scenarios}",
     "cluster-test-ended": "finished a cluster test: {result}",
+    "app-test": "started an app test: {faults}",
     "check": "started consistency check {id}",
     "check-ended": "finished consistency check {id}",
     "note": "{text}",

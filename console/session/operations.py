@@ -55,6 +55,7 @@ from .load_controller import LoadController
 from .load_tool_controller import LoadToolController
 from .records.tracker import FaultTracker
 from .resources import SessionResources
+from .task_controller import TaskController
 from .verdict import score_diagnosis
 from .workload_switch import WorkloadSwitch
 
@@ -94,6 +95,7 @@ class Operations:
         self._now = resources.clock.now
         self.actor = resources.actor
         self.check = consistency  # starts and stops the consistency check
+        self.tasks = TaskController()
         self._own_load = own_load
         self._load_tool = load_tool
         own_load.listeners.append(self._offer_load_faults)

@@ -9,6 +9,7 @@ import asyncio
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from console.model.checklist import Checklist
 from console.model.listed_rows import Comparison, ReportEntry
 from console.model.session_api import UnavailableError
 from console.storage import Database, StorageError, runs
@@ -27,6 +28,17 @@ class Reports:
 
     def __init__(self, db: Database | None = None) -> None:
         self._db = db
+        self._tests: dict[Path, Checklist] = {}  # Stored tests never change, so each is read once.
+
+    async def list_tests(self) -> tuple[Checklist, ...]:
+        """Return the stored tests, newest first."""
+        return () if self._db is None else await asyncio.to_thread(self._read_tests, self._db.path.parent)
+
+    def _read_tests(self, home: Path) -> tuple[Checklist, ...]:
+        from console.storage.checklists import list_checklist_files, read_checklist
+
+        self._tests = {path: self._tests.get(path) or read_checklist(path) for path in list_checklist_files(home)}
+        return tuple(self._tests.values())
 
     async def list_runs(self) -> tuple[ReportEntry, ...]:
         """Return the runs, newest first. Raises UnavailableError."""

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import importlib
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -59,6 +59,16 @@ class SqlMonitor:
         self._clock = resources.clock
         self._has_answered: dict[str, bool] = {}  # by server; the console may have no route to a server's SQL port
         self.endpoint = self._settings.address
+        self._is_paused = False
+
+    @contextlib.contextmanager
+    def pause(self) -> Iterator[None]:
+        """Open no connections during the block, because they would change how a proxy balances a test's clients."""
+        self._is_paused = True
+        try:
+            yield
+        finally:
+            self._is_paused = False
 
     @cached_property
     def _access(self) -> SqlAccess:
@@ -93,6 +103,9 @@ class SqlMonitor:
         has_failed = False
         reported_problem = ""
         while self.endpoint and not self._access.is_wrong_cluster:
+            if self._is_paused:
+                await self._clock.sleep(PROBE_PERIOD_S)
+                continue
             began = self._clock.now()
             (result, code), servers = await asyncio.gather(
                 self._access.probe_endpoint(self.endpoint),
@@ -140,7 +153,7 @@ class SqlMonitor:
     async def _inspect_incidents(self) -> None:
         while True:
             await self._clock.sleep_until_due(self._clock.now(), INCIDENT_CHECK_S)
-            if self._has_incident():
+            if self._has_incident() and not self._is_paused:
                 await self.inspect()
                 await self._clock.sleep(INSPECTION_PERIOD_S)
 

@@ -2,34 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from enum import StrEnum
+from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 
-from console.experiments.runs.harness import POLL_S, RunHarness
+from console.model.checklist import ChecklistRow
+from console.model.labeled_enum import LabeledEnum
 
-MAX_SILENCE_S = 15.0
 
-
-class Phase(StrEnum):
+class Phase(LabeledEnum):
     """The phases of a trial, in order. A trial with several faults repeats those from INJECT to RECOVER."""
 
-    PREPARE = "prepare"
-    INJECT = "inject"
-    HOLD = "hold"
-    REVERT = "revert"
-    RECOVER = "recover"
-    CHECK = "check"
+    PREPARE = "prepare", "baseline"
+    INJECT = "inject", "injecting"
+    HOLD = "hold", "measuring"
+    REVERT = "revert", "reverting"
+    RECOVER = "recover", "rejoining"
+    CHECK = "check", "checking"
 
 
 class ProgressEvent(Struct, frozen=True):
-    """A phase change, or a step within a phase."""
+    """A phase change, a step within a phase, or an update of the checklist."""
 
     trial: str  # Empty before the first trial.
     phase: Phase
     step: str = ""  # A short label, such as `injected`. Empty for a phase change.
     detail: str = ""
+    rows: tuple[ChecklistRow, ...] = ()  # Planned or finished trials.
 
 
 ProgressListener = Callable[[ProgressEvent], None]
@@ -38,12 +37,10 @@ ProgressListener = Callable[[ProgressEvent], None]
 class Progress:
     """Tracks the current trial and phase, and sends events to a listener."""
 
-    def __init__(self, harness: RunHarness, listener: ProgressListener) -> None:
-        self._clock = harness.clock
+    def __init__(self, listener: ProgressListener) -> None:
         self._listener = listener
         self._trial = ""
         self._phase = Phase.PREPARE
-        self._reported_at = self._clock.now()
 
     def enter_phase(self, trial: str, phase: Phase) -> None:
         if (trial, phase) != (self._trial, self._phase):
@@ -52,12 +49,7 @@ class Progress:
             self._listener(ProgressEvent(trial, phase))
 
     def report(self, step: str, detail: str) -> None:
-        self._reported_at = self._clock.now()
         self._listener(ProgressEvent(self._trial, self._phase, step, detail))
 
-    async def report_periodically(self, describe_state: Callable[[], str]) -> None:
-        """Report the state after every `MAX_SILENCE_S` without another step, until canceled."""
-        while True:
-            await self._clock.sleep(POLL_S)
-            if self._clock.now() - self._reported_at >= MAX_SILENCE_S:
-                self.report("waiting", describe_state())
+    def update_rows(self, rows: Iterable[ChecklistRow]) -> None:
+        self._listener(ProgressEvent("", self._phase, rows=tuple(rows)))

@@ -48,7 +48,7 @@ class Rehearsal:
         self._harness = harness
         self._session = harness.session
         self._experiment = experiment
-        self._progress = Progress(harness, listener)
+        self._progress = Progress(listener)
         self.steps: list[RehearsedStep] = []
 
     async def plan_steps(self) -> list[RehearsedStep]:

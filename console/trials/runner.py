@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Sequence
 from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.experiments.runs.harness import RunHarness
 from console.model.application import Period
+from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
 
 from .evidence import Evidence
@@ -18,6 +19,14 @@ from .progress import Phase, Progress
 
 class InconclusiveError(Exception):
     """The trial cannot measure what it set out to measure. The message gives the reason."""
+
+
+class TrialError(Exception):
+    """A test cannot start or continue. `code` is the exit code of its command."""
+
+    def __init__(self, message: str, code: ExitCode) -> None:
+        super().__init__(message)
+        self.code = code
 
 
 async def defer_interrupt(work: Awaitable[None]) -> None:

@@ -6,12 +6,14 @@ import asyncio
 from collections import Counter
 
 from console.experiments.runs.harness import RunHarness
+from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.observe.tidb_metrics import SqlTotals, count_store_requests
 
 METRICS_DEADLINE_S = 8.0
+FIRST_RATES_TIMEOUT_S = 20.0  # A rate needs two scrapes, which a new session may not have yet.
 
 
 async def measure_request_rates(harness: RunHarness, seconds: float) -> dict[str, float]:
@@ -21,6 +23,7 @@ async def measure_request_rates(harness: RunHarness, seconds: float) -> dict[str
     """
     servers = [each for each in await harness.actor.lab.list_reachable() if each.role is Role.TIDB and each.running]
     if not servers:
+        await harness.wait_until(lambda: _has_store_rates(harness.session.cluster), FIRST_RATES_TIMEOUT_S)
         stores = harness.session.cluster.stores.values()
         return {store.name: store.metrics.rates.get("grpc_n", 0.0) for store in stores if store.metrics}
 
@@ -31,6 +34,10 @@ async def measure_request_rates(harness: RunHarness, seconds: float) -> dict[str
     await harness.clock.sleep(seconds)
     requests = await count_all() - before
     return {name: count / seconds for name, count in requests.items()}
+
+
+def _has_store_rates(cluster: Cluster) -> bool:
+    return all(store.metrics is not None and store.metrics.rates for store in cluster.stores.values())
 
 
 async def _count_requests(harness: RunHarness, server: InstanceFacts) -> Counter[str]:

@@ -17,8 +17,10 @@ from textual.message_pump import MessagePump
 
 from console.extras import load_extra
 from console.log import LOG_FILE
+from console.model.checklist import Checklist
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.session_api import SessionApi
+from console.model.tasks import Task
 from console.model.view import DrillEntry, TimelineEvent, View
 from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen, ScreenApp
@@ -133,6 +135,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.screenshot_dir = screenshot_dir or Path.cwd()
         self._read_drills = read_drills
         self.chosen_drill = ""  # The drill to open after this console exits.
+        self.next_command: tuple[str, ...] = ()  # The arguments of the command to run after this console exits.
         self._feed: ViewFeed | None = None
         self.keymap: Mapping[str, str] = keymap or {}
         self.set_keymap(build_textual_keymap(self.keymap))
@@ -208,6 +211,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             if frame is None:
                 return
             if frame.clock_only:
+                self.view = replace(self.view, now=frame.view.now, wall=frame.view.wall)  # For the next screen.
                 self.current.update_clock(frame.view.now)
             else:
                 self._send_notification(describe_new_incident(self.view, frame.view))
@@ -269,11 +273,29 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         elif (self.current.component, self.current.only_log) != (component, only_log):
             self.switch_screen(DetailsScreen(component, only_log))
 
-    async def show_stores(self) -> None:
-        """Return to the dashboard and show the stores in full screen."""
+    async def show_dashboard(self) -> Dashboard:
+        """Close every other screen."""
         while not isinstance(self.current, Dashboard):
             await self.pop_screen()
-        self.current.zoom_stores()
+        return self.current
+
+    async def show_stores(self) -> None:
+        """Return to the dashboard and show the stores in full screen."""
+        dashboard = await self.show_dashboard()
+        dashboard.zoom_stores()
+
+    def show_tasks(self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False) -> None:
+        from console.ui.screens.tasks import TasksScreen
+
+        if isinstance(self.current, TasksScreen):
+            self.current.select_task(task)
+        else:
+            self.push_screen(TasksScreen(task, only, is_confirmed=is_confirmed))
+
+    def show_results(self, checklist: Checklist, scenario: str = "") -> None:
+        from console.ui.screens.results import ResultsScreen
+
+        self.push_screen(ResultsScreen(checklist, scenario))
 
     def report_error(self, error: BaseException, source: MessagePump) -> None:
         """Show an error in the footer, and log it once per code location.
@@ -353,6 +375,13 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
     def start_drill(self, name: str) -> None:
         """Quit the console, reverting its faults, so that the CLI can open the drill."""
         self.chosen_drill = name
+        self.operator.quit()
+
+    def quit_and_run(self, arguments: Sequence[str]) -> None:
+        if self.is_web:
+            self.show_notice("this task cannot start in a browser; run its shell command", "warn")
+            return
+        self.next_command = tuple(arguments)
         self.operator.quit()
 
     def close_and_exit(self, reason: str, code: int) -> None:

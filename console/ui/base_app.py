@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from textual.timer import Timer
 
 from console.model.session_api import Demo, Live, SessionApi, Transport
+from console.model.tasks import TEST_RUNNING
 from console.model.view import View
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
@@ -25,6 +26,8 @@ NOTICE_DURATION_S = {"info": 5.0, "good": 6.0, "warn": 9.0, "bad": 20.0}
 
 class BaseApp(TerminalApp, inherit_bindings=False):
     """Base app with the state shared by screens, dialogs and widgets."""
+
+    keymap: Mapping[str, str]
 
     def __init__(
         self,
@@ -80,12 +83,12 @@ class BaseApp(TerminalApp, inherit_bindings=False):
 
     @property
     def read_only_message(self) -> str:
-        """The message shown when the operator presses a fault key in read-only mode."""
-        return explain_read_only(self.view)
+        """The message shown when the operator presses a disabled fault key."""
+        return TEST_RUNNING if self.view.is_testing else explain_read_only(self.view)
 
     def is_key_enabled(self, key: Key) -> bool:
-        """Return whether a key is enabled. Fault keys are disabled in read-only mode."""
-        return not (key.changes_cluster and self.read_only)
+        """Return whether a key is enabled. Fault keys are disabled in read-only mode and during a test."""
+        return not (key.changes_cluster and (self.read_only or self.view.is_testing))
 
     def show_notice(self, text: str, tone: str = "info", *, keep: bool = False) -> None:
         """Show a message in the footer. Its duration depends on `tone`. With `keep`, it stays until it is replaced."""

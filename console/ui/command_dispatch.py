@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from console.model.tasks import TEST_RUNNING, Task
+
 from .commands import Command, Problem, find_command_key, find_fault, parse_command
 from .messages import FilterChanged
 from .screens.base import ScreenApp
@@ -63,6 +65,8 @@ def _add_note(app: ScreenApp, command: Command) -> None:
 def _set_read_probes(app: ScreenApp, command: Command) -> None:
     if not command.text:
         app.show_notice("missing argument; usage: reads on|off", "warn")
+    elif app.view.is_testing:
+        app.show_notice(TEST_RUNNING, "warn")
     elif app.session is not None:
         app.show_notice(app.session.set_own_reads(command.text == "on"), "info")
 
@@ -115,6 +119,10 @@ _COMMAND_HANDLERS: dict[str, CommandHandler] = {
     "arm": _arm_console,
     "check": lambda app, command: app.operator.control_check(command.text),
     "load": lambda app, command: app.operator.control_load(command.text),
+    "cluster": lambda app, _: app.show_tasks(Task.CLUSTER_TEST),
+    "app": lambda app, _: app.show_tasks(Task.APP_TEST),
+    "demo": lambda app, _: app.show_tasks(Task.DEMO),
+    "tune": lambda app, _: app.show_tasks(Task.TUNE),
     "theme": _select_theme,
     "note": _add_note,
     "reads": _set_read_probes,

@@ -22,7 +22,13 @@ from console.util.quantity import parse_quantity
 from .keys import Key, list_command_keys
 
 MAX_SUGGESTIONS = 8
-WORDS_BY_VERB = {"theme": THEME_NAMES, "reads": ("on", "off"), "check": ("start", "raw", "stale", "fresh", "stop")}
+WORDS_BY_VERB = {
+    "theme": THEME_NAMES,
+    "reads": ("on", "off"),
+    "check": ("start", "raw", "stale", "fresh", "stop"),
+    "cluster": ("test",),
+    "app": ("test",),
+}
 LOAD_WORDS = {
     "a": "50% reads",
     "b": "95% reads",

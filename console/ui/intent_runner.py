@@ -16,6 +16,7 @@ from console.model.domains import normalize_selector
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.own_load import parse_load_request
 from console.model.session_api import Demo, Live, RefusedError, SessionApi
+from console.model.tasks import TEST_RUNNING
 
 from .base_app import BaseApp
 from .formatting import format_seconds
@@ -52,12 +53,14 @@ class IntentRunner:
         """The session, or None before the app connects."""
         return self._app.session
 
-    def _find_live(self) -> Live | None:
-        """Return the session's live cluster interface. If there is none, show a notice and return None."""
+    def _find_live(self, *, is_revert: bool = False) -> Live | None:
+        """Return the live cluster interface, or show why it is unavailable. A running test allows only reverts."""
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         elif self.session.live is None:
             self._app.show_notice(self._app.read_only_message, "warn")
+        elif self._app.view.is_testing and not is_revert:
+            self._app.show_notice(TEST_RUNNING, "warn")
         else:
             return self.session.live
         return None
@@ -137,7 +140,7 @@ class IntentRunner:
 
     def revert(self, injection: str) -> None:
         """Revert one injection."""
-        if (live := self._find_live()) is not None:
+        if (live := self._find_live(is_revert=True)) is not None:
             self._start_worker(self._revert_one(live, injection), "revert one")
 
     async def _revert_one(self, live: Live, injection: str) -> None:

@@ -22,6 +22,10 @@ class Where(StrEnum):
     TOPOLOGY = "Topology"
     FAULTS = "Faults"
     DIAGNOSIS = "Diagnosis"
+    CHECKLIST = "Test checklist"
+    FAILED_TEST = "After a failed test"
+    TASKS = "Task launcher"
+    RESULTS = "Test results"
     DETAILS = "Details"
     REGIONS = "Regions"
     CHECK = "Consistency"
@@ -102,7 +106,22 @@ class Key(Struct, frozen=True):
 
 
 # Actions that need a live cluster but, unlike `changes_cluster` actions, stay enabled in read-only mode.
-_LIVE_ACTIONS = frozenset({"kill", "undo", "revert", "check", "experiments", "reads", "detach", "decide"})
+_LIVE_ACTIONS = frozenset(
+    {
+        "kill",
+        "undo",
+        "revert",
+        "check",
+        "experiments",
+        "reads",
+        "detach",
+        "decide",
+        "cluster-test",
+        "app-test",
+        "demo",
+        "tune",
+    }
+)
 _KEY_NAMES = {
     "question_mark": "?", "colon": ":", "slash": "/", "escape": "esc", "up": "↑", "down": "↓", "left": "←",
     "right": "→", "left_square_bracket": "[", "right_square_bracket": "]", "pageup": "pgup", "pagedown": "pgdn",
@@ -132,7 +151,11 @@ KEY_TABLE: tuple[Key, ...] = (
         footer_rank=44, verb="timeline", opens_screen=True),
     Key("experiments", "e", "experiments", "list and run experiments", Where.SCREEN,
         footer_rank=42, verb="experiments"),
-    Key("reports", "R", "reports", "view and compare run reports", Where.SCREEN,
+    Key("cluster-test", "", "cluster test", "plan a cluster test", Where.SCREEN, verb="cluster", usage="test"),
+    Key("app-test", "", "app test", "plan an app test", Where.SCREEN, verb="app", usage="test"),
+    Key("demo", "", "demo", "choose a guided demo", Where.SCREEN, verb="demo"),
+    Key("tune", "", "tune", "plan a comparison of election settings", Where.SCREEN, verb="tune"),
+    Key("reports", "R", "reports", "past tests and experiment reports", Where.SCREEN,
         footer_rank=41, verb="reports", opens_screen=True),
     Key("audit", "L", "audit log", "view and verify the audit log", Where.SCREEN, verb="audit", opens_screen=True),
     Key("kpis", "K", "KPIs", "KPIs and targets: uptime, detection, recovery and more", Where.SCREEN,
@@ -182,6 +205,8 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("unfold", "enter", "open", "expand a collapsed pane", Where.DASHBOARD, footer_rank=96),
     Key("inject", "f", "inject", "choose a fault for the selected target", Where.DASHBOARD,
         footer_rank=100, changes_cluster=True, verb="inject", usage="KIND TARGET [SECONDS] [NAME=VALUE]"),
+    Key("tasks", "n", "tasks", "start a cluster test, app test, demo or tuning", Where.DASHBOARD,
+        footer_rank=95, changes_cluster=True),
     Key("undo", "x", "revert", "revert the active fault, or the one selected in Faults", Where.DASHBOARD,
         footer_rank=98),
     Key("table", "v", "table", "toggle between the map and the per-source status table", Where.DASHBOARD,
@@ -207,6 +232,20 @@ KEY_TABLE: tuple[Key, ...] = (
 
     Key("choose", "enter", "choose", "show fault details, or choose a fault if none is active", Where.FAULTS,
         footer_rank=69),
+
+    Key("choose", "enter", "result", "verdict, chart and next step of the selected scenario", Where.CHECKLIST,
+        footer_rank=99),
+    Key("rerun", "F", "rerun failures", "rerun the failed and inconclusive scenarios", Where.FAILED_TEST,
+        footer_rank=98, changes_cluster=True),
+
+    Key("start-task", "enter", "start", "confirm the plan and start", Where.TASKS, footer_rank=99),
+    Key("select", "space", "select", "select or deselect the scenario", Where.TASKS, footer_rank=98),
+    Key("select-all", "a", "all/none", "select all scenarios, or none", Where.TASKS, footer_rank=96),
+    Key("next-task(1)", "tab,right,l", "next task", "next task", Where.TASKS, footer_rank=97),
+    Key("next-task(-1)", "shift+tab,left,h", "previous task", "previous task", Where.TASKS),
+
+    Key("page(-1)", "left,h,shift+tab", "previous", "previous scenario, or the summary", Where.RESULTS, footer_rank=96),
+    Key("page(1)", "right,l,tab", "next scenario", "next scenario, or the summary", Where.RESULTS, footer_rank=97),
 
     Key("hold", "space", "pause", "pause or resume scrolling", Where.DIAGNOSIS, footer_rank=80),
     Key("decide", "enter", "run test", "run a read-only test to decide between two hypotheses", Where.DIAGNOSIS,
@@ -250,7 +289,7 @@ KEY_TABLE: tuple[Key, ...] = (
 
     Key("confirm", "enter", "confirm rollback", "confirm the rollback in the audit log after the run", Where.RUN),
 
-    Key("choose", "enter", "read", "scroll the report; esc returns to the list", Where.REPORTS, footer_rank=96),
+    Key("choose", "enter", "read", "open a test, or scroll a report; esc returns", Where.REPORTS, footer_rank=96),
     Key("mark", "m", "mark", "mark two runs to compare them", Where.REPORTS, footer_rank=95),
 
     Key("reload", "r", "recheck", "recheck all services", Where.SERVICES, footer_rank=95),

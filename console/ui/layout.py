@@ -19,6 +19,8 @@ MIN_MAP_COLUMNS = 48  # Fits three boxes.
 # and the second fits six.
 TIMER_ROWS = ((10, 23), (8, 15))
 LOW_TIMER_ROWS = 5
+COMPACT_CHECKLIST_COLUMNS = 40
+WIDE_CHECKLIST_COLUMNS = 46
 MIN_TIMELINE_ROWS = 19  # Minimum height at which the compact layout shows the timeline.
 
 
@@ -38,6 +40,7 @@ class LayoutInput(NamedTuple):
 
     open_pane: int = 0
     zoomed: bool = False
+    has_checklist: bool = False  # A test's checklist replaces the Faults pane.
 
 
 def has_size(screen: tuple[int, int], least: tuple[int, int]) -> bool:
@@ -102,6 +105,20 @@ def arrange_wide(columns: int, rows: int) -> Places:
     )
 
 
+def _add_wide_checklist(places: Places) -> Places:
+    """Place the checklist beside the chart and the timeline."""
+    checklist, rest = places.throughput.union(places.timeline).split_vertical(WIDE_CHECKLIST_COLUMNS)
+    chart, timeline = rest.split_horizontal(places.throughput.height)
+    return places._replace(faults=checklist, throughput=chart, timeline=timeline)
+
+
+def _add_compact_checklist(places: Places) -> Places:
+    """Place the checklist beside the chart. They also take the lines of the Faults pane and the timeline."""
+    framed, timer = places.throughput.union(places.timeline).split_horizontal(-1)
+    checklist, chart = framed.split_vertical(COMPACT_CHECKLIST_COLUMNS)
+    return places._replace(faults=checklist, throughput=chart, timer=timer, timeline=timer._replace(height=0))
+
+
 def _choose_timer_rows(shared_rows: int) -> int:
     """Return the height of the Detection and impact pane, given the total rows for it and the Diagnosis pane."""
     for timer_rows, min_shared_rows in TIMER_ROWS:
@@ -116,9 +133,11 @@ def choose_places(screen: tuple[int, int], rows: int, layout_input: LayoutInput)
     if layout_input.zoomed:
         return arrange_zoomed(columns, rows, layout_input.open_pane)
     if has_size(screen, WIDE_SCREEN):
-        return arrange_wide(columns, rows)
+        places = arrange_wide(columns, rows)
+        return _add_wide_checklist(places) if layout_input.has_checklist else places
     if has_size(screen, COMPACT_SCREEN):
-        return arrange_compact(columns, rows)
+        places = arrange_compact(columns, rows)
+        return _add_compact_checklist(places) if layout_input.has_checklist else places
     return arrange_accordion(columns, rows, layout_input.open_pane)
 
 

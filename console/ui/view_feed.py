@@ -40,6 +40,7 @@ _EVENT_FIELDS = (
     "diagnosis",
     "revert",
     "experiment",
+    "checklist",
     "disarmed",
     "unsent_alert",
     "load_on",
@@ -171,7 +172,7 @@ def _is_active(view: View) -> bool:
     """Return whether anything is in progress that needs frequent frames."""
     if view.active or view.starting:
         return True
-    if view.playback or view.chapter:
+    if view.playback or view.chapter or view.is_testing:
         return True
     if view.experiment is not None and view.experiment.running:
         return True

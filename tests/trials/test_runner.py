@@ -30,7 +30,7 @@ class KillTrial(Trial):
     """Kills each target in turn, and calls `actions[phase](trial)` when a phase begins."""
 
     def __init__(self, harness: RunHarness, targets: tuple[str, ...], actions: dict[str, Callable]) -> None:
-        super().__init__("kill", harness, Progress(harness, self.handle_event))
+        super().__init__("kill", harness, Progress(self.handle_event))
         self.targets = targets
         self.actions = actions
         self.phases = []

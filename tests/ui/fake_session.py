@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Collection
 from dataclasses import dataclass, field
 from typing import Any
 
+from console.model.checklist import Checklist
 from console.model.consistency import CheckPreview, CheckRequest
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
 from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
 from console.model.session_api import Demo, Live, Transport, UnavailableError
+from console.model.tasks import Task, TaskPlan
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import ComponentDetails, ExperimentEntry, View
 from console.util.own_process import BEAT_S
 from console.util.structs import replace
 
-from . import fakes, happenings, screen_data
+from . import checklists, fakes, happenings, screen_data
 
 
 @dataclass
@@ -30,6 +32,9 @@ class FakeReports:
         if self.session.unavailable:
             raise UnavailableError(self.session.unavailable)
         return self.session.past
+
+    async def list_tests(self) -> tuple[Checklist, ...]:
+        return self.session.past_tests
 
     async def read_report(self, run: str) -> tuple[str, ...]:
         self.session._record("report", run)
@@ -152,6 +157,20 @@ class FakeConsistency:
 
 
 @dataclass
+class FakeTasks:
+    """A fake TasksApi."""
+
+    session: FakeSession
+
+    async def plan(self, task: Task) -> TaskPlan:
+        return replace(checklists.PLANS[task], problem=self.session.shown.disarmed)
+
+    def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
+        self.session._record("start test", plan.task, sorted(selection))
+        self.session.set(replace(self.session.shown, checklist=checklists.RUNNING))
+
+
+@dataclass
 class FakeSession:
     """A fake SessionApi that implements every capability.
 
@@ -169,6 +188,7 @@ class FakeSession:
     calls: list[tuple[str, tuple[Any, ...]]] = field(default_factory=list)
     hold: asyncio.Event | None = None  # if given, `revert_all`, `close` and the advisor wait for this event
     past: tuple[ReportEntry, ...] = screen_data.REPORT_ENTRIES
+    past_tests: tuple[Checklist, ...] = ()
     kept: tuple[Ticket, ...] = screen_data.TICKETS
     unavailable: str = ""  # if set, run, ticket and search queries raise UnavailableError with this message
     found: tuple[SearchResult, ...] = screen_data.SEARCH_RESULTS
@@ -179,6 +199,10 @@ class FakeSession:
         self.calls.append((name, args))
         if self.fail_on == name:
             raise RuntimeError(f"{name} broke: token=sk-ant-secretsecret")
+
+    @property
+    def tasks(self) -> FakeTasks:
+        return FakeTasks(self)
 
     def list_calls(self, name: str) -> list[tuple[Any, ...]]:
         return [args for n, args in self.calls if n == name]

@@ -34,7 +34,25 @@ COMMANDS = [
     *(key.verb for key in list_command_keys() if key.id not in ENDING_ACTIONS),
     *("inject kill tikv1", "check stale", "check start", "search kill", "ask why", "logs tikv1", "details pd0"),
 ]
-OPENING_KEYS = ["f", "C", "r", "i", "t", "e", "R", "L", "K", "o", "M", "w", "Q", "ctrl+f", "enter", "question_mark"]
+OPENING_KEYS = [
+    "f",
+    "C",
+    "r",
+    "i",
+    "t",
+    "e",
+    "R",
+    "L",
+    "K",
+    "o",
+    "M",
+    "w",
+    "Q",
+    "ctrl+f",
+    "enter",
+    "question_mark",
+    "n",
+]
 SIZES = [(80, 24), (120, 40), (160, 48), (40, 12), (8, 3)]
 BURSTS = 25
 

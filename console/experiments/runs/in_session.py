@@ -14,6 +14,7 @@ from console.model.fault import Outcome
 from console.model.result_summary import ResultSummary
 from console.model.run_values import Gate
 from console.model.session_api import RefusedError
+from console.model.tasks import TEST_RUNNING
 from console.model.view import ExperimentEntry, ExperimentRun
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
@@ -65,6 +66,8 @@ class LibraryExperiments:
             raise RefusedError(f"unknown experiment {clean_line(name, 60)}")
         if self.run is not None and self.run.running:
             raise RefusedError(f"{self.run.name} is still running")
+        if self._session.view().is_testing:
+            raise RefusedError(TEST_RUNNING)
         harness = RunHarness(self._session, self._home)
         actor = harness.actor
         if actor.read_only:

@@ -4,10 +4,19 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from console.faults.api_version import USES_API_V2
 from console.model.vocabulary import FaultWord
 
 BUSIEST_STORE = ""  # Placeholder for the store with the most requests, which leads the app's regions.
 APP_SQL_SERVER = "app-sql-server"  # Placeholder for the TiDB server with the app's active connections.
+API_V2_REFUSAL = f"{USES_API_V2}, so `app test` cannot measure its availability; use an API V1 cluster"
+FAULT_ESTIMATE_S = 60.0  # For the time left.
+_TARGET_BY_SELECTOR = {
+    BUSIEST_STORE: "the busiest store",
+    APP_SQL_SERVER: "the TiDB server that the app uses",
+    "pd-leader": "the PD leader",
+    "all": "every server",
+}
 
 
 class ApplicationFault(Struct, frozen=True):
@@ -19,6 +28,9 @@ class ApplicationFault(Struct, frozen=True):
     selector: str
     fails_over: bool = True  # The cluster resumes serving while the fault is still active.
     stops_cluster: bool = False  # The fault stops every server, so it requires a scratch lab.
+
+    def describe(self) -> str:
+        return f"{self.kind} on {_TARGET_BY_SELECTOR[self.selector]}"
 
     @property
     def needs_sql(self) -> bool:

@@ -5,27 +5,42 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.experiments.runs.harness import RunHarness
+from console.faults.api_version import uses_api_v2
+from console.faults.lab import Lab
+from console.model.checklist import ChecklistRow, ScenarioChart
 from console.model.component import Role
+from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
-from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
 from console.tikv.key_encoding import ALL_KEYS
+from console.trials.checklist import capture_chart
 from console.trials.progress import Phase, Progress, ProgressListener
-from console.trials.runner import InconclusiveError, defer_interrupt
+from console.trials.runner import InconclusiveError, TrialError, defer_interrupt
 from console.util.correlation import use_correlation_id
 from console.util.structs import replace
 
-from .faults import ApplicationFault
+from .faults import API_V2_REFUSAL, FAULT_ESTIMATE_S, ApplicationFault
 from .regions import RegionCoverage, RegionSpreader
 from .report import ApplicationResult
 from .result import FaultTrial, Survival
+from .result_rows import build_row
 from .sql_targets import SqlTargets
 from .stored_run import store_trial
 from .trial import ApplicationTrial, SeriesState
 from .watch import STEADY_S, ApplicationWatch
 
 MAX_REPEATS = 2  # A proxy can route every probe away from a hung TiDB server by chance.
+
+
+async def refuse_api_v2(lab: Lab) -> None:
+    """Raise TrialError if the cluster uses API V2, or cannot be read."""
+    try:
+        is_v2 = await uses_api_v2(lab, await lab.list_reachable())
+    except PlatformError as error:
+        raise TrialError(str(error), ExitCode.UNREACHABLE) from error
+    if is_v2:
+        raise TrialError(API_V2_REFUSAL, ExitCode.NOT_RUN)
 
 
 class ApplicationTest:
@@ -42,11 +57,13 @@ class ApplicationTest:
         self._session = session
         self._harness = harness
         self._settings = session.application.settings
-        self._progress = Progress(harness, listener)
+        self._progress = Progress(listener)
         self._state = SeriesState(
             watch=ApplicationWatch(harness, self._settings.within), spreader=RegionSpreader(harness)
         )
         self._results: dict[str, FaultTrial] = {}  # By fault name. A repeat replaces the earlier attempt.
+        self._is_complete = False
+        self._charts: dict[str, ScenarioChart | None] = {}
         self.coverage = RegionCoverage()
 
     def build_result(self) -> ApplicationResult:
@@ -59,6 +76,7 @@ class ApplicationTest:
             probe_uses_cluster=self._state.probe_uses_cluster,
             tables=self.tables,
             view=self._session.view(),
+            interrupt_code=None if self._is_complete else ExitCode.INTERRUPTED,
         )
 
     @property
@@ -131,14 +149,20 @@ class ApplicationTest:
             faults = [fault for fault in faults if not fault.needs_sql]
         for fault in faults:
             self._results[fault.name] = FaultTrial(fault.name, Survival.NOT_PLAYED, "the test ended before this fault")
+        self._progress.update_rows(ChecklistRow(name=fault.name, estimate_s=FAULT_ESTIMATE_S) for fault in faults)
+        await self._harness.actor.record_action("app-test", faults=list(self._results))
         for number, fault in enumerate(faults, 1):
             self._progress.enter_phase(fault.name, Phase.PREPARE)
             self._progress.report(f"{number} of {len(faults)}", fault.name)
-            await self._test_fault(fault)
+            try:
+                await self._test_fault(fault)
+            finally:
+                self._progress.update_rows([build_row(self._results[fault.name], self._charts.get(fault.name))])
             result = self._results[fault.name]
             if result.refused == RefusalCode.UNAVAILABLE and not is_chosen:
                 self._results[fault.name] = replace(result, refused="")
             self._progress.report("verdict", f"{result.verdict.label}: {result.reason}")
+        self._is_complete = True
 
     async def _test_fault(self, fault: ApplicationFault) -> None:
         name = fault.name
@@ -152,8 +176,7 @@ class ApplicationTest:
         elif requirement := await self._find_unmet_requirement(fault):
             self._results[name] = FaultTrial(name, Survival.NOT_PLAYED, requirement, refused=RefusalCode.UNAVAILABLE)
         else:
-            progress = self._progress.report_periodically(self._state.watch.describe_state)
-            async with run_meanwhile("progress", progress), self._session.application.control_verification():
+            async with self._session.application.control_verification():
                 await self._test_until_app_is_hit(fault)
 
     async def _find_unmet_requirement(self, fault: ApplicationFault) -> str:
@@ -188,6 +211,8 @@ class ApplicationTest:
                 await trial.run()
             finally:
                 self._results[fault.name] = trial.judge()
+                if trial.evidence.fault is not None:
+                    self._charts[fault.name] = capture_chart(self._session.view(), trial.evidence.fault.began)
                 if trial.evidence.injections:
                     await defer_interrupt(self._store_result(trial))
 

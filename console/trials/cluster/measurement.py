@@ -14,11 +14,11 @@ from console.model.application import Period
 from console.model.cluster import Interval
 from console.model.error_codes import sum_error_codes
 from console.model.impact_periods import ImpactType, clip_periods, measure_overlap
+from console.trials.checklist import CHART_LEAD_S
 from console.util.structs import replace
 
 from .results import ScenarioMeasurement
 
-CHART_LEAD_S = 10.0  # The chart starts this long before the injection.
 FINAL_WINDOW_S = 10.0
 _UNMEASURED_TYPES = (ImpactType.UNKNOWN, ImpactType.NO_TRAFFIC)
 

@@ -23,10 +23,12 @@ from .results import ScenarioResult, ScenarioVerdict
 from .scenarios import (
     ABSENCE_BY_SCOPE,
     DOMAIN_TYPE_BY_SCOPE,
+    OTHER_LOCATION_SUFFIX,
     Scenario,
     ScenarioTarget,
     Scope,
     build_requests,
+    estimate_duration_s,
     list_level,
     list_targets,
 )
@@ -49,6 +51,13 @@ class PlannedScenario(Struct, frozen=True):
     scenario: Scenario
     target: ScenarioTarget | None
     result: ScenarioResult | None = None
+
+    @property
+    def estimate_s(self) -> float:
+        """The duration of one passing run, or 0 if it will not run."""
+        if self.result is not None or self.target is None:
+            return 0.0
+        return estimate_duration_s(self.scenario, self.target)
 
 
 async def plan_test(
@@ -116,7 +125,10 @@ async def _plan_locations(
                 excluded.add(target.title)
         if len(excluded) < len(variant.domains):
             other = replace(
-                variant, name=f"{variant.name}-other", title=f"{variant.title} elsewhere", excluded=frozenset(excluded)
+                variant,
+                name=variant.name + OTHER_LOCATION_SUFFIX,
+                title=f"{variant.title} elsewhere",
+                excluded=frozenset(excluded),
             )
             return [widest, await _plan_scenario(harness, other, quorums, duration_s)]
     return [widest]

@@ -8,6 +8,7 @@ from enum import StrEnum
 from msgspec import Struct, field
 
 from console.impact.recovery import Bounds
+from console.model.checklist import ScenarioChart
 from console.model.checks import CheckResult, CheckStatus, choose_exit_code, merge_results
 from console.model.error_codes import ErrorCodes
 from console.model.exit_codes import ExitCode
@@ -138,6 +139,7 @@ class ScenarioResult(Struct, frozen=True, kw_only=True):
     duration_s: float = 0.0
     command: CommandResult | None = None
     forced_restarts: tuple[str, ...] = ()  # a sentence for each server that did not restart gracefully
+    chart: ScenarioChart | None = None
     checks: tuple[CheckResult, ...] = ()
     repeated_for: tuple[str, ...] = ()  # the explanations of the inconclusive attempts before this one
 

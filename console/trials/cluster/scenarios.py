@@ -20,6 +20,7 @@ from console.model.vocabulary import FaultWord
 
 RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # The same order as TiUP.
 RESTART_TIMEOUT_S = 600.0  # Per server.
+OTHER_LOCATION_SUFFIX = "-other"
 _FAULT_ESTIMATE_S = 75.0
 _RESTART_ESTIMATE_S = 20.0  # Per server.
 
@@ -93,6 +94,11 @@ class ScenarioTarget(Struct, frozen=True):
     selector: str
     servers: tuple[str, ...]
     unlocated: tuple[str, ...] = ()  # Servers that may also be in this host or zone, but have no known location.
+
+
+def get_selectable_name(name: str) -> str:
+    """Return the `--only` name that runs a planned scenario, or an empty string for a maintenance command."""
+    return "" if name == MAINTENANCE.name else name.removesuffix(OTHER_LOCATION_SUFFIX)
 
 
 def list_targets(

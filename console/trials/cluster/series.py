@@ -7,18 +7,17 @@ from collections.abc import Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.model.refusal_code import RefusalCode
-from console.observe.supervised_source import run_meanwhile
 from console.trials.progress import Phase, Progress, ProgressListener
 from console.util.structs import replace
 
 from .checks import judge_run
 from .maintenance import MaintenanceTrial
 from .plan import PlannedScenario
+from .result_rows import build_row
 from .results import ClusterReport, ScenarioResult, ScenarioVerdict
 from .scenarios import Scenario
 from .setup import list_warnings
 from .trial import ScenarioTrial
-from .watch import ClusterWatch
 
 MAX_ATTEMPTS = 3
 _TRANSIENT_REFUSALS = (RefusalCode.QUORUM, RefusalCode.STALE_MONITORING)  # One late response can cause these.
@@ -32,24 +31,23 @@ async def run_scenarios(
     listener: ProgressListener,
 ) -> None:
     """Run the plan. The report is complete when this ends, even if it is canceled."""
-    progress = Progress(harness, listener)
-    watch = ClusterWatch(harness, report.rto_s)
+    progress = Progress(listener)
     total = repeats * sum(planned.result is None for planned in plan)
     number = 0
     harness.session.stuck_client.is_measuring_rejoin = True
     try:
-        async with run_meanwhile("progress", progress.report_periodically(watch.describe_state)):
-            for planned in plan:
-                if planned.result is not None:
-                    report.runs.append(planned.result)
-                    continue
-                for _ in range(repeats):
-                    number += 1
-                    progress.enter_phase(planned.scenario.name, Phase.PREPARE)
-                    progress.report(f"{number} of {total}", planned.scenario.name)
-                    await _run_scenario(harness, progress, planned.scenario, report)
-                    if report.stop_reason:
-                        return
+        for planned in plan:
+            if planned.result is not None:
+                report.runs.append(planned.result)
+                continue
+            for _ in range(repeats):
+                number += 1
+                progress.enter_phase(planned.scenario.name, Phase.PREPARE)
+                progress.report(f"{number} of {total}", planned.scenario.name)
+                await _run_scenario(harness, progress, planned.scenario, report)
+                if report.stop_reason:
+                    return
+            progress.update_rows([build_row(report.scenarios[-1])])
     except asyncio.CancelledError:
         report.stop_reason = "interrupted"
         raise
@@ -59,6 +57,7 @@ async def run_scenarios(
     finally:
         harness.session.stuck_client.is_measuring_rejoin = False
         _complete_report(report, plan)
+        progress.update_rows(map(build_row, report.scenarios))
         report.warnings = await list_warnings(harness)
 
 
@@ -74,7 +73,9 @@ async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scena
             await trial.run()
         finally:
             duration_s = harness.clock.now() - began
-            result = replace(judge_run(trial.evidence), duration_s=duration_s, repeated_for=repeated_for)
+            result = replace(
+                judge_run(trial.evidence), duration_s=duration_s, repeated_for=repeated_for, chart=trial.chart
+            )
             has_started = trial.evidence.fault is not None or result.verdict is ScenarioVerdict.FAIL
             if has_started or not trial.evidence.is_interrupted:
                 report.runs[index:] = [result]

@@ -49,6 +49,8 @@ def find_running_workload(harness: RunHarness) -> str:
     Traffic that is visible only in server metrics does not qualify, because those metrics would also include the
     consistency check's requests.
     """
+    if harness.session.own_load.is_running:  # The test replaces it, because its timeout would hide hung requests.
+        return ""
     if read_own_load(harness.actor.lab) is not None:
         return "the running built-in workload"
     for instance in harness.session.cluster.instances.values():
@@ -110,7 +112,8 @@ async def start_workload(harness: RunHarness, client_timeout_s: float | None) ->
     """Start the workload unless one is running, and describe it. Raises RefusedError."""
     session = harness.session
     if session.load_tool is not None:
-        # A restart would leave a gap in the measurement, and release hung connections.
+        await session.load_tool.stop()  # The dashboard may be running it with its time limit.
+        # A restart during the test would leave a gap in the measurement, and release hung connections.
         session.load_tool.command = session.load_tool.command.without_time_limit()
         session.load_tool.repeats = True
         await session.load_tool.start()

@@ -67,7 +67,7 @@ def list_figures(result: ScenarioResult) -> list[str]:
     if lowest and measurement.unmeasured_s:  # It may have been lower in that time.
         lowest = None
     return [
-        _format_outage(measurement.outage),
+        format_outage(measurement.outage),
         _format_recovery(measurement),
         NO_VALUE if lowest is None else f"{lowest:.0f}%",
         f"{measurement.errors:,}{'+' if measurement.tool_down_s else ''}",
@@ -76,7 +76,7 @@ def list_figures(result: ScenarioResult) -> list[str]:
     ]
 
 
-def _format_outage(outage: Bounds) -> str:
+def format_outage(outage: Bounds) -> str:
     if math.isinf(outage.at_most_s):
         return f">{outage.at_least_s:.0f}s" if outage.at_least_s else NO_VALUE
     if not outage.at_most_s:
@@ -86,13 +86,13 @@ def _format_outage(outage: Bounds) -> str:
 
 def _format_recovery(measurement: ScenarioMeasurement) -> str:
     if measurement.recovery_s is None:
-        return _format_outage(Bounds(max(measurement.failover.at_least_s, measurement.longest_wait_s or 0.0)))
+        return format_outage(Bounds(max(measurement.failover.at_least_s, measurement.longest_wait_s or 0.0)))
     return f"{measurement.recovery_s:.0f}s"
 
 
 def _format_rejoin(measurement: ScenarioMeasurement) -> str:
     if measurement.rejoin_outage.at_most_s:
-        return _format_outage(measurement.rejoin_outage)
+        return format_outage(measurement.rejoin_outage)
     if measurement.rejoin_interruption.at_least_s:
         return "partial"
     return "minor" if measurement.rejoin else "none"
@@ -140,3 +140,10 @@ def describe_assumption(report: ClusterReport) -> str:
     if report.client_timeout_s is None:
         return "SQL clients have no read timeout, like common drivers"
     return f"SQL clients time out after {report.client_timeout_s:g}s (--client-timeout)"
+
+
+def list_notes(report: ClusterReport) -> list[tuple[str, str]]:
+    """Return the labeled assumption and warnings, which both the plan and the result show."""
+    assumption = describe_assumption(report)
+    notes = [("Assumes", assumption)] if assumption else []
+    return notes + [("Warning", warning) for warning in report.warnings]

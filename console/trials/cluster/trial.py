@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from console.experiments.runs.harness import RunHarness
 from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.application import Period
+from console.model.checklist import ChecklistRow, ScenarioChart
 from console.model.component import Role
 from console.model.election_settings import find_slowest, read_pd_settings, read_raft_settings
 from console.model.fault import Injection, InjectionRequest, Outcome
@@ -16,7 +17,8 @@ from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.observe.supervised_source import run_meanwhile
 from console.tikv.names import find_role
-from console.trials.progress import Progress
+from console.trials.checklist import capture_chart
+from console.trials.progress import Phase, Progress
 from console.trials.runner import InconclusiveError, Trial
 from console.trials.server_requests import measure_request_rates
 
@@ -26,6 +28,7 @@ from .hung_requests import HangWatch
 from .measurement import add_rejoin, add_restart, measure_fault
 from .results import ClusterReport
 from .scenarios import Scenario, ScenarioTarget, Scope, build_requests, list_targets, measure_capacity
+from .summary import format_outage
 from .watch import MIN_REJOIN_S, OVERTIME_S, STABLE_S, ClusterWatch
 
 REQUEST_SAMPLE_S = 3.0
@@ -50,6 +53,7 @@ class ScenarioTrial(Trial):
             is_simulated=harness.is_embedded,
             is_tool_external=harness.is_embedded and self.session.load_tool is not None,
         )
+        self.chart: ScenarioChart | None = None
         self._scenario = scenario
         self._is_restart = scenario.scope is Scope.EVERY_SERVER
         self._watch = ClusterWatch(harness, report.rto_s)
@@ -196,6 +200,9 @@ class ScenarioTrial(Trial):
             self._measure_fault()
         if self.has_fault_ended():
             raise InconclusiveError("the fault was reverted before the scenario finished")
+        assert evidence.measurement is not None
+        outage = format_outage(evidence.measurement.outage)
+        self.progress.update_rows([ChecklistRow(name=self.name, phase=Phase.REVERT.label, outage=outage)])
         self.progress.report("reverting", self._watch.describe_state())
 
     def _measure_fault(self) -> None:
@@ -260,6 +267,7 @@ class ScenarioTrial(Trial):
             impact = self._watch.measure_impact(self._measured.began)
             is_finished = evidence.is_complete and not evidence.unrecovered
             evidence.measurement = add_rejoin(evidence.measurement, impact, self._measured, is_finished=is_finished)
+            self.chart = capture_chart(self.session.view(), self._measured.began, self._baseline_ops)
         if not self._has_check:
             return
         if evidence.is_interrupted:

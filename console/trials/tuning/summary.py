@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from console.model.checklist import ChecklistRow
 from console.model.fault import Outcome
 from console.model.result_summary import ResultSummary
+from console.storage.runs import StoredRun
 
 from .report import TuningReport, describe_consistency
 from .verdict import OUTAGE_METRICS, TuningSide, TuningVerdict
@@ -40,3 +42,12 @@ def _describe_data(side: TuningSide) -> str:
     if side.has_unstored_violation:
         return "violated consistency"
     return describe_consistency(side) or "not checked"
+
+
+def build_row(name: str, run: StoredRun) -> ChecklistRow:
+    """Return the checklist row of one run. It has no verdict of its own, because only the comparison is judged."""
+    outage = "-"
+    if run.outage_s is not None:
+        outage = f"{run.outage_s:.1f}s" if run.outage_s else "none"
+    details = (f"Full report: chaos-console experiment report {run.id}",)
+    return ChecklistRow(name=name, outage=outage, verdict="done", details=details)

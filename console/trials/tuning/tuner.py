@@ -13,6 +13,7 @@ from console.experiments.runs.experiment import run_experiment
 from console.experiments.runs.harness import RunHarness
 from console.experiments.runs.run_load import start_own_load
 from console.faults.revert_procedure import find_worst_outcome
+from console.model.checklist import ChecklistRow
 from console.model.checks import CheckStatus, choose_exit_code, merge_results
 from console.model.component import Role
 from console.model.consistency import Verdict
@@ -28,6 +29,7 @@ from console.storage.runs import StoredRun, find_run
 from console.tikv.names import guess_target_roles
 from console.trials.checks import check_lifecycle
 from console.trials.progress import Phase, Progress, ProgressEvent, ProgressListener
+from console.trials.runner import TrialError
 from console.util.formatting import format_duration
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -35,23 +37,17 @@ from console.util.structs import replace
 from .cost import PAUSES_S, PauseTrial, measure_idle_cpu, read_settings
 from .report import TuningReport, build_report
 from .result import TuningCost
+from .summary import build_row
 from .verdict import MAX_UNCLEAR_RUNS, TuningSide, check_safety, evaluate_candidate
 
 LAB_OVERHEAD_S = 90.0  # Startup, cost measurements, recovery and removal. Used only for the first estimate.
 ELECTION_ROLES = (Role.STORE, Role.PD)
 BASELINE = "baseline"
 CANDIDATE = "candidate"
+SIDE_ORDER = (CANDIDATE, BASELINE)  # No baseline run is wasted if a server rejects the candidate's settings.
 
 # Takes the side's name and the settings to add to the baseline.
 LabOpener = Callable[[str, Sequence[str]], contextlib.AbstractAsyncContextManager[RunHarness]]
-
-
-class TuningError(Exception):
-    """The comparison cannot continue."""
-
-    def __init__(self, message: str, code: ExitCode) -> None:
-        super().__init__(message)
-        self.code = code
 
 
 class Tuner:
@@ -68,6 +64,8 @@ class Tuner:
         self._experiment = experiment
         self._open_lab = open_lab
         self._listener = listener
+        self._progress = Progress(listener)
+        self._run_estimate_s = experiment.baseline_s + experiment.duration_s + LAB_OVERHEAD_S
         self._results = results
         self._settings = {BASELINE: baseline_settings, CANDIDATE: ()}
         self._runs: dict[str, list[StoredRun]] = {CANDIDATE: [], BASELINE: []}
@@ -76,18 +74,16 @@ class Tuner:
         self._rollback = Outcome.COMPLETE  # Of the latest fault. Any other outcome ends the comparison.
 
     async def compare(self, changes: Sequence[str], repeat: int) -> None:
-        """Alternate runs with and without the changes. Raises TuningError, RefusedError, PlatformError or StorageError.
+        """Alternate runs with and without the changes. Raises TrialError, RefusedError, PlatformError or StorageError.
 
         If `changes` is empty, the recommended election settings are tested.
         """
         self._settings[CANDIDATE] = tuple(changes or await self._recommend_settings())
         self._report(CANDIDATE, " ".join(self._settings[CANDIDATE]))
-        began = time.monotonic()
         while len(self._runs[BASELINE]) < repeat:
-            # Run the candidate first, so that no baseline run is wasted if a server rejects the settings.
-            for side in (CANDIDATE, BASELINE):
-                self._report_next_run(side, total=2 * repeat, elapsed_s=time.monotonic() - began)
-                await self._run_in_lab(side)
+            self._report_remaining_runs(repeat)
+            for side in SIDE_ORDER:
+                await self._run_side(side, total=2 * repeat)
                 if self.is_candidate_unsafe():
                     return
             is_last_run = len(self._runs[BASELINE]) == repeat
@@ -111,12 +107,27 @@ class Tuner:
     def _is_unclear(self) -> bool:
         return evaluate_candidate(self._get_side(BASELINE), self._get_side(CANDIDATE)).is_unclear
 
-    def _report_next_run(self, side: str, total: int, elapsed_s: float) -> None:
+    def _report_remaining_runs(self, repeat: int) -> None:
+        rows = []
+        for number in range(len(self._runs[BASELINE]) + 1, repeat + 1):
+            rows += [ChecklistRow(name=f"{side} {number}", estimate_s=self._run_estimate_s) for side in SIDE_ORDER]
+        self._progress.update_rows(rows)
+
+    async def _run_side(self, side: str, total: int) -> None:
+        """Add one run to a side, and report its progress."""
+        runs = self._runs[side]
+        number = len(runs) + 1
+        name = f"{side} {number}"
         finished = len(self._runs[BASELINE]) + len(self._runs[CANDIDATE])
-        planned_s = self._experiment.baseline_s + self._experiment.duration_s + LAB_OVERHEAD_S
-        run_s = elapsed_s / finished if finished else planned_s
-        minutes = max(1, round(run_s * (total - finished) / 60))
-        self._report(f"run {finished + 1} of {total}", f"{side}, about {minutes}min left")
+        self._progress.enter_phase(name, Phase.HOLD)
+        self._progress.report(f"run {finished + 1} of {total}", side)
+        began = time.monotonic()
+        try:
+            await self._run_in_lab(side)
+        finally:
+            if len(runs) == number:
+                self._progress.update_rows([build_row(name, runs[-1])])
+        self._run_estimate_s = time.monotonic() - began
 
     async def _recommend_settings(self) -> tuple[str, ...]:
         """Recommend settings for the servers that the experiment targets, based on the baseline's current values."""
@@ -130,12 +141,12 @@ class Tuner:
                 roles.update(_list_target_roles(step))
         if not roles:
             message = "the experiment targets no store or PD member; specify a candidate with --set"
-            raise TuningError(message, ExitCode.USAGE)
+            raise TrialError(message, ExitCode.USAGE)
         lacks_pd_settings = Role.PD in roles and current.pd is None
         lacks_store_settings = Role.STORE in roles and not current.stores
         if lacks_pd_settings or lacks_store_settings:
             message = "the servers did not report their election settings; specify a candidate with --set"
-            raise TuningError(message, ExitCode.NOT_RUN)
+            raise TrialError(message, ExitCode.NOT_RUN)
 
         settings: list[str] = []
         for role in roles:
@@ -144,7 +155,7 @@ class Tuner:
                 settings += recommendation.settings
         if not settings:
             message = "the baseline's elections are already short; specify a candidate with --set"
-            raise TuningError(message, ExitCode.USAGE)
+            raise TrialError(message, ExitCode.USAGE)
         return tuple(sorted(settings))
 
     async def _run_in_lab(self, side: str) -> None:
@@ -176,7 +187,7 @@ class Tuner:
                         await self._measure_pause(harness, side, role, seconds)
 
     async def _measure_pause(self, harness: RunHarness, side: str, role: Role, seconds: float) -> None:
-        trial = PauseTrial(harness, Progress(harness, self._listener), role, seconds)
+        trial = PauseTrial(harness, Progress(self._listener), role, seconds)
         try:
             await trial.run()
         finally:
@@ -185,7 +196,7 @@ class Tuner:
         if result is None or not trial.evidence.is_complete:
             problem = merge_results(check_lifecycle(trial.evidence)).clause
             code = choose_exit_code(CheckStatus.UNKNOWN, [self._rollback])
-            raise TuningError(f"the {side}'s {trial.name} failed: {problem}", code)
+            raise TrialError(f"the {side}'s {trial.name} failed: {problem}", code)
         costs = self._costs[side]
         costs[-1] = replace(costs[-1], pauses=(*costs[-1].pauses, result))
         self._report(trial.name, f"{result.lost} of {result.leaders} leaders replaced", side)
@@ -235,7 +246,7 @@ class Tuner:
         runs.append(stored_run)
         self._results.add_run(stored_run, side)
         if run.status is Status.FAILED or run.exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
-            raise TuningError(f"the {side} run {run.id} was inconclusive: {clean_line(run.why, 400)}", run.exit_code)
+            raise TrialError(f"the {side} run {run.id} was inconclusive: {clean_line(run.why, 400)}", run.exit_code)
         blocked = f"; transactions blocked for {format_duration(run.tso_stall_s)}" if run.tso_stall_s else ""
         outage = run.outage or ("Client impact was not measured" if run.outage_s is None else "No client outage")
         self._report(run.status.value, f"{outage}{blocked}", side)

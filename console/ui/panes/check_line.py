@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import dropwhile
 
 from console.model import consistency
-from console.model.consistency import CheckState, Verdict, format_counts
+from console.model.consistency import CheckState, Verdict, format_counts, format_verdict
 from console.ui.styled_text import Line, Span, join_parts, line, merge_spans
 from console.ui.widgets.chart import AXIS_WIDTH
 from console.ui.widgets.time_axis import TimeAxis
@@ -56,13 +56,16 @@ def _merge_cells(column: Sequence[str]) -> Span:
     return (glyph, style)
 
 
-def describe_check(check: CheckState) -> list[Line]:
+def describe_check(check: CheckState, columns: int) -> list[Line]:
     """Return the check's current verdict, followed by any caveats, the legend and a key hint."""
     analysis = check.analysis
+    counts = format_counts(analysis)
+    if len(counts) > columns:
+        counts = f"data: {format_verdict(analysis)}"
     if analysis.verdict is Verdict.VIOLATED:
-        verdict = line((format_counts(analysis), "bad"))
+        verdict = line((counts, "bad"))
     elif analysis.checked or not check.is_running:
-        verdict = line((format_counts(analysis), "t" if analysis.verdict is Verdict.VALID else "warn"))
+        verdict = line((counts, "t" if analysis.verdict is Verdict.VALID else "warn"))
     else:
         verdict = line(("starting the check", "dim"))
     caveat = check.error

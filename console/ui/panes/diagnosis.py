@@ -20,7 +20,7 @@ from console.model.health.cluster_level import list_reasons
 from console.model.view import View
 from console.ui.base_app import BaseApp
 from console.ui.formatting import format_count, format_seconds
-from console.ui.keys import Where, build_bindings
+from console.ui.keys import Where, apply_keymap, build_bindings, find_key
 from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.status_words import choose_impact_tone
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
@@ -46,6 +46,7 @@ _STATUS_WORDS = {
     DiagnosisStatus.CANCELLED: ("canceled", "warn"),
     DiagnosisStatus.FAILED: ("failed", "bad"),
 }
+_FIRST_STEPS = {"inject": "inject a fault", "tasks": "run a test or a demo", "help": "list the keys"}
 _SEVERITY_STYLES = {"critical": "chip-bad", "warning": "chip-warn", "info": "chip-info"}
 BAR_WIDTH = 16
 MIN_OTHER_DETAIL_COLUMNS = 60  # a narrower pane shows only the headline of another incident
@@ -262,7 +263,21 @@ class DiagnosisView(Pane):
         else:
             reasons = list_reasons(self.view.cluster, self.view.incidents)[:MAX_OTHER_INCIDENTS]
             text = "\n".join(["No incident has been diagnosed yet.", *reasons])
-        return _wrap_paragraph(text, columns, "dim")
+        return _wrap_paragraph(text, columns, "dim") + self._build_first_steps()
+
+    def _build_first_steps(self) -> list[Line]:
+        """Offer the next steps, until the user has taken one."""
+        view = self.view
+        app = cast(BaseApp, self.app)
+        has_begun = view.fault_records or view.checklist or view.experiment or view.is_presented or view.chapter
+        is_healthy = build_cluster_status(view).state.impact is Impact.NONE
+        if has_begun or app.read_only or view.disarmed or not is_healthy:
+            return []
+        lines = [EMPTY_LINE]
+        for action, text in _FIRST_STEPS.items():
+            if key := find_key(action):
+                lines.append(line((apply_keymap(key, app.keymap).first_key, "key"), f"  {text}"))
+        return lines
 
     def _build_status_lines(self, run: DiagnosisRun, columns: int) -> list[Line]:
         word, style = _describe_status(run)
@@ -372,6 +387,8 @@ def describe_action(diagnosis: Diagnosis, injection: Injection | None, view: Vie
         return ((diagnosis.action, "t"),)
     if view.playback is not None or injection.state is InjectionState.REVERTING:
         return ()
+    if view.is_testing:
+        return (("None; the test reverts this fault.", "t"),)
     if view.read_only:
         return (("Revert this fault from where it was injected.", "t"),)
     if len(list_shown_injections(view)) == 1:

@@ -5,19 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import zip_longest
 
-from console.model import result_summary
-from console.model.checks import CheckStatus
 from console.model.run_behaviour import format_number
 from console.model.run_values import RunEvent
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
 from console.ui.formatting import format_clock, format_clock_tenths
+from console.ui.result_lines import draw_summary
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap, wrap_after
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.widgets.listing import Listing, Row
 from console.util.formatting import compact_units, pluralize
 
 STATUS_TONES = {"HYPOTHESIS_CONFIRMED": "ok", "HYPOTHESIS_REJECTED": "bad", "EXPERIMENT_FAILED": "warn"}
-_TONE_BY_CHECK = {CheckStatus.PASS: "ok", CheckStatus.FAIL: "bad", CheckStatus.UNKNOWN: "warn"}
 LABEL_WIDTH = 12
 STEP_LABEL_WIDTH = 15
 MIN_MEASUREMENT_WIDTH = 10
@@ -120,7 +118,7 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
         rows = _build_live_status(run, columns)
     else:
         unmet_gates = [(name, message, passed) for name, message, passed in run.gates if not passed]
-        rows = [*_build_result(run.summary, columns), EMPTY_LINE]
+        rows = [*draw_summary(run.summary, columns), EMPTY_LINE]
         rows += _build_analyses(run, [*run.verdicts, *unmet_gates], columns)
     rows.append(EMPTY_LINE)
 
@@ -174,12 +172,3 @@ def _format_metric(value: float | None, signed: bool = False) -> str:
     if value is None:
         return "—"
     return "0" if round(value, 2) == 0 else format_number(value, signed)
-
-
-def _build_result(summary: result_summary.ResultSummary, columns: int) -> list[Line]:
-    lines: list[Line] = []
-    for label, text in summary.list_rows():
-        head = pad(line((label, "head")), result_summary.LABEL_WIDTH)
-        tone = "t" if lines else _TONE_BY_CHECK[summary.status]
-        lines += wrap_after(head, text, columns - result_summary.LABEL_WIDTH, tone)
-    return lines

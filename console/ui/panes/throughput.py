@@ -53,6 +53,7 @@ from .check_line import describe_check, draw_check_line
 
 PRESENT_ERRORS_S = 10.0  # How long a burst of client errors stays visible after its last log line.
 MIN_TWO_CHART_ROWS = 20  # Minimum height for a separate latency chart.
+MIN_BASELINE_COLUMNS = 60  # A narrower title shows only the rate.
 MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # Space for the pane title in the border.
 _ERROR_WORDS = {FAILED_AT_ONCE: "refused or reset", TIMED_OUT: "timed out", OTHER_ERROR: "from PD"}
@@ -194,7 +195,7 @@ class Throughput(Pane):
         impact = status.client_impact
         baseline_ops = self._find_traffic_baseline_ops()
         rate = format_count(interval.ops)
-        if not baseline_ops or impact.traffic is None:
+        if not baseline_ops or impact.traffic is None or self.size.width < MIN_BASELINE_COLUMNS:
             return line((rate, "strong"), f" {unit}")
         baseline_rate = format_count(round_to_two_digits(baseline_ops))
         drops = [period for period in impact.periods if period.type in AREA_STYLES]
@@ -283,7 +284,11 @@ class Throughput(Pane):
     def build_footer(self) -> Line:
         """Return the consistency check verdict, or workload notes if there is no check."""
         cluster = self.view.cluster
-        parts = self._list_load_notes() if cluster.consistency is None else describe_check(cluster.consistency)
+        parts = (
+            self._list_load_notes()
+            if cluster.consistency is None
+            else describe_check(cluster.consistency, self.body_width - 2)
+        )
         return join_parts(parts, self.body_width - 2)
 
     def _list_load_notes(self) -> list[Line]:
@@ -327,7 +332,7 @@ class Throughput(Pane):
             sparkline = line(*draw_throughput_line(impact.shown, impact.periods, self.view.now, SPARKLINE_WIDTH), " ")
         parts = [line(*sparkline, *first)]
         if (check := self.view.cluster.consistency) is not None:
-            verdict, *_ = describe_check(check)
+            verdict, *_ = describe_check(check, self.summary_width)
             parts.append(verdict)
         return parts + rest
 

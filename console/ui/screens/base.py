@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import ClassVar, cast
@@ -16,6 +16,8 @@ from textual.reactive import reactive
 from textual.screen import Screen
 from textual.widget import Widget
 
+from console.model.checklist import Checklist
+from console.model.tasks import Task
 from console.model.view import DrillEntry, View
 from console.ui.base_app import BaseApp
 from console.ui.host import BLANK_VIEW
@@ -38,7 +40,6 @@ class ScreenApp(BaseApp, inherit_bindings=False):
     """The app interface used by screens and commands. `ConsoleApp` implements the navigation methods."""
 
     operator: IntentRunner
-    keymap: Mapping[str, str]
     screenshot_dir: Path
     failure: str  # The connection error, if connecting to the session failed.
 
@@ -65,6 +66,26 @@ class ScreenApp(BaseApp, inherit_bindings=False):
     @abstractmethod
     def show_details(self, component: str, *, only_log: bool = False) -> None:
         """Open the details screen for a component, or only its log."""
+
+    @abstractmethod
+    def tick(self) -> None:
+        """Draw the latest view if it has changed."""
+
+    @abstractmethod
+    def show_tasks(self, task: Task, only: Sequence[str] = (), *, is_confirmed: bool = False) -> None:
+        """Open the task launcher. The arguments are those of `TasksScreen`."""
+
+    @abstractmethod
+    def show_results(self, checklist: Checklist, scenario: str = "") -> None:
+        """Open the result of one scenario, or by default the test's summary."""
+
+    @abstractmethod
+    def quit_and_run(self, arguments: Sequence[str]) -> None:
+        """Close this console, and then run another of its commands in the terminal."""
+
+    @abstractmethod
+    async def show_dashboard(self) -> ConsoleScreen:
+        """Close every other screen."""
 
     @abstractmethod
     async def show_stores(self) -> None:
@@ -132,6 +153,11 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     def ticket_id(self) -> str:
         """The ID of the selected ticket, or an empty string."""
         return ""
+
+    @property
+    def checklist(self) -> Checklist | None:
+        """The test that this screen shows."""
+        return None
 
     def get_filter(self) -> str:
         """Return the active filter."""
@@ -226,7 +252,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         shown_keys: dict[str, tuple[Key, bool]] = {}
         places = self.list_places() if self.overlay is None else (Where.APP,)
         for key in self._iterate_keys(places):
-            is_hidden = key.changes_cluster and self.view.playback is not None  # Hidden in a replay, not just disabled.
+            is_hidden = key.changes_cluster and (self.view.playback is not None or self.view.is_testing)
             action_name, _, _ = key.action.partition("(")
             is_available = self.check_action(action_name, ()) is not False
             if is_hidden or not is_available:
@@ -262,7 +288,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             self.overlay.view = new
         replay_changed = (old.playback is None) != (new.playback is None)
         demo_changed = (old.chapter is None) != (new.chapter is None)
-        if old.read_only != new.read_only or replay_changed or demo_changed:
+        if old.read_only != new.read_only or old.is_testing != new.is_testing or replay_changed or demo_changed:
             self.refresh_chrome()
 
     def on_descendant_focus(self) -> None:
@@ -319,6 +345,8 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
             can_arm = action == "arm" and self.overlay.can_arm
             if not can_arm:
                 return False
+        if action == "rerun" and (self.overlay or self.checklist is None or not self.checklist.list_failures()):
+            return False
         key = find_key(action)
         if key is not None and not self.console.is_key_enabled(key):
             return None
@@ -389,6 +417,14 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     def action_experiments(self) -> None:
         """Open the experiments screen. This is a separate action so that `RunScreen` can override it."""
         self.console.show_screen("experiments")
+
+    def action_rerun(self) -> None:
+        """Rerun the failures. A stored test may be from another cluster, so its plan needs a new confirmation."""
+        checklist = self.checklist
+        latest = self.view.checklist
+        if checklist is not None:
+            is_latest = latest is not None and latest.id == checklist.id
+            self.console.show_tasks(checklist.task, checklist.list_failures(), is_confirmed=is_latest)
 
     def action_show_screen(self, name: str) -> None:
         self.console.show_screen(name)

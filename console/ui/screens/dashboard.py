@@ -10,12 +10,15 @@ from textual.layout import Layout
 from textual.timer import Timer
 from textual.widget import Widget
 
+from console.model.checklist import Checklist
 from console.model.component import natural_sort_key
+from console.model.tasks import Task
 from console.model.view import ChapterFocus, View
 from console.ui.keys import Key, Where, build_bindings, list_keys
 from console.ui.layout import COMPACT_SCREEN, LayoutInput, PaneLayout, has_size
 from console.ui.messages import RevertRequested
 from console.ui.panes.base import Pane
+from console.ui.panes.checklist import ChecklistPane
 from console.ui.panes.diagnosis import DiagnosisView
 from console.ui.panes.faults import Faults, list_shown_injections
 from console.ui.panes.strip import Strip
@@ -38,13 +41,15 @@ class _UsableKeys(NamedTuple):
     """Whether each conditional footer key has anything to act on. The field names are key IDs."""
 
     undo: bool
+    tasks: bool
     evidence: bool
     card: bool
 
 
 def _find_usable_keys(view: View) -> _UsableKeys:
     return _UsableKeys(
-        undo=bool(view.active) and view.playback is None,
+        undo=bool(view.active) and view.playback is None and not view.is_testing,
+        tasks=not view.active and view.chapter is None,
         evidence=view.diagnosis is not None,
         card=bool(view.fault_records or view.cluster.consistency),
     )
@@ -72,6 +77,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         *build_bindings(Where.DEMO),
         *build_bindings(Where.REPLAY),
         *build_bindings(Where.DISCONNECTED),
+        *build_bindings(Where.FAILED_TEST),
         *build_bindings(Where.DASHBOARD),
         *build_bindings(Where.SCREEN),
     ]
@@ -80,6 +86,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         super().__init__()
         self.open_pane = 0  # Index of the last focused pane, which the accordion layout expands.
         self.zoomed = False
+        self._has_checklist = False
+        self._latest_test = ""  # The ID of the last test whose checklist was opened.
         self._abort_timer: Timer | None = None  # Runs while a second `esc` would end the demo.
 
     # Composition
@@ -88,17 +96,20 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         self.topology = Topology(id="topology")
         self.faults = Faults(id="faults")
         self.diagnosis = DiagnosisView(id="diagnosis")
-        self.panes: tuple[Pane, ...] = (
+        self._checklist_pane = ChecklistPane(id="checklist")
+        self._checklist_pane.display = False
+        self._all_panes: tuple[Pane, ...] = (
             self.topology,
             Throughput(id="throughput"),
             self.faults,
+            self._checklist_pane,
             DetectionTimer(id="timer"),
             self.diagnosis,
         )
-        for pane in self.panes:
+        for pane in self._all_panes:
             pane.data_bind(ConsoleScreen.view)
-        layout = PaneLayout(lambda: LayoutInput(self.open_pane, self.zoomed))
-        yield Panes(layout, *self.panes, Strip(id="strip").data_bind(ConsoleScreen.view))
+        layout = PaneLayout(lambda: LayoutInput(self.open_pane, self.zoomed, self._has_checklist))
+        yield Panes(layout, *self._all_panes, Strip(id="strip").data_bind(ConsoleScreen.view))
 
     def set_up(self) -> None:
         self.focus_behind_overlay(self.pane)
@@ -112,6 +123,30 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.refresh_chrome()
         if new.focus is not old.focus:
             self.call_after_refresh(self._show_chapter_focus)
+        self._follow_test(old, new)
+
+    def _follow_test(self, old: View, new: View) -> None:
+        """Show the checklist when a test starts, and its summary when it ends. A later fault needs the Faults pane."""
+        if new.checklist is None:
+            return
+        if new.checklist.id != self._latest_test:
+            self._latest_test = new.checklist.id
+            self._set_checklist_shown(is_shown=True)
+        elif self._has_checklist and new.active and not new.is_testing:
+            self._set_checklist_shown(is_shown=False)
+        elif old.is_testing and not new.is_testing and self.overlay is None and self.is_current:
+            self.console.show_results(new.checklist)
+
+    def _set_checklist_shown(self, *, is_shown: bool) -> None:
+        if self.zoomed:
+            self.action_zoom()
+        self._has_checklist = is_shown
+        self._checklist_pane.display = is_shown
+        self.faults.display = not is_shown
+        self.open_pane = self.panes.index(self._checklist_pane if is_shown else self.topology)
+        self.focus_behind_overlay(self.pane)
+        self.refresh_layout()
+        self.refresh_chrome()
 
     def _show_chapter_focus(self) -> None:
         """Open the summary or focus the pane that the current demo chapter refers to.
@@ -145,6 +180,16 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
     # Current pane and target
 
     @property
+    def panes(self) -> tuple[Pane, ...]:
+        """The five displayed panes, in the order of their numbers."""
+        hidden = self.faults if self._has_checklist else self._checklist_pane
+        return tuple(pane for pane in self._all_panes if pane is not hidden)
+
+    @property
+    def checklist(self) -> Checklist | None:
+        return self.view.checklist if self._has_checklist else None
+
+    @property
     def pane(self) -> Pane:
         """The focused or most recently focused pane."""
         return self.panes[self.open_pane]
@@ -163,7 +208,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         pane_scope = None if self.folded else _SCOPE_BY_PANE_INDEX.get(self.open_pane)
         places = list(self.list_playing_places())
         if pane_scope is not None:
-            places.append(pane_scope)
+            places.append(Where.CHECKLIST if self.pane is self._checklist_pane else pane_scope)
+        if self._has_checklist:
+            places.append(Where.FAILED_TEST)
         if self.console.failure:
             places.append(Where.DISCONNECTED)
         return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)
@@ -189,7 +236,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
     def on_descendant_focus(self) -> None:
         focused = self.focused
-        if isinstance(focused, Pane):
+        if focused in self.panes:
             index = self.panes.index(focused)
             if index != self.open_pane:
                 self.open_pane = index
@@ -216,11 +263,13 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.query_one(Strip).set_filter(wanted)
 
     def go_back(self) -> None:
-        """Clear the filter if there is one, or else exit full screen. The dashboard never closes."""
+        """Clear the filter if there is one, or else exit full screen, or else close a finished test."""
         if self.get_filter():
             self.set_filter("")
         elif self.zoomed:
             self.action_zoom()
+        elif self._has_checklist and not self.view.is_testing:
+            self._set_checklist_shown(is_shown=False)
 
     # Pane messages
 
@@ -232,6 +281,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.console.show_details(message.key)
         elif isinstance(pane, Faults):
             await self._open_chosen_fault(pane)
+        elif pane is self._checklist_pane and self.checklist is not None:
+            self.console.show_results(self.checklist, message.key)
 
     async def _open_chosen_fault(self, pane: Faults) -> None:
         for injection in self.view.active:
@@ -269,6 +320,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         else:
             self.console.show_notice("no targets yet: wait for stores and PD members to appear", "warn")
 
+    def action_tasks(self) -> None:
+        self.console.show_tasks(Task.CLUSTER_TEST)
+
     def action_undo(self) -> None:
         """Revert the only active fault.
 
@@ -281,6 +335,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         if len(shown_injections) == 1:
             injection, _ = shown_injections[0]
             self.post_message(RevertRequested(injection.id))
+        elif self._has_checklist:
+            self.console.show_notice("multiple active faults: use :revert TARGET, or ctrl+r for all", "info")
         elif self.pane is self.faults and not self.folded:
             self.post_message(RevertRequested(self.faults.injection))
         else:

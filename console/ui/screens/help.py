@@ -23,7 +23,7 @@ MIN_TASK_COLUMN_WIDTH = 60  # Narrower pages omit the task names.
 # these, under the screen's name.
 _ACTIONS_BY_TASK = {
     "Navigate": ("down", "unfold", "choose", "next-pane", "other-list", "zoom", "table", "filter", "back"),
-    "Faults": ("inject", "undo", "kill", "load", "check", "experiments"),
+    "Faults": ("inject", "undo", "kill", "load", "check", "tasks", "experiments"),
     "Diagnose": ("diagnose", "evidence", "decide", "copy", "hold", "regions", "incidents", "timeline"),
     "Reports": ("card", "reports"),
     "General": ("command", "quit-soft"),

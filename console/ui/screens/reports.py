@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Sequence
 from itertools import chain, pairwise, zip_longest
 
 from textual import on
 from textual.app import ComposeResult
 
+from console.model.checklist import Checklist
 from console.model.experiment import shorten_status
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.session_api import UnavailableError
@@ -16,6 +18,7 @@ from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.messages import Notice
 from console.ui.panes.run_progress import STATUS_TONES
+from console.ui.result_lines import STYLE_BY_STATUS
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
 from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.themes import find_style_sheets
@@ -24,6 +27,7 @@ from console.ui.widgets.listing import Listing, Row, filter_rows
 from console.util.formatting import format_utc_minute, pluralize
 
 from .kinds import LoadedScreen
+from .results import draw_overview
 
 MAX_NAME_WIDTH = 30
 PLOT_LABEL_WIDTH = 9
@@ -31,12 +35,12 @@ _STYLE_BY_CHANGE = {True: "ok", False: "bad", None: "dim"}
 REPORT_COLUMNS = (
     Column("mark", "", width=1, keep=100),
     Column("when", "START (UTC)", width=16, keep=90),
-    Column("status", "STATUS", width=11, keep=100),
+    Column("status", "STATUS", width=14, keep=100),
     Column("rollback", "ROLLBACK", width=8, keep=85),
     Column("detected", "DETECT", width=8, keep=70, right=True),
     Column("recovered", "RECOVER", width=8, keep=65, right=True),
     Column("mode", "MODE", width=9, keep=50),
-    Column("experiment", "EXPERIMENT", width=30, keep=95),
+    Column("experiment", "NAME", width=30, keep=95),
 )
 _STYLE_BY_ROLLBACK = {"COMPLETE": "ok", "PARTIAL": "warn", "FAILED": "bad"}
 
@@ -118,11 +122,27 @@ def _build_seconds(value: float | None) -> Cell:
     return ("—", "dim") if value is None else (f"{value:.1f}s", "t")
 
 
-def _build_cells(entry: ReportEntry, marked: bool) -> dict[str, Cell]:
+def _build_test_entry(test: Checklist) -> ReportEntry:
+    return ReportEntry(
+        id=test.id,
+        experiment=f"{test.task.heading}: {test.project}",
+        status=test.verdict,
+        rollback=test.rollback.value if test.rows else "",
+        why="",
+        mode=test.mode,
+        began_wall=test.began_wall,
+        took_s=0.0,
+    )
+
+
+def _build_cells(entry: ReportEntry, marked: bool, test: Checklist | None) -> dict[str, Cell]:
+    tone = STATUS_TONES.get(entry.status, "warn")
+    if test is not None and test.summary is not None:
+        tone = STYLE_BY_STATUS[test.summary.status]
     return {
         "mark": ("●" if marked else " ", "accent"),
         "when": (format_utc_minute(entry.began_wall), "dim"),
-        "status": (shorten_status(entry.status), STATUS_TONES.get(entry.status, "warn")),
+        "status": (shorten_status(entry.status), tone),
         "rollback": (entry.rollback, _STYLE_BY_ROLLBACK.get(entry.rollback, "dim")),
         "detected": _build_seconds(entry.detection_s),
         "recovered": _build_seconds(entry.recovery_s),
@@ -143,6 +163,7 @@ class ReportList(Listing):
         super().__init__(id="reports")
         self.shown_count = 0  # Number of rows that match the filter.
         self.entries: tuple[ReportEntry, ...] = ()
+        self.tests: dict[str, Checklist] = {}  # The entries that are tests, by ID.
         self.marked: tuple[str, ...] = ()
         self.problem = ""
 
@@ -160,10 +181,13 @@ class ReportList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
-            message = self.problem or "No experiment runs on this host yet. Press e to list experiments."
+            message = self.problem or "No tests or experiment runs yet. Try :cluster test, or press e."
             return [Row(EMPTY_LINE), Row(line((message, "dim")))]
         table = fit_grid(REPORT_COLUMNS, columns, grows="experiment")
-        rows = (Row(table.build_row(_build_cells(entry, entry.id in self.marked)), entry.id) for entry in self.entries)
+        rows = []
+        for entry in self.entries:
+            cells = _build_cells(entry, entry.id in self.marked, self.tests.get(entry.id))
+            rows.append(Row(table.build_row(cells), entry.id))
         matching_rows = filter_rows(rows, self.filter_text)
         self.shown_count = len(matching_rows)
         if not matching_rows:
@@ -181,9 +205,12 @@ class ReportText(Listing):
         super().__init__(id="reading")
         self.lines: tuple[str, ...] = ()
         self.comparison: Comparison | None = None
+        self.test: Checklist | None = None
         self.subject = ""
 
-    def show_report(self, subject: str, lines: tuple[str, ...], comparison: Comparison | None) -> None:
+    def show_report(
+        self, subject: str, lines: tuple[str, ...], comparison: Comparison | None, test: Checklist | None = None
+    ) -> None:
         """Show a report or comparison, scrolling to the top if the subject has changed."""
         if (subject, lines, comparison) == (self.subject, self.lines, self.comparison):
             return
@@ -192,6 +219,7 @@ class ReportText(Listing):
         self.subject = subject
         self.lines = lines
         self.comparison = comparison
+        self.test = test
         self.rebuild()
 
     def build_heading(self) -> Line:
@@ -200,6 +228,8 @@ class ReportText(Listing):
         return line(("Report", "title"), (f" {self.subject}" if self.subject else "", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
+        if self.test is not None:
+            return [Row(r) for r in draw_overview(self.test, columns)]
         if self.comparison is not None:
             return [Row(r) for r in build_comparison(self.comparison, columns)]
         return [Row(r) for r in render_markdown("\n".join(self.lines), columns)]
@@ -210,6 +240,7 @@ class ReportsScreen(LoadedScreen):
 
     CSS_PATH = find_style_sheets("reports")
     BINDINGS = build_bindings(Where.PAIR)
+    HAS_STATUS = True  # The check bar would describe another run than the report.
     MAIN_LIST = ReportList
     PLACES = (Where.REPORTS, Where.PAIR, Where.OVER, Where.SCREEN)
 
@@ -230,7 +261,10 @@ class ReportsScreen(LoadedScreen):
             listing.rebuild()
             return
         reports = session.lookups.reports
-        self._show_entries(await reports.list_runs())
+        runs = await reports.list_runs()
+        listing.tests = {test.id: test for test in await reports.list_tests()}
+        tests = sorted(map(_build_test_entry, listing.tests.values()), key=lambda entry: -entry.began_wall)
+        self._show_entries(tuple(heapq.merge(runs, tests, key=lambda entry: -entry.began_wall)))
         if self.initial_row and listing.select_row(self.initial_row):
             self.initial_row = ""
         subject = " and ".join(listing.marked)
@@ -241,6 +275,8 @@ class ReportsScreen(LoadedScreen):
                 report_text.show_report(subject, (), await reports.compare(*listing.marked))
             except UnavailableError as error:
                 report_text.show_report(subject, (str(error),), None)
+        elif listing.cursor in listing.tests:
+            report_text.show_report(listing.cursor, (), None, listing.tests[listing.cursor])
         else:
             run_id = listing.cursor
             lines = await reports.read_report(run_id) if run_id else ()
@@ -263,9 +299,13 @@ class ReportsScreen(LoadedScreen):
         self.start_loading()
 
     @on(Listing.Chosen)
-    def _focus_report(self) -> None:
-        """Focus the report text so that it can be scrolled."""
-        self.query_one(ReportText).focus()
+    def _open_selected(self) -> None:
+        """Open a test's results, or focus the report text so that it can be scrolled."""
+        listing = self.query_one(ReportList)
+        if listing.cursor in listing.tests:
+            self.console.show_results(listing.tests[listing.cursor])
+        else:
+            self.query_one(ReportText).focus()
 
     @on(ReportList.MarkRequested)
     def _toggle_mark(self, message: ReportList.MarkRequested) -> None:
@@ -275,7 +315,9 @@ class ReportsScreen(LoadedScreen):
         run = message.text
         if not run:
             return
-        if run in listing.marked:
+        if run in listing.tests:
+            self.console.show_notice("only experiment runs can be compared", "info")
+        elif run in listing.marked:
             listing.marked = tuple(other for other in listing.marked if other != run)
         elif listing.marked:
             listing.marked = (listing.marked[-1], run)

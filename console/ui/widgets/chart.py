@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 
-from console.impact.measurement import Measurement
 from console.model.cluster import Interval
 from console.model.impact_periods import ImpactPeriod, Source
 from console.ui.formatting import format_axis_number, round_to_two_digits
@@ -14,7 +13,7 @@ from console.ui.styled_text import Line, Span, merge_spans
 from .chart_labels import label_burst, label_periods
 from .chart_marks import BLANK_CELL, draw_marks
 from .chart_periods import AREA_STYLES, draw_band, map_drops
-from .chart_scale import Scale, choose_scale, find_period_baseline
+from .chart_scale import Scale, Series, choose_scale, find_period_baseline
 from .time_axis import Marks, TimeAxis, draw_ticks, scroll_time_axis
 
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
@@ -74,7 +73,7 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
     return "".join(glyphs)
 
 
-def draw_throughput_line(measurement: Measurement, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
+def draw_throughput_line(measurement: Series, periods: Sequence[ImpactPeriod], now: float, columns: int) -> Line:
     """Draw recent throughput as a sparkline, scaled from zero to the baseline.
 
     A throughput drop is drawn with the fill for its type of client impact instead of a bar.
@@ -138,7 +137,7 @@ def average_by_column(
 
 
 def draw_chart(
-    measurement: Measurement, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
+    measurement: Series, periods: Sequence[ImpactPeriod], marks: Marks, axis: TimeAxis, rows: int
 ) -> list[Line]:
     """Draw a throughput chart in `rows` lines: event markers, the curve with impact periods, and the time axis."""
     has_mark_row = rows >= MIN_MARK_ROW_ROWS
@@ -180,7 +179,7 @@ def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis
     return _add_axes(plot.rows, {top_level: format_axis_number(scale_max)}, draw_ticks(axis, values))
 
 
-def _choose_reference(measurement: Measurement, values: Sequence[float | None]) -> float:
+def _choose_reference(measurement: Series, values: Sequence[float | None]) -> float:
     """Return the rate that sets a sparkline's scale: the baseline, or the peak rate if there is no baseline yet."""
     highest = max((value for value in values if value is not None), default=0.0)
     return round_to_two_digits(measurement.baseline_ops or highest) or 1.0
@@ -250,7 +249,7 @@ def _choose_curve_glyph(*, left: bool, right: bool, up: bool, down: bool) -> str
 
 
 def _draw_shaded_curve(
-    measurement: Measurement, values: Sequence[float | None], drops: Mapping[int, ImpactPeriod], scale: Scale
+    measurement: Series, values: Sequence[float | None], drops: Mapping[int, ImpactPeriod], scale: Scale
 ) -> _Plot:
     """Draw a curve, shading each drop between the curve and the baseline at that time."""
     levels = _find_levels(values, scale.ops_per_level, scale.top_level)
@@ -269,7 +268,7 @@ def _draw_shaded_curve(
     return plot
 
 
-def _find_baseline_level(measurement: Measurement, period: ImpactPeriod, scale: Scale) -> int:
+def _find_baseline_level(measurement: Series, period: ImpactPeriod, scale: Scale) -> int:
     baseline_ops = find_period_baseline(measurement, period)
     if not baseline_ops:
         return scale.reference_level

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
-from console.impact.measurement import Measurement
 from console.impact.thresholds import CATCH_UP_S, DEGRADED_SHARE
+from console.model.cluster import Interval
 from console.model.impact_periods import ImpactPeriod, Source
 from console.ui.formatting import round_to_two_digits
 
@@ -16,6 +16,19 @@ from .time_axis import TimeAxis
 BASELINE_HEIGHT_SHARE = 0.8  # The rest of the height is headroom.
 MIN_HEADROOM_LEVELS = 4  # A shorter plot needs all of its rows to show a drop.
 BACKLOG_MARGIN = 1.25  # The backlog is only an estimate, because the baseline is.
+
+
+class Series(Protocol):
+    """The data of a chart: a live `Measurement` or a stored `ScenarioChart`."""
+
+    @property
+    def source(self) -> Source: ...
+    @property
+    def samples(self) -> Sequence[Interval]: ...
+    @property
+    def periods(self) -> Sequence[ImpactPeriod]: ...
+    @property
+    def baseline_ops(self) -> float | None: ...
 
 
 class Scale(NamedTuple):
@@ -50,7 +63,7 @@ def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
     return baseline_ops is not None and 0 < baseline_ops < DEGRADED_SHARE * ops
 
 
-def choose_scale(measurement: Measurement, values: Sequence[float | None], axis: TimeAxis, top_level: int) -> Scale:
+def choose_scale(measurement: Series, values: Sequence[float | None], axis: TimeAxis, top_level: int) -> Scale:
     """Return a scale for the column `values` that puts the baseline as high as normal throughput allows.
 
     The baseline moves by whole rows, so that a steady rate stays a flat line and the scale rarely changes. If there is
@@ -65,7 +78,7 @@ def choose_scale(measurement: Measurement, values: Sequence[float | None], axis:
     return Scale(peak_ops, top_level, top_level)
 
 
-def find_period_baseline(measurement: Measurement, period: ImpactPeriod) -> float | None:
+def find_period_baseline(measurement: Series, period: ImpactPeriod) -> float | None:
     """Return the baseline during a period, or None if it is not in the chart's unit.
 
     An app's periods are based on its availability in percent, whereas its chart shows probes per second.
@@ -81,7 +94,7 @@ def _choose_baseline_level(top_level: int) -> int:
     return round(BASELINE_HEIGHT_SHARE * top_level)
 
 
-def _find_normal_peak(measurement: Measurement, values: Sequence[float | None], axis: TimeAxis) -> float:
+def _find_normal_peak(measurement: Series, values: Sequence[float | None], axis: TimeAxis) -> float:
     """Return the highest visible rate outside a burst, including the baselines of visible impact periods."""
     burst_columns = _find_burst_columns(measurement, axis)
     rates = [value for column, value in enumerate(values) if column not in burst_columns]
@@ -91,7 +104,7 @@ def _find_normal_peak(measurement: Measurement, values: Sequence[float | None], 
     return max(filter(None, rates), default=0.0)
 
 
-def _find_burst_columns(measurement: Measurement, axis: TimeAxis) -> set[int]:
+def _find_burst_columns(measurement: Series, axis: TimeAxis) -> set[int]:
     """Return the columns in which clients make up for the operations that they missed in a recent drop.
 
     A high rate that outlasts this backlog is normal throughput, even if the baseline has not adapted to it yet.

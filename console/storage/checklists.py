@@ -1,0 +1,46 @@
+"""Stores the checklists of finished tests in the data directory, one JSON file each."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from console.boundary import caps, text_file
+from console.model.checklist import Checklist
+from console.model.result_summary import build_unmeasured_summary
+from console.model.tasks import Task
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.safe_output import clean_structure
+
+FOLDER = "test-results"
+MAX_LISTED = 100
+MAX_UNIX_TIME = 1e11
+
+
+def save_checklist(home: Path, checklist: Checklist) -> None:
+    """Write the file atomically, with secrets redacted. Raises OSError."""
+    partial = refuse_link(make_private_folder(home / FOLDER) / f"{checklist.id}.part")
+    partial.write_bytes(msgspec.json.encode(clean_structure(msgspec.to_builtins(checklist))))
+    partial.replace(partial.with_suffix(".json"))
+
+
+def list_checklist_files(home: Path) -> list[Path]:
+    """Return the newest files. Their names start with the time."""
+    return sorted((home / FOLDER).glob("*.json"), reverse=True)[:MAX_LISTED]
+
+
+def read_checklist(path: Path) -> Checklist:
+    """Read a stored test. A damaged file gives a placeholder with the error, so that others are still listed."""
+    try:
+        checklist = msgspec.json.decode(text_file.read_file(path, caps.TEST_RESULT), type=Checklist)
+    except (OSError, ValueError, msgspec.DecodeError, RecursionError) as error:
+        return _build_placeholder(path, str(error))
+    if checklist.is_running or not 0 <= checklist.began_wall <= MAX_UNIX_TIME:
+        return _build_placeholder(path, "it has no verdict or no valid time")
+    return checklist
+
+
+def _build_placeholder(path: Path, reason: str) -> Checklist:
+    summary = build_unmeasured_summary(f"UNREADABLE: {reason}", f"Restore or delete {path}.")
+    return Checklist(id=path.stem, task=Task.CLUSTER_TEST, project="unknown", mode="", began_wall=0.0, summary=summary)

@@ -1,0 +1,230 @@
+"""Plans tasks for the dashboard, and runs one test at a time in its session."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from pathlib import Path
+
+from console.experiments.runs.harness import RunHarness
+from console.faults.guard import describe_disarmed
+from console.model.checklist import Checklist
+from console.model.checks import CheckStatus
+from console.model.exit_codes import ExitCode
+from console.model.own_load import LoadRequest
+from console.model.result_summary import build_unmeasured_summary
+from console.model.session_api import RefusedError
+from console.model.session_events import Noted
+from console.model.tasks import TEST_RUNNING, Task, TaskPlan
+from console.session.application_controller import NotReadyError
+from console.session.live import Session
+from console.storage.checklists import save_checklist
+from console.util.structs import replace
+
+from . import task_plans
+from .app.faults import APPLICATION_FAULTS
+from .app.result_rows import add_result
+from .app.series import ApplicationTest, refuse_api_v2
+from .checklist import apply_event, create_checklist, finish_checklist
+from .cluster.lifecycle import ClusterTest, add_report, prepare_test, save_page
+from .cluster.scenarios import SCENARIOS, get_selectable_name
+from .progress import ProgressEvent
+from .runner import TrialError
+
+LOG = logging.getLogger(__name__)
+DISARM_POLL_S = 0.25
+STARTUP_TIMEOUT_S = 20.0
+_TONE_BY_STATUS = {CheckStatus.PASS: "good", CheckStatus.UNKNOWN: "warn", CheckStatus.FAIL: "bad"}
+
+
+class TaskLauncher:
+    """Implements the session's `Launcher`. Tests run the same code as their commands.
+
+    Args:
+        cluster_options: The command-line options that select the session's cluster.
+    """
+
+    def __init__(self, session: Session, home: Path, cluster_options: Sequence[str]) -> None:
+        self._session = session
+        self._harness = RunHarness(session, home)
+        self._cluster_options = cluster_options
+        self.checklist: Checklist | None = None
+        self._planned: tuple[TaskPlan, ClusterTest] | None = None
+        self._work: asyncio.Task[None] | None = None
+        self._add_result: Callable[[Checklist], Checklist] | None = None  # Set once there is a result. It may block.
+        self._stop_reason = ""
+
+    # Planning
+
+    async def plan(self, task: Task) -> TaskPlan:
+        session = self._session
+        if obstacle := self._find_obstacle():
+            return TaskPlan(task=task, problem=obstacle)
+        await session.wait_until(lambda: bool(session.cluster.leader and session.cluster.stores), STARTUP_TIMEOUT_S)
+        if task is Task.DEMO:
+            return await asyncio.to_thread(task_plans.plan_demo, session, self._cluster_options)
+        if task is Task.TUNE:
+            return task_plans.plan_tuning(session, await self._harness.find_scratch())
+        try:
+            return await (self._plan_app_test() if task is Task.APP_TEST else self._plan_cluster_test())
+        except (TrialError, NotReadyError) as error:
+            return TaskPlan(task=task, problem=str(error))
+
+    async def _plan_app_test(self) -> TaskPlan:
+        if self._session.application.settings is not None:
+            await refuse_api_v2(self._harness.actor.lab)
+            await self._session.application.wait_until_ready()
+        is_scratch = await self._harness.find_scratch() is not None
+        return task_plans.plan_app_test(self._session, self._cluster_options, is_scratch=is_scratch)
+
+    async def _plan_cluster_test(self) -> TaskPlan:
+        if self._session.application.settings is not None:
+            problem = "this console measures an app; for a cluster test, reopen it without one, or use the shell"
+            raise TrialError(problem, ExitCode.USAGE)
+        test = await prepare_test(self._harness, SCENARIOS)
+        plan = task_plans.plan_cluster_test(test, self._cluster_options)
+        self._planned = (plan, test)
+        return plan
+
+    def _find_obstacle(self) -> str:
+        view = self._session.view()
+        if view.read_only:
+            return f"this console is read-only: {view.read_only_reason}"
+        if view.is_testing:
+            return TEST_RUNNING
+        if view.disarmed:
+            return describe_disarmed(view.disarmed)
+        if view.chapter is not None:
+            return "a demo is running; end it with :abort-demo"
+        if view.experiment is not None and view.experiment.running:
+            return f"the experiment {view.experiment.name} is running; wait until it ends"
+        if view.active:
+            return "a fault is active; revert it with x on the dashboard"
+        if self._session.consistency.is_running:
+            return "a consistency check is running; end it with :check stop"
+        return ""
+
+    # Running
+
+    def start(self, plan: TaskPlan, selection: Collection[str]) -> None:
+        if problem := self._find_obstacle() or plan.problem:
+            raise RefusedError(problem)
+        if plan.task is Task.CLUSTER_TEST:
+            run = partial(self._run_cluster_test, self._take_cluster_test(plan, selection))
+        else:
+            run = partial(self._run_app_test, None if plan.is_complete(selection) else selection)
+        session = self._session
+        self._stop_reason = ""
+        self._add_result = None
+        checklist = create_checklist(plan.task, session.project, session.mode, session.clock.speed)
+        self._show(checklist)
+        session.report_action(f"{plan.task} started")
+        self._work = asyncio.create_task(run(), name=plan.task)
+        supervise = self._supervise(self._work, had_workload=session.own_load.is_running)
+        session.start_task(f"test {checklist.id}", supervise)
+
+    def _take_cluster_test(self, plan: TaskPlan, selection: Collection[str]) -> ClusterTest:
+        """Return the test that the user has confirmed. Raises RefusedError if that plan was used or replaced."""
+        if self._planned is None or self._planned[0] is not plan:
+            raise RefusedError("the plan is out of date; open the launcher again")
+        _, test = self._planned
+        self._planned = None
+        if not plan.is_complete(selection):
+            test.plan = [each for each in test.plan if get_selectable_name(each.scenario.name) in selection]
+        return test
+
+    def stop(self, reason: str) -> None:
+        if self.checklist is None or not self.checklist.is_running or self._stop_reason:
+            return
+        self._stop_reason = reason
+        if self._work is not None:
+            self._work.cancel()
+        self._show(replace(self.checklist, is_stopping=True))
+
+    async def _supervise(self, work: asyncio.Task[None], *, had_workload: bool) -> None:
+        """Run a test until it ends or the console is disarmed, which another process can do too."""
+        try:
+            with self._session.sql_monitor.pause():
+                while not work.done():
+                    if self._harness.actor.disarmed:
+                        self.stop("the kill switch was used")
+                    await asyncio.wait({work}, timeout=DISARM_POLL_S)
+            await self._session.consistency.stop()  # The test may have been stopped while it was starting a check.
+            await self._restore_workload(had_workload=had_workload)
+        finally:
+            work.cancel()  # If the session is closing, this skips the rest of the data check.
+            await asyncio.wait({work})
+            await self._publish(None if work.cancelled() else work.exception())
+
+    async def _restore_workload(self, *, had_workload: bool) -> None:
+        """Stop the test's built-in workload, or replace it with the usual one, whose requests time out."""
+        own_load = self._session.own_load
+        if self._session.is_closing:
+            return
+        if not had_workload:
+            await own_load.stop()
+            return
+        with contextlib.suppress(RefusedError):  # While disarmed, it keeps running. A failure is in the timeline.
+            await own_load.start(LoadRequest())
+
+    async def _run_cluster_test(self, test: ClusterTest) -> None:
+        await test.start(self._handle_event, confirmed_by="dashboard")
+        self._add_result = partial(self._add_cluster_report, test)
+        await test.run(self._handle_event)
+
+    def _add_cluster_report(self, test: ClusterTest, checklist: Checklist) -> Checklist:
+        report = test.report
+        if report.stop_reason and self._stop_reason:
+            report.stop_reason = self._stop_reason
+        page = None
+        try:
+            page = save_page(report, self._harness.home)
+        except OSError as error:
+            report.warnings.append(f"failed to write the HTML report: {error}")
+        return add_report(checklist, report, page)
+
+    async def _run_app_test(self, only: Collection[str] | None) -> None:
+        faults = [fault for fault in APPLICATION_FAULTS if only is None or fault.name in only]
+        test = ApplicationTest(self._harness, self._handle_event)
+        await test.prepare()
+        try:
+            await test.run_faults(faults, is_chosen=only is not None)
+        finally:
+            self._add_result = partial(add_result, result=test.build_result())
+
+    # Results
+
+    def _handle_event(self, event: ProgressEvent) -> None:
+        assert self.checklist is not None
+        self._show(apply_event(self.checklist, event, self._session.now()))
+        if event.step and not event.trial:
+            self._note(f"{event.step}: {event.detail}", "info")
+
+    async def _publish(self, error: BaseException | None) -> None:
+        """Show the result and save it. A test that did not get to its first scenario is not saved."""
+        assert self.checklist is not None
+        if error is not None:
+            LOG.error("%s failed", self.checklist.task, exc_info=error)
+            self._note(f"{self.checklist.task} failed: {error}", "bad")
+        if self._add_result is None:
+            summary = build_unmeasured_summary(f"NOT RUN: {error or self._stop_reason}", "Start the test again.")
+            checklist = finish_checklist(self.checklist, summary, ())
+        else:
+            checklist = await asyncio.to_thread(self._add_result, self.checklist)
+            try:
+                await asyncio.to_thread(save_checklist, self._harness.home, checklist)
+            except OSError as save_error:
+                self._note(f"failed to save the test result: {save_error}", "bad")
+        assert checklist.summary is not None
+        self._note(f"{checklist.task} {checklist.summary.verdict}", _TONE_BY_STATUS[checklist.summary.status])
+        self._show(checklist)
+
+    def _show(self, checklist: Checklist) -> None:
+        self.checklist = checklist
+        self._session.changes.note_change()
+
+    def _note(self, text: str, tone: str) -> None:
+        self._session.emit(Noted(self._session.now(), "test", text, tone))

@@ -1,0 +1,70 @@
+"""The checklist of a running or finished test, which takes the place of the Faults pane."""
+
+from __future__ import annotations
+
+from console.model.checklist import Checklist
+from console.model.checks import CheckStatus
+from console.ui.keys import Where, build_bindings
+from console.ui.result_lines import STYLE_BY_STATUS, build_checklist_rows, choose_row_style
+from console.ui.styled_text import EMPTY_LINE, Line, line
+from console.ui.widgets.listing import Row
+
+from .base import Pane, build_empty_state
+
+
+class ChecklistPane(Pane):
+    """Lists each scenario with its outage, and its phase or verdict. The cursor follows the running scenario."""
+
+    BINDINGS = build_bindings(Where.CHECKLIST)
+    number = 3
+    short_title = "Test"
+    _followed = ""  # The row that was last selected automatically.
+
+    def build_rows(self, columns: int) -> list[Row]:
+        checklist = self.view.checklist
+        if checklist is None:
+            return []
+        if not checklist.rows:
+            text = checklist.latest_step if checklist.summary is None else checklist.summary.verdict
+            return build_empty_state(columns, text)
+        return build_checklist_rows(checklist, columns)
+
+    def watch_view(self) -> None:
+        checklist = self.view.checklist
+        if checklist is None:
+            return
+        self.title = checklist.task.heading
+        super().watch_view()
+        name = _choose_followed_row(checklist)
+        if name != self._followed and self.select_row(name):
+            self._followed = name
+
+    def build_status(self) -> Line:
+        checklist = self.view.checklist
+        if checklist is None:
+            return EMPTY_LINE
+        if checklist.summary is None:
+            return line((checklist.describe_progress(self.view.now), "act"))
+        return line((f" {checklist.verdict} ", f"chip-{STYLE_BY_STATUS[checklist.summary.status]}"))
+
+    def build_footer(self) -> Line:
+        checklist = self.view.checklist
+        if checklist is None or checklist.is_stopping:
+            return EMPTY_LINE
+        if checklist.is_running:
+            return line(("ctrl+r", "key"), (" stop", "dim"))
+        arm = line(("A", "key"), (" re-arm · ", "dim")) if self.view.disarmed else EMPTY_LINE
+        return line(*arm, ("esc", "key"), (" close", "dim"))
+
+    def build_summary(self) -> list[Line]:
+        rows = () if self.view.checklist is None else self.view.checklist.rows
+        running = [line(f"{row.name} ", (row.state, choose_row_style(row))) for row in rows if row.phase]
+        return [self.build_status(), *running]
+
+
+def _choose_followed_row(checklist: Checklist) -> str:
+    """Return the running scenario or, after the test, the first failure."""
+    for row in checklist.rows:
+        if row.phase or (row.status is CheckStatus.FAIL and not checklist.is_running):
+            return row.name
+    return ""

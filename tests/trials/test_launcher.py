@@ -1,0 +1,165 @@
+"""Tests that are started from the dashboard's launcher, on a simulated cluster in virtual time."""
+
+import asyncio
+import random
+
+import pytest
+from textual.events import Key
+
+from console.cli.option_groups import ClusterArgs
+from console.cli.task_launcher import install_launcher
+from console.model.checks import CheckStatus
+from console.model.fault import InjectionRequest
+from console.model.own_load import LoadRequest
+from console.model.session_api import RefusedError
+from console.model.tasks import TEST_RUNNING, Task
+from console.session.factory import open_session
+from console.session.options import Options
+from console.settings import ApplicationSettings
+from console.storage.checklists import list_checklist_files, read_checklist
+from console.util.virtual_time import run_in_virtual_time
+from tests.ui.driving import open_app
+
+from .virtual_commands import wait_for_injections
+
+pytestmark = pytest.mark.thorough
+TIMEOUT_S = 1000  # Virtual seconds.
+
+
+@pytest.fixture
+def run_in_session(tmp_path):
+    def run(script, **options):
+        async def open_and_run():
+            session = await open_session(Options(sim=True, seed=1, home=tmp_path, **options))
+            install_launcher(session, tmp_path, ClusterArgs())
+            await session.start()
+            try:
+                await asyncio.wait_for(script(session), TIMEOUT_S)
+            finally:
+                await session.close("quit")
+
+        run_in_virtual_time(open_and_run())
+
+    return run
+
+
+async def start_test(session, *scenarios, task=Task.CLUSTER_TEST):
+    session.live.tasks.start(await session.live.tasks.plan(task), scenarios)
+
+
+async def wait_for_result(session):
+    await session.wait_until(lambda: not session.live.tasks.checklist.is_running, TIMEOUT_S)
+    assert not session.actor.live
+    assert not session.consistency.is_running
+    return session.view().checklist
+
+
+def test_result_matches_the_dashboard_and_is_stored(run_in_session):
+    async def script(session):
+        await start_test(session, "store-kill")
+        assert (await session.live.tasks.plan(Task.DEMO)).problem == TEST_RUNNING
+        checklist = await wait_for_result(session)
+        (row,) = checklist.rows
+        assert checklist.verdict == "PASS"
+        assert len(session.actor.injections) == 1
+        assert row.outage == f"{row.chart.periods[0].seconds:.0f}s"
+        assert await session.lookups.reports.list_tests() == (checklist,)
+
+    run_in_session(script)
+
+
+def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
+    async def script(session):
+        await start_test(session, "store-kill", "store-pause", "pd-leader-kill")
+        await wait_for_injections(session, count=2)
+        await asyncio.sleep(5)
+        await session.live.revert_all("kill switch")
+        checklist = await wait_for_result(session)
+        assert [row.verdict for row in checklist.rows] == ["PASS", "INCONCLUSIVE", "SKIP"]
+        assert ("Stopped", "the kill switch was used") in checklist.notes
+        assert "press A" in (await session.live.tasks.plan(Task.CLUSTER_TEST)).problem
+
+    run_in_session(script)
+
+
+@pytest.mark.parametrize("delay_s", [0, 0.5, 14, 30])
+def test_stopped_test_leaves_no_workload(run_in_session, delay_s):
+    async def script(session):
+        await start_test(session, "zone-kill")
+        await asyncio.sleep(delay_s)
+        await session.actor.disarm("another console")
+        checklist = await wait_for_result(session)
+        assert checklist.summary.status is CheckStatus.UNKNOWN
+        assert not session.own_load.is_running
+
+    run_in_session(script, tidb=2, zones=3)
+
+
+def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
+    async def script(session):
+        await start_test(session, "store-kill", "store-pause")
+        await wait_for_injections(session)
+        await session.close("quit")
+        assert [injection.state.undone for injection in session.actor.injections] == [True]
+
+    run_in_session(script)
+    (path,) = list_checklist_files(tmp_path)
+    assert ("Stopped", "the console was closed") in read_checklist(path).notes
+
+
+def test_timeout_of_the_running_workload_does_not_hide_a_hang(run_in_session):
+    async def script(session):
+        await session.own_load.start(LoadRequest())
+        await start_test(session, "tidb-pause")
+        checklist = await wait_for_result(session)
+        assert checklist.verdict == "FAIL"
+        assert session.own_load.is_running
+
+    run_in_session(script, tidb=2, zones=3)
+
+
+def test_fault_since_the_plan_prevents_the_start(run_in_session):
+    async def script(session):
+        plan = await session.live.tasks.plan(Task.CLUSTER_TEST)
+        await session.live.inject(InjectionRequest("pause", "tikv1"))
+        with pytest.raises(RefusedError, match="a fault is active"):
+            session.live.tasks.start(plan, ["store-kill"])
+
+    run_in_session(script)
+
+
+@pytest.mark.parametrize(("url", "verdict"), [("sim:healthy", "PASS"), ("sim:stuck", "FAIL")])
+def test_app_test_judges_the_app_of_the_session(run_in_session, url, verdict):
+    async def script(session):
+        await start_test(session, "pd-leader-pause", task=Task.APP_TEST)
+        assert (await wait_for_result(session)).verdict == verdict
+
+    run_in_session(script, application=ApplicationSettings(url))
+
+
+def test_commands_of_a_simulated_session_stay_on_the_simulator(run_in_session):
+    async def script(session):
+        for task in Task:
+            plan = await session.live.tasks.plan(task)
+            assert {"--sim", "sim:sql-no-timeout"} & set(plan.options)
+
+    run_in_session(script)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
+    chance = random.Random(seed)
+    keys = [*"nfFyCeRAazv3jk", "enter", "enter", "escape", "escape", "escape", "space", "tab", "right"]
+
+    async def script(session):
+        async with open_app(session, size=(80, 24)) as d:
+            await start_test(session, "store-kill")
+            d.app.tick()
+            while not any(row.phase == "rejoining" for row in session.view().checklist.rows):
+                d.app.post_message(Key(chance.choice(keys), None))
+                await asyncio.sleep(0.4)
+            assert not d.app.error_places
+        assert (await wait_for_result(session)).verdict == "PASS"
+        assert len(session.actor.injections) == 1
+
+    run_in_session(script)

@@ -1,0 +1,128 @@
+"""The task launcher, the dashboard's test checklist and the results screen."""
+
+import re
+
+import pytest
+
+from console.model.tasks import TEST_RUNNING, Task
+from console.ui.screens.dashboard import Dashboard
+from console.ui.screens.tasks import TasksScreen
+from console.util.structs import replace
+
+from . import fakes
+from .checklists import FAILED, PLANS, RUNNING
+from .driving import open_app
+from .fake_session import FakeSession
+
+pytestmark = pytest.mark.thorough
+
+
+def build_view(checklist, **fields):
+    return replace(fakes.build_view(), checklist=checklist, **fields)
+
+
+async def run_command(d, text):
+    await d.press("colon")
+    await d.type_text(text)
+    await d.press("enter")
+
+
+async def test_launcher_starts_the_selected_scenarios():
+    async with open_app(size=(80, 24)) as d:
+        assert "n tasks" in d.screen_text
+        await d.press("n")
+        assert "chaos-console cluster test --tiup 'my lab'" in d.screen_text
+        assert "2 of 2 selected · ~3min" in d.screen_text
+
+        await d.press("a", "enter")
+        assert not d.session.list_calls("start test")
+
+        await d.press("j", "space")
+        assert "cluster test --only tidb-pause --tiup" in d.screen_text
+        await d.press("enter")
+        assert d.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
+        assert d.is_screen(Dashboard)
+
+
+async def test_each_task_has_a_command():
+    async with open_app() as d:
+        for task in Task:
+            await run_command(d, task)
+            assert re.search(f"chaos-console (experiment )?{task} ", d.screen_text)
+
+
+async def test_task_with_its_own_session_closes_the_console(monkeypatch):
+    monkeypatch.setitem(PLANS, Task.DEMO, replace(PLANS[Task.DEMO], needs_own_session=True))
+    async with open_app() as d:
+        await run_command(d, "demo")
+        await d.press("enter")
+    assert d.session.list_calls("close")
+    assert d.app.next_command == ("demo", "store-kill", "--tiup", "my lab")
+
+
+async def test_read_only_console_starts_no_task():
+    async with open_app(read_only=True) as d:
+        await run_command(d, "cluster test")
+        await d.press("enter")
+        assert "Blocked" in d.screen_text
+        assert not d.session.list_calls("start test")
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
+async def test_checklist_is_shown_beside_the_map_chart_and_diagnosis(size):
+    async with open_app(size=size, view=build_view(RUNNING)) as d:
+        for pattern in (
+            "store-kill +12s +PASS",
+            "tidb-pause +measuring",
+            "1/2 · ~2min left",
+            "Topology",
+            "Throughput",
+            "Diagnosis",
+        ):
+            assert re.search(pattern, d.screen_text)
+
+
+async def test_running_test_refuses_other_changes():
+    async with open_app(view=build_view(RUNNING)) as d:
+        for command in ("inject kill tikv1", "load stop", "check stop", "reads off", "detach"):
+            d.app.clear_notice()
+            await run_command(d, command)
+            assert d.notice == TEST_RUNNING, command
+
+
+async def test_finished_test_shows_its_results_and_reruns_the_failures():
+    async with open_app(size=(80, 24), view=build_view(RUNNING)) as d:
+        await d.show(build_view(FAILED))
+        assert "FAIL: 1 passed, 1 failed" in d.screen_text
+
+        await d.press("escape", "enter")
+        for text in ("Requests hung until the revert", "Enable HTTP health checks", "stalled 40s", "F rerun failures"):
+            assert text in d.screen_text
+
+        await d.press("F")
+        assert d.session.list_calls("start test") == [(Task.CLUSTER_TEST, ["tidb-pause"])]
+
+
+async def test_arming_does_not_start_a_blocked_rerun():
+    async with open_app(view=build_view(FAILED, disarmed="kill switch")) as d:
+        await d.press("F")
+        await d.show(build_view(FAILED))
+        assert "Blocked" not in d.screen_text
+        assert not d.session.list_calls("start test")
+
+
+async def test_rerun_of_a_stored_test_needs_confirmation():
+    async with open_app(FakeSession(past_tests=(FAILED,))) as d:
+        await d.press("R")
+        assert "Cluster test: lab" in d.screen_text
+        await d.press("enter", "F")
+        assert d.is_screen(TasksScreen)
+        assert "--only tidb-pause" in d.screen_text
+        assert not d.session.list_calls("start test")
+
+
+async def test_fault_after_a_test_brings_back_the_faults_pane():
+    async with open_app(view=build_view(FAILED)) as d:
+        await d.show(replace(fakes.build_injected(), checklist=FAILED))
+        assert "Faults" in d.screen_text
+        assert "tidb-pause" not in d.screen_text
