@@ -62,8 +62,8 @@ def test_package_table_is_complete_and_in_layer_order() -> None:
     packages = {p.stem for p in (ROOT / "console").iterdir() if p.suffix == ".py" or (p / "__init__.py").is_file()}
     packages -= {"__init__", "__main__"}
     reported = [m["package"] for m in _PACKAGE.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
-    assert not packages - set(reported), f"{ARCHITECTURE} does not tell of {sorted(packages - set(reported))}"
-    assert not set(reported) - packages, f"{ARCHITECTURE} tells of what is gone: {sorted(set(reported) - packages)}"
+    assert not packages - set(reported), f"{ARCHITECTURE} does not describe {sorted(packages - set(reported))}"
+    assert not set(reported) - packages, f"{ARCHITECTURE} lists removed packages: {sorted(set(reported) - packages)}"
     assert len(reported) == len(set(reported))
     depth = {package: number for number, layer in enumerate(read_layers()) for package in layer}
     assert reported == sorted(reported, key=depth.__getitem__), (

@@ -47,7 +47,7 @@ class Repository:
     _sections: dict[str, dict[str, set[int]] | None] = field(default_factory=dict)
 
     def read_sections(self, name: str) -> dict[str, set[int]] | None:
-        """`{section: numbers of its rows}` of one file of facts, None where there is no such file."""
+        """Return the row numbers in each section of a facts file, or None if the file is missing."""
         if name not in self._sections:
             path = self.root / "docs" / "facts" / f"{name}.md"
             self._sections[name] = _parse_sections(path.read_text()) if path.is_file() else None

@@ -11,7 +11,7 @@ from tests.tools.pages import DOCS_FOLDER, PAGES
 
 @pytest.mark.parametrize("name", PAGES)
 def test_generated_page_is_current(name: str) -> None:
-    assert (DOCS_FOLDER / name).read_text() == PAGES[name](), "`python -m tests.tools.pages` writes it anew"
+    assert (DOCS_FOLDER / name).read_text() == PAGES[name](), "regenerate it with `python -m tests.tools.pages`"
 
 
 @pytest.mark.parametrize("name", [name for name in COMMANDS if name not in UNLISTED_COMMANDS])

@@ -110,7 +110,7 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
 @pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_is_in_the_manual(kind: str) -> None:
     manual = (ROOT / "docs/reference/faults.md").read_text(encoding="utf-8")
-    assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.tools.pages` writes docs/reference/faults.md anew"
+    assert f"### `{kind}`" in manual, f"{kind}: regenerate docs/reference/faults.md with `python -m tests.tools.pages`"
 
 
 def test_every_diagnosis_value_is_documented() -> None:
@@ -136,8 +136,18 @@ def test_kind_that_shares_a_diagnosis_says_what_would_distinguish_it(kind: str) 
 
 def score_answers(fault: str, *said: str) -> FlightScore:
     """Score a flight in which a store had this fault, with one incident for each word in `said`."""
-    case = EvalCase(fault, fault, "store", "full", "target", 1, 30.0, component="target", faults=(fault,))
-    seen = tuple(FlightIncident(2.0, 0.0, None, {"probe": 2.0}, "warning", ((word, "tikv1", 0.9),)) for word in said)
+    case = EvalCase(fault, fault, "store", "full", "target", seed=1, lasts_s=30.0, component="target", faults=(fault,))
+    seen = tuple(
+        FlightIncident(
+            opened=2.0,
+            began=0.0,
+            ended=None,
+            detected={"probe": 2.0},
+            severity="warning",
+            ranked=((word, "tikv1", 0.9),),
+        )
+        for word in said
+    )
     return score_flight(
         FlightResult(case, "tikv1", {"data-plane": ModeResult(seen, seen[0].ranked if seen else ())}, {}, 90.0),
         "data-plane",
@@ -214,7 +224,7 @@ def test_every_clue_is_weighted_or_exempt(clue: Clue | Symptom) -> None:
 def test_every_signature_is_unique_and_loaded() -> None:
     files = (ROOT / "console/diagnose/signatures").glob("*.toml")
     written = [name for file in files for name in tomllib.loads(file.read_text(encoding="utf-8"))]
-    assert len(set(written)) == len(written), "two signatures of one word: only one can be named"
+    assert len(set(written)) == len(written), "each fault type must have only one signature"
     assert set(written) - {"groups", "outranks"} == set(load_signatures())
 
 

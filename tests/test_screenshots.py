@@ -17,10 +17,10 @@ def test_screenshots_are_current() -> None:
         for name, picture in draw_demo()
         if normalize_svg((OUTPUT_FOLDER / f"{name}.svg").read_text()) != normalize_svg(picture)
     ]
-    assert not stale, "`make screenshots` takes them anew"
+    assert not stale, "regenerate them with `make screenshots`"
 
 
 @pytest.mark.thorough
 def test_the_animation_is_not_stale() -> None:
     digest = build_digest(record_frames(play_store_kill()))
-    assert digest in (OUTPUT_FOLDER / "demo.gif").read_bytes(), "`make screenshots` draws it anew"
+    assert digest in (OUTPUT_FOLDER / "demo.gif").read_bytes(), "regenerate it with `make screenshots`"

@@ -115,7 +115,7 @@ def test_line_splitter_joins_chunks_and_truncates_long_lines() -> None:
     assert [line for piece in pieces for line in splitter.split(piece)] == [b"abc", b"d", b"x" * 10, b"last"]
 
 
-def test_endless_command_output_is_cut_off() -> None:
+def test_endless_command_output_is_truncated() -> None:
     """The limit also applies to the console's helpers, because they run third-party binaries."""
     asked = 0
 

@@ -55,7 +55,7 @@ class OnePd(LocalHttp):
     ("schedule", "status", "code", "said"),
     [
         ({}, {}, 0, ""),
-        ({"halt-scheduling": "true"}, {}, 1, "scheduling-stopped"),  # PD tells its configuration last
+        ({"halt-scheduling": "true"}, {}, 1, "scheduling-stopped"),  # PD reports its configuration last
         (dict.fromkeys(SCHEDULE, 0), {}, 1, "scheduling-stopped"),
         ({}, {"available": "0B"}, 1, "disk-full"),
     ],

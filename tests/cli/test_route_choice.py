@@ -25,8 +25,8 @@ def send_to_files(folder, *, gate_passed):
         "held",
         "lab",
         "LIVE",
-        0,
-        1,
+        began_wall=0,
+        ended_wall=1,
         gates=gates,
     )
     return send_run_report(run, SimpleNamespace(home=folder, settings=SimpleNamespace(alerts=routes)))

@@ -56,7 +56,7 @@ def test_unwritable_stdout_sets_the_exit_code(words: list[str]) -> None:
         said = "chaos-console: failed to write to standard output: No space left on device\n"
         assert run_console(*words, stdout=stdout) == (1, said)
     with open_closed_pipe() as stdout:
-        assert run_console(*words, stdout=stdout) == (141, ""), "as a shell reads of everybody whose reader went away"
+        assert run_console(*words, stdout=stdout) == (141, ""), "141 is the shell's exit code for SIGPIPE"
 
 
 @pytest.mark.thorough

@@ -7,6 +7,7 @@ from console.cli.main import run
 from console.storage import fault_times, tickets
 from console.storage.database import open_database
 from console.storage.fault_times import FaultTime
+from tests.support.builders import build_exit_incident
 
 
 def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monkeypatch, capsys):
@@ -16,9 +17,7 @@ def test_ticket_is_marked_injected_without_revealing_active_fault(tmp_path, monk
     async def add_tickets():
         async with open_database(tmp_path) as db:
             for store in ("tikv1", "tikv2"):
-                snapshot = tickets.IncidentSnapshot(
-                    "lab", "lab", "LIVE", store, "exited", "critical", 101.0, 102.0, [], {}
-                )
+                snapshot = build_exit_incident(store, began_wall=101.0, now_wall=102.0)
                 await tickets.record_incident(db, "ann", snapshot)
 
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))

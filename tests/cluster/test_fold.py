@@ -210,11 +210,13 @@ def test_unchanged_count_gives_zero_throughput_and_no_latency() -> None:
     load = fold_all([build_summary(1, 1.0, 500), build_summary(2, 2.0, 500), build_summary(3, 3.0, 500)]).workload
     assert [i.ops for i in load.intervals] == [0.0, 0.0]
     served = fold_all([build_summary(1, 1.0, 1000), build_summary(2, 2.0, 2000), build_summary(3, 3.0, 2000)]).workload
-    assert [i.mean_us for i in served.intervals] == [pytest.approx(1000), None], "what came to nothing took no time"
+    assert [i.mean_us for i in served.intervals] == [pytest.approx(1000), None], "no completions, so no latency"
 
 
 def test_interval_latency_comes_from_the_differences() -> None:
-    load = fold_all([build_summary(1, 1.0, 1000, 1000), build_summary(2, 2.0, 2000, 1500)]).workload
+    load = fold_all(
+        [build_summary(t=1, takes=1.0, count=1000, avg=1000), build_summary(t=2, takes=2.0, count=2000, avg=1500)]
+    ).workload
     assert load.intervals[0].mean_us == pytest.approx(2000)
 
 
@@ -309,4 +311,4 @@ def test_recordings_fold_to_healthy_cluster(name: str) -> None:
     assert len(cluster.workload.intervals) > 50
     # A record is thinned, so PD's last answer in it can be some seconds older than its end.
     ages = [s.pd.at - s.pd.beat_at for s in cluster.stores.values() if s.pd and s.pd.beat_at is not None]
-    assert all(-0.5 <= a <= 12 for a in ages), "a well cluster's heartbeats are young at the end of every flight"
+    assert all(-0.5 <= a <= 12 for a in ages), "every recording ends with recent heartbeats"

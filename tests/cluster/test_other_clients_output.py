@@ -23,7 +23,7 @@ def read_lines(*lines: tuple[float, str]) -> Workload:
 def test_sysbench_output_becomes_intervals() -> None:
     load = read_lines(*((t, SYSBENCH.format(t=t)) for t in (10, 20, 30)))
     assert [(i.seconds, i.count, i.ops, i.errors) for i in load.intervals] == [(10, 500, 50, 5)] * 3
-    assert load.intervals[-1].mean_us is None, "a percentile is no mean"
+    assert load.intervals[-1].mean_us is None, "a percentile is not a mean"
 
 
 def test_go_tpc_operations_are_merged_into_one_interval() -> None:

@@ -126,7 +126,7 @@ def test_tidb_remains_workload_source_after_it_goes_down() -> None:
     )
     cluster = fold_all([Observation(t, "a", "status", REFUSED) for t in range(27, 45)], cluster)
     assert (cluster.workload.counted_by, measure_cluster("throughput", cluster)) == ("tidb", 0)
-    assert _scrape(cluster, range(9, 150), None).workload.counted_by == "tidb", "background requests are no client"
+    assert _scrape(cluster, range(9, 150), None).workload.counted_by == "tidb", "background requests are ignored"
 
 
 def test_idle_tidb_and_client_output_take_precedence_over_tidb_counters() -> None:

@@ -72,11 +72,11 @@ def build_operations(*rows: tuple[str, Any] | tuple[str, Any, OperationOutcome])
 def test_stale_read_is_shrunk_to_three_operations_and_explained() -> None:
     noise = [Operation(0, "write", 100 + n, DONE, n / 10, n / 10 + 0.05) for n in range(100)]
     evidence = (
-        Operation(1, "write", 41, DONE, 11.0, 11.1),
-        Operation(2, "write", 44, DONE, 11.8, 11.9),
-        Operation(3, "read", 41, DONE, 12.4, 12.5, node="tikv2"),
+        Operation(1, "write", 41, DONE, began=11.0, ended=11.1),
+        Operation(2, "write", 44, DONE, began=11.8, ended=11.9),
+        Operation(3, "read", 41, DONE, began=12.4, ended=12.5, node="tikv2"),
     )
-    analysis = check_history([*noise, *evidence, Operation(4, "read", 44, DONE, 13, 14)], Model.REGISTER)
+    analysis = check_history([*noise, *evidence, Operation(4, "read", 44, DONE, began=13, ended=14)], Model.REGISTER)
     assert analysis.evidence == evidence
     assert analysis.reason == (
         "Client 3 read 41 from tikv2 at 12.4s, although the write of 44 was acknowledged at 11.9s."
@@ -123,5 +123,5 @@ def test_search_budget_applies_only_to_repeated_values(tmp_path: Path) -> None:
     assert check_history(repeated, Model.REGISTER).verdict is Verdict.VALID
     assert check_history(repeated, Model.REGISTER, budget=500).verdict is Verdict.UNKNOWN
     assert check_history(unique, Model.REGISTER, budget=0).verdict is Verdict.VALID
-    lost = [Operation(1, "read", 5, DONE, 0, 1, key="other")]
+    lost = [Operation(1, "read", 5, DONE, began=0, ended=1, key="other")]
     assert check_history([*repeated, *lost], Model.REGISTER, budget=500).verdict is Verdict.VIOLATED

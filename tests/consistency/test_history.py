@@ -156,9 +156,19 @@ def test_run_directory_resolves_to_its_history_file(tmp_path: Path, capsys: pyte
 def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check: Any, tmp_path: Path) -> None:
     with HistoryWriter(tmp_path / "own.jsonl") as writer:
         for operation in (
-            Operation(3, "write", 40, OperationOutcome.UNKNOWN, 1.0, 2.0, "r1"),
-            Operation(3, "write", 41, OperationOutcome.DONE, 11.8, 11.9, "r1"),
-            Operation(3, "cas", (7, 8), OperationOutcome.NOT_DONE, 12.4, 12.5, "r1", "tikv2", (None,)),
+            Operation(3, "write", 40, OperationOutcome.UNKNOWN, began=1.0, ended=2.0, key="r1"),
+            Operation(3, "write", 41, OperationOutcome.DONE, began=11.8, ended=11.9, key="r1"),
+            Operation(
+                3,
+                "cas",
+                (7, 8),
+                OperationOutcome.NOT_DONE,
+                began=12.4,
+                ended=12.5,
+                key="r1",
+                node="tikv2",
+                found=(None,),
+            ),
         ):
             writer.add_invocation(operation)
             writer.add_completion(operation)

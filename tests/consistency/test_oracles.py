@@ -32,7 +32,7 @@ Check = Callable[..., CheckState]
 
 @pytest.fixture
 def check(tmp_path: Path) -> Check:
-    """Return a function that plays one fault under a slow check with all oracles."""
+    """Return a function that runs one fault under a slow check with all oracles."""
 
     async def play(act: str, target: str, spec: ClusterSpec, *, reverts: bool, concludes: bool) -> CheckState:
         world = World(spec)

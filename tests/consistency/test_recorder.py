@@ -48,7 +48,7 @@ Check = Callable[..., tuple[CheckState, World]]
 
 @pytest.fixture
 def check(tmp_path: Path) -> Check:
-    """Return a function that plays one fault under a check, at a third of its usual rate."""
+    """Return a function that runs one fault under a check, at a third of the default request rate."""
 
     async def play(act: str, is_stale: bool, spec: ClusterSpec) -> tuple[CheckState, World]:
         world = World(spec)

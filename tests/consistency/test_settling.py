@@ -20,7 +20,7 @@ from .sql_lab import build_lab
 
 
 def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, through_sql: bool = False) -> OracleResult:
-    """Return the result after so many learners have appeared."""
+    """Return the result after the given number of learners have appeared."""
 
     async def play() -> OracleResult:
         lab = build_lab()

@@ -21,7 +21,7 @@ def test_detection_caption_says_whether_pd_has_noticed() -> None:
     assert describe_detection(build_timer(pd=None)) == (
         "The console detected the fault in 0.1s; PD, the control plane, has not noticed yet."
     )
-    assert describe_detection(build_timer()).endswith("has not noticed yet."), "a sign in its data is no notice"
+    assert describe_detection(build_timer()).endswith("has not noticed yet."), "a symptom is not a detection"
     assert describe_detection(replace(build_timer(), pd_noticed=29.0)).endswith("control plane, took 19.0s.")
 
 

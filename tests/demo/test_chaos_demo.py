@@ -23,7 +23,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 
 
 async def add_foreign_fault(demo: GuidedDemo) -> int:
-    """Stand in for the chapters: meanwhile, a shell injects a fault."""
+    """Replace the demo's chapters with a fault injected from a shell."""
     resources, now = demo._session.resources, time.time()
     lab, target = resources.actor.lab.id, Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z")
     fault = Injection(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -17,8 +18,6 @@ from console.storage import Database, runs
 
 @pytest.mark.thorough
 async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
-    import asyncio
-
     script = load_scripts()["store-pause"]
     played = await asyncio.to_thread(play_demo, script, 2)
     reported = DemoRun(script.name, script.title, script.blast_radius, "chaos-console demo")
@@ -36,7 +35,7 @@ async def test_demo_is_stored_with_report(tmp_path: Path) -> None:
     assert "type ✓ component ✓" in text
     assert "within the intended radius" in text
     assert "nothing was injected" not in text
-    assert run.ended_wall - run.began_wall > 30, "the cluster's time"
+    assert run.ended_wall - run.began_wall > 30, "the duration is in simulated time"
 
 
 @pytest.mark.thorough

@@ -16,7 +16,7 @@ from console.demo.guided_demo import GuidedDemo
 from console.demo.script import load_scripts
 from console.demo.stage import MAX_DEMO_S, PlayOptions
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.model.cluster import Cluster, Interval, PdStore, Probe, Store, Workload
+from console.model.cluster import Cluster, Probe, Store, Workload
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.fault_record import FaultRecord
@@ -25,6 +25,7 @@ from console.model.observation import Reach
 from console.model.session_api import RefusedError
 from console.model.view import Chapter, Mode, View
 from console.session.live import Session
+from tests.support.builders import build_pd_store, build_traffic
 
 Told = tuple[int, list[tuple[int, str]], GuidedDemo]
 CHAPTERS = load_scripts()["store-kill"].chapter
@@ -32,10 +33,10 @@ KILL_DIAGNOSIS = Diagnosis("kill", "tikv1", 0.9, "tikv1 was killed.", (), "start
 
 
 def build_cluster() -> Cluster:
-    pd = PdStore(1, "tikv1:20160", "Up", None, 1, 1, None)
+    pd = build_pd_store(1, "tikv1:20160", leaders=1, regions=1, slow_score=None)
     store = Store("tikv1", pd=pd)
     probes = {"tikv1": {"status": Probe(Reach.OK)}}
-    intervals = tuple(Interval(float(n), 1.0, 100, 100.0, 1000.0, 0, None) for n in range(10))
+    intervals = tuple(build_traffic(t=float(n), ops=100.0, mean_us=1000.0) for n in range(10))
     return Cluster(t=10.0, stores={"tikv1": store}, probes=probes, leader="pd0", workload=Workload(intervals=intervals))
 
 
@@ -147,7 +148,7 @@ class DemoSession:
         return (made,)
 
     async def revert_all(self, reason: str, *, disarm: bool) -> tuple[Revert, ...]:
-        assert not disarm, "an ending that was meant"
+        assert not disarm, "an intentional exit does not disarm"
         self.reasons.append(reason)
         put_back, self.live = self.live, []
         return tuple(Revert(i.id, i.kind, i.component, self.outcome, "so", ("it runs",), 2.0) for i in put_back)
@@ -168,7 +169,7 @@ class DemoSession:
 
 
 async def play_demo(stage: DemoSession, *, auto: bool = True, script: str = "store-kill") -> Told:
-    """Play a demo and return its exit code, its lines with their chapters, and the demo."""
+    """Run a demo and return its exit code, its lines with their chapters, and the demo."""
     lines: list[tuple[int, str]] = []
 
     def record_line(chapter: Chapter, line: str) -> None:
@@ -245,7 +246,7 @@ async def test_presenter_can_stop_the_demo_in_any_chapter() -> None:
         assert code == 130
         assert stage.reasons[-1] == "the demo has ended"
         assert (stage.live, stage.region_watchers) == ([], 0)
-        assert stage.waited == last, "nothing more is told"
+        assert stage.waited == last, "the narration has ended"
         assert lines
 
 

@@ -37,7 +37,7 @@ def test_drop_and_its_start_time_are_detected_at_any_scale(seed: int, level: flo
     series, unusual = evaluate_values(FALL, draw_noise(seed, 60, level, 0.05) + draw_noise(seed, 20, level / 4, 0.05))
     assert unusual.index(True) == 60 + FALL.run - 1
     assert series.since == 60
-    assert series.expected == pytest.approx(level, rel=0.1), "the usual level is from before the fall"
+    assert series.expected == pytest.approx(level, rel=0.1), "the baseline predates the drop"
     assert series.level == pytest.approx(level / 4, rel=0.15)
 
 

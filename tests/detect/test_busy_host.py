@@ -196,10 +196,10 @@ def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]
 @pytest.mark.parametrize("seed", range(3))
 def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, 0, 60, 0))
-    feed_all(detection, starve_console(delay_store(stream, chance, 60, 75, 0)))
+    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0))
+    feed_all(detection, starve_console(delay_store(stream, chance, start=60, end=75, delay_ms=0)))
     assert detection.incidents == ()
-    (found,) = feed_all(detection, delay_store(stream, chance, 75, 90, 100))
+    (found,) = feed_all(detection, delay_store(stream, chance, start=75, end=90, delay_ms=100))
     assert found.components == ("tikv1",)
     assert found.sure
     assert Symptom.DELAYED in {f.symptom for f in found.findings}
@@ -209,9 +209,9 @@ def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, 0, 60, 0))
-    feed_all(detection, starve_console(delay_store(stream, chance, 60, 75, 100)))
-    (found,) = feed_all(detection, delay_store(stream, chance, 75, 90, 100))
+    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0))
+    feed_all(detection, starve_console(delay_store(stream, chance, start=60, end=75, delay_ms=100)))
+    (found,) = feed_all(detection, delay_store(stream, chance, start=75, end=90, delay_ms=100))
     assert found.opened > 75
     assert found.began == pytest.approx(60, abs=1)
 
@@ -220,11 +220,14 @@ def test_latency_during_console_lag_starts_at_last_fast_response(seed: int) -> N
 @pytest.mark.parametrize("seed", range(3))
 def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, 0, 60, 0))
+    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0))
     for second in range(60, 90):
         detection.feed(Observation(second, "console", "host", {"pressure": 90.0}))
         detection.feed(Observation(second, "tikv1", "direct", {**OK_ANSWER, "path_ms": 0.02}))
-        feed_all(detection, delay_store(stream, chance, second, second + 1, chance.choice((0, 60, 150, 300))))
+        feed_all(
+            detection,
+            delay_store(stream, chance, start=second, end=second + 1, delay_ms=chance.choice((0, 60, 150, 300))),
+        )
     assert not any(i.sure for i in detection.incidents)
 
 
@@ -232,10 +235,10 @@ def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) ->
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
-    feed_all(detection, delay_store(stream, chance, 0, 60, 0, noise_ms=2))
-    (found,) = feed_all(detection, delay_store(stream, chance, 60, 80, 100, noise_ms=2))
+    feed_all(detection, delay_store(stream, chance, start=0, end=60, delay_ms=0, noise_ms=2))
+    (found,) = feed_all(detection, delay_store(stream, chance, start=60, end=80, delay_ms=100, noise_ms=2))
     assert found.ended is None
-    after = feed_all(detection, delay_store(stream, chance, 80, 110, 0, noise_ms=15))
+    after = feed_all(detection, delay_store(stream, chance, start=80, end=110, delay_ms=0, noise_ms=15))
     assert after[0].ended is not None
     assert after[0].ended < 95
 

@@ -6,15 +6,16 @@ import pytest
 
 from console.detect.detectors.clients import ClientLogDetector
 from console.detect.ledger import Ledger
-from console.model.cluster import Cluster, Instance, Interval, SourceHealth, Workload
+from console.model.cluster import Cluster, Instance, SourceHealth, Workload
 from console.model.component import Role
+from tests.support.builders import build_traffic
 
 from .builders import run_detector
 
 
 @pytest.mark.parametrize(("engine_answered_at", "is_blamed"), [(19.0, False), (28.0, True)])
 def test_missing_client_output_counts_only_if_engine_responds(engine_answered_at: float, is_blamed: bool) -> None:
-    intervals = tuple(Interval(t, 1.0, 100, 100.0, None, 0, None) for t in range(1, 21))
+    intervals = tuple(build_traffic(t=t, ops=100.0) for t in range(1, 21))
     cluster = Cluster(
         t=30.0,
         instances={"ycsb": Instance("ycsb", "ycsb", Role.LOAD, "running", host="b")},

@@ -17,26 +17,26 @@ BASELINE_RATES = (920e3, 767e3, 812e3, 665e3, 880e3, 790e3, 830e3)
 
 
 def is_reported_capped(*rates: float) -> bool:
-    """Return whether a cap is reported after these samples, one a second."""
+    """Return whether a cap is reported after these egress rates in bytes/s, sampled every second."""
     detector, ledger = EgressDetector(), Ledger()
     for t, rate in enumerate(rates):
-        box = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
-        run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": box}))
+        container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
+        run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": container}))
     return (Vantage.DOCKER, Symptom.CAPPED, "tikv2") in ledger.active
 
 
 @pytest.mark.parametrize(
-    ("then", "capped"),
+    ("later_rates", "capped"),
     [
         ((125383, 118009, 125607, 123531, 125385, 124843), True),  # a cap of 1 Mbit/s
         ((241030, 157430, 161072, 189010, 159378, 248447), False),  # 50 ms of latency
-        ((800e3, 801e3, 799e3, 800e3, 802e3, 800e3), False),  # the usual amount
+        ((800e3, 801e3, 799e3, 800e3, 802e3, 800e3), False),  # the baseline rate
         ((900.0, 901.0, 900.0, 899.0, 900.0, 900.0), False),  # heartbeats alone
     ],
     ids=["capped", "late", "steady", "idle"],
 )
-def test_bandwidth_cap_is_distinguished_from_latency_by_egress(then: tuple[float, ...], capped: bool) -> None:
-    assert is_reported_capped(*BASELINE_RATES, *then) is capped
+def test_bandwidth_cap_is_distinguished_from_latency_by_egress(later_rates: tuple[float, ...], capped: bool) -> None:
+    assert is_reported_capped(*BASELINE_RATES, *later_rates) is capped
 
 
 def test_cap_ends_when_egress_rises_again() -> None:
@@ -44,7 +44,7 @@ def test_cap_ends_when_egress_rises_again() -> None:
 
 
 @pytest.mark.parametrize(
-    ("then", "is_silent", "capped"),
+    ("later_rates", "is_silent", "capped"),
     [
         ((616e3, 25e3, 24e3), True, True),
         ((616e3, 25e3, 24e3), False, False),
@@ -54,10 +54,10 @@ def test_cap_ends_when_egress_rises_again() -> None:
     ids=["capped", "less load", "frozen", "ended"],
 )
 def test_two_sparse_samples_detect_cap_on_unresponsive_store(
-    then: tuple[float, ...], is_silent: bool, capped: bool
+    later_rates: tuple[float, ...], is_silent: bool, capped: bool
 ) -> None:
     detector, ledger = EgressDetector(), Ledger()
-    for number, rate in enumerate((*BASELINE_RATES, *then)):
+    for number, rate in enumerate((*BASELINE_RATES, *later_rates)):
         if is_silent and number > len(BASELINE_RATES):
             ledger.report(Symptom.SILENT, "tikv2", 54)
         container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=8.0 * number, tx_rate=rate))
@@ -76,13 +76,13 @@ def test_lower_egress_of_former_pd_leader_is_not_a_cap(leader: str, capped: bool
 
 
 @pytest.mark.parametrize(
-    ("then", "words"),
+    ("later_rates", "words"),
     [((125.4e3, 124.8e3, 124.1e3, 123.0e3), "a constant 125 kB"), ((8.3e3, 8.6e3, 7.4e3, 8.3e3), "a nearly constant")],
     ids=["a cap", "a loss"],
 )
-def test_the_finding_says_how_constant_the_rate_is(then: tuple[float, ...], words: str) -> None:
+def test_the_finding_says_how_constant_the_rate_is(later_rates: tuple[float, ...], words: str) -> None:
     detector, ledger = EgressDetector(), Ledger()
-    for t, rate in enumerate((*BASELINE_RATES, *then)):
+    for t, rate in enumerate((*BASELINE_RATES, *later_rates)):
         container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
         run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": container}))
     assert words in ledger.take_changes()[-1].text

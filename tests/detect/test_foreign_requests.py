@@ -11,6 +11,7 @@ from console.model.cluster import Cluster, Interval, Store, StoreMetrics, Worklo
 from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
+from tests.support.builders import build_traffic
 
 from .builders import run_detector
 
@@ -27,7 +28,7 @@ def find_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = ran
     intervals: list[Interval] = []
     for number, (ops, requests) in enumerate((*(baseline,) * 12, *scrapes), 1):
         t = 5.0 * number
-        intervals += [Interval(t - ago, 1.0, ops, ops, None, 0, None) for ago in (4, 3, 2, 1, 0)]
+        intervals += [build_traffic(t=t - ago, ops=ops) for ago in (4, 3, 2, 1, 0)]
         stores = [Store(f"tikv{n}", metrics=StoreMetrics(t, {}, {"grpc_n": r}, 5.0)) for n, r in enumerate(requests)]
         if number in outage:
             ledger.report(Symptom.PAUSED, "tikv1", t)
@@ -68,7 +69,7 @@ def test_a_sql_check_that_speeds_up_is_not_another_client(check_ops: int, is_for
     intervals, ticks = [], []
     for number, (ops, requests) in enumerate([(20, 110)] * 12 + [(check_ops, 230)] * 3, 1):
         t = 5.0 * number
-        intervals += [Interval(t - ago, 1.0, 14, 14, None, 0, None) for ago in (4, 3, 2, 1, 0)]
+        intervals += [build_traffic(t=t - ago, ops=14) for ago in (4, 3, 2, 1, 0)]
         ticks.append(CheckTick(t - 5, t, sent={"10.0.1.5:3390": 5 * ops}))
         cluster = Cluster(
             t=t,
@@ -92,6 +93,8 @@ def test_a_store_that_got_all_leaders_in_an_outage_is_not_hot() -> None:
 @pytest.mark.parametrize(("onset", "beginnings"), [(38, [30]), (125, [30, 125])])
 def test_foreign_load_does_not_inherit_start_of_much_older_slowdown(onset: float, beginnings: list[float]) -> None:
     fusion = Fusion()
-    fusion.update_incidents(35, [Finding(Vantage.WORKLOAD, Symptom.FALLEN, None, 30, 35, "throughput fell")])
+    fusion.update_incidents(
+        35, [Finding(Vantage.WORKLOAD, Symptom.FALLEN, component=None, onset=30, seen=35, text="throughput fell")]
+    )
     fusion.update_incidents(onset, [Finding(Vantage.PROBE, Symptom.FOREIGN_LOAD, None, onset, onset, "other clients")])
     assert [i.began for i in fusion.incidents] == beginnings

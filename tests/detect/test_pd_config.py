@@ -6,8 +6,9 @@ import pytest
 
 from console.detect.detectors.pd_config import PdConfigDetector, SlowHoldDetector
 from console.detect.ledger import Ledger
-from console.model.cluster import Cluster, PdStore, Store
+from console.model.cluster import Cluster, Store
 from console.model.vocabulary import Symptom
+from tests.support.builders import build_pd_store
 
 from .builders import run_detector
 
@@ -15,7 +16,7 @@ from .builders import run_detector
 def list_limit_findings(*rates: float | None) -> list[str]:
     """Return the findings about tikv1 after its limit had these values; None stands for a PD that gives no limits."""
     detector, ledger = PdConfigDetector(), Ledger()
-    stores = {n: Store(n, pd=PdStore(i, f"{n}:20160", "Up", None, 4, 12, 1)) for i, n in enumerate(("tikv0", "tikv1"))}
+    stores = {n: Store(n, pd=build_pd_store(i, f"{n}:20160")) for i, n in enumerate(("tikv0", "tikv1"))}
     for t, rate in enumerate(rates):
         limits = {"0": {"add-peer": 15, "remove-peer": 15}, "1": {"add-peer": 15, "remove-peer": rate}}
         schedule = {"leader-schedule-limit": 4} if rate is None else {"store-limit": limits}
@@ -52,7 +53,7 @@ def follow_hold(named: list[int] | None, *states: tuple[int, int], ledger: Ledge
     """Return the findings after tikv1 had these slow scores and leaders. `named`: by PD, None for an old one."""
     detector, ledger = SlowHoldDetector(), ledger or Ledger()
     for t, (score, leaders) in enumerate(states):
-        stores = {"tikv1": Store("tikv1", pd=PdStore(7, "tikv1:20160", "Up", None, leaders, 12, score))}
+        stores = {"tikv1": Store("tikv1", pd=build_pd_store(7, "tikv1:20160", leaders=leaders, slow_score=score))}
         run_detector(detector, ledger, Cluster(t=float(t), stores=stores, config={"slow": {"stores": named}}))
     return [f.text for f in ledger.active.values() if f.symptom is Symptom.HELD_AS_SLOW]
 

@@ -11,7 +11,7 @@ from .builders import REFUSED_ANSWER, Stream
 
 
 def run_terms(stream: Stream, pipeline: DiagnosisPipeline, leaders: str, each_s: int, start: int = 20) -> float:
-    """Let the members with these numbers lead in turn, each for so many seconds. Return the time of the end."""
+    """Make each of the given members the leader in turn, and return the end time."""
     for n, leader in enumerate(leaders):
         stream.leader = f"pd{leader}"
         begin = start + n * each_s

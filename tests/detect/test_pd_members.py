@@ -26,7 +26,7 @@ def test_health_report_counts_only_if_the_reporter_passes_it(is_reporter_healthy
 
 @pytest.mark.parametrize("symptom", [Symptom.REFUSED, Symptom.SILENT])
 def test_failed_request_to_a_member_is_not_a_pd_report(symptom: Symptom) -> None:
-    failed_request = Finding(Vantage.PD, symptom, "pd0", 10.0, 10.2, "")
-    report = Finding(Vantage.PD, Symptom.UNHEALTHY, "pd0", 11.0, 11.0, "")
-    incident = Incident("i1", 10.0, 10.2, (failed_request, report), ("pd0",))
+    failed_request = Finding(Vantage.PD, symptom, "pd0", onset=10.0, seen=10.2, text="")
+    report = Finding(Vantage.PD, Symptom.UNHEALTHY, "pd0", onset=11.0, seen=11.0, text="")
+    incident = Incident("i1", began=10.0, opened=10.2, findings=(failed_request, report), components=("pd0",))
     assert incident.filter_to_pd_reports().findings == (report,)

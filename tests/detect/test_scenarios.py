@@ -100,7 +100,7 @@ def test_full_disk_is_diagnosed() -> None:
 
 
 @pytest.mark.thorough
-def test_one_store_that_cannot_reach_pd_is_cut_off_from_pd() -> None:
+def test_one_store_that_cannot_reach_pd_is_partitioned_from_pd() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 40))
     stream.extra["tikv1"] = {"pd_failures": 1.0}

@@ -28,7 +28,7 @@ def observe_minute(
     is_heard: bool = False,
     cpu_share: float | None = None,
 ) -> Detection:
-    """Observe a minute, in some seconds of which tikv1 does not answer. `is_heard`: PD gets its heartbeats meanwhile.
+    """Observe a minute in which tikv1 is sometimes unresponsive. With `is_heard`, PD still gets its heartbeats.
     `cpu_share`: of a core, which the engine sees it use meanwhile."""
     detection, stream, cpu_ns = Detection(), Stream(), 0
     for t in range(60):

@@ -1,7 +1,7 @@
 """Test detection based on PD's slow scores.
 
-A score takes minutes to fall after a fault, so a rise marks the start of an incident but a high value never keeps
-one open.
+Scores range from 1 (healthy) to 100. A score takes minutes to fall after a fault, so a rise marks the start of an
+incident but a high value never keeps one open.
 """
 
 from __future__ import annotations
@@ -11,35 +11,38 @@ import pytest
 from console.cluster.fold import fold_all
 from console.detect.detectors.slow_score import SlowScoreDetector
 from console.detect.ledger import Ledger
-from console.model.cluster import Cluster, Member, Observer, PdStore, Probe, Store, StoreMetrics
+from console.model.cluster import Cluster, Member, Observer, Probe, Store, StoreMetrics
 from console.model.incident import Finding, Vantage
 from console.model.observation import Observation, Reach
 from console.model.vocabulary import Symptom
 from console.tikv.pd_responses import reduce_stores
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 from .builders import run_detector
 
 KEY = (Vantage.PD, Symptom.SLOW_SCORE, "tikv1")
 
 
-def report_scores(t: float, *scores: int, appends: float | None = None) -> Cluster:
-    """Return PD's answer at `t`. `appends`: appends a second of each store at its usual speed; None: unknown."""
-    metrics = None if appends is None else StoreMetrics(t, {"append_n": 1.0}, {"append_n": appends})
+def report_scores(
+    *, t: float, tikv0: int = 1, tikv1: int = 1, tikv2: int = 1, appends_per_s: float | None = None
+) -> Cluster:
+    """Build a cluster in which PD reports these slow scores at time `t`.
+
+    With `appends_per_s`, every store also has metrics that show Raft log appends at that rate and normal latency.
+    """
+    metrics = None if appends_per_s is None else StoreMetrics(t, {"append_n": 1.0}, {"append_n": appends_per_s})
     stores = {
-        f"tikv{n}": Store(
-            f"tikv{n}",
-            PdStore(n, f"tikv{n}", "Up", None, 4, 12, score, at=t),
-            metrics=metrics,
-        )
-        for n, score in enumerate(scores)
+        f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, f"tikv{n}", slow_score=score, at=t), metrics=metrics)
+        for n, score in enumerate((tikv0, tikv1, tikv2))
     }
-    answer = Probe(reach=Reach.OK, at=t, last_ok=t)
-    probes = {name: {"status": Probe(Reach.OK, at=t + 1)} for name in stores} | {"pd0": {"stores": answer}}
+    pd_probe = Probe(reach=Reach.OK, at=t, last_ok=t)
+    probes = {name: {"status": Probe(Reach.OK, at=t + 1)} for name in stores} | {"pd0": {"stores": pd_probe}}
     return Cluster(t=t, stores=stores, members={"pd0": Member("pd0")}, probes=probes)
 
 
 def evaluate_scores(*clusters: Cluster) -> Finding | None:
+    """Run the detector on each cluster state in turn, and return the finding that is still active for tikv1."""
     detector, ledger = SlowScoreDetector(), Ledger()
     for cluster in clusters:
         run_detector(detector, ledger, cluster)
@@ -47,39 +50,38 @@ def evaluate_scores(*clusters: Cluster) -> Finding | None:
 
 
 def test_rising_score_opens_a_slow_disk_finding_and_falling_ends_it() -> None:
-    rising = [report_scores(10.0 * n, 1, score, 1) for n, score in enumerate((1, 8, 64))]
+    rising = [report_scores(t=0, tikv1=1), report_scores(t=10, tikv1=8), report_scores(t=20, tikv1=64)]
     finding = evaluate_scores(*rising)
     assert finding is not None
     assert finding.alone
-    assert evaluate_scores(*rising, *(report_scores(30.0 + 10 * n, 1, 61 - 3 * n, 1) for n in range(3))) is None
+    falling = [report_scores(t=30, tikv1=61), report_scores(t=40, tikv1=58), report_scores(t=50, tikv1=55)]
+    assert evaluate_scores(*rising, *falling) is None
 
 
 def test_high_score_at_session_start_is_ignored() -> None:
-    assert evaluate_scores(report_scores(0, 1, 97, 1), report_scores(10, 1, 94, 1)) is None
+    assert evaluate_scores(report_scores(t=0, tikv1=97), report_scores(t=10, tikv1=94)) is None
 
 
 def test_rising_score_is_ignored_if_appends_are_normal() -> None:
-    assert (
-        evaluate_scores(*(report_scores(10.0 * n, 1, score, 1, appends=70) for n, score in enumerate((1, 8, 64))))
-        is None
-    )
+    rising = [report_scores(t=10.0 * n, tikv1=score, appends_per_s=70) for n, score in enumerate((1, 8, 64))]
+    assert evaluate_scores(*rising) is None
 
 
 def test_scores_rising_on_all_stores_are_ignored() -> None:
-    assert evaluate_scores(report_scores(0, 1, 1, 1), report_scores(10, 8, 9, 16)) is None
+    assert evaluate_scores(report_scores(t=0, tikv1=1), report_scores(t=10, tikv0=8, tikv1=9, tikv2=16)) is None
 
 
 @pytest.mark.parametrize(("before", "alone"), [(1, True), (82, False)])
 def test_already_high_score_needs_confirmation(before: int, alone: bool) -> None:
-    clusters = [report_scores(10.0 * n, 1, before, 1, appends=0) for n in range(5)]
-    finding = evaluate_scores(*clusters, report_scores(50, 1, 97, 1, appends=0))
+    clusters = [report_scores(t=10.0 * n, tikv1=before, appends_per_s=0) for n in range(5)]
+    finding = evaluate_scores(*clusters, report_scores(t=50, tikv1=97, appends_per_s=0))
     assert finding is not None
     assert finding.alone is alone
 
 
 @pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
 def test_score_with_stale_metrics_needs_confirmation_on_busy_host(pressure: float, alone: bool) -> None:
-    before, later = report_scores(10, 1, 1, 1, appends=70), report_scores(30, 1, 85, 1)
+    before, later = report_scores(t=10, tikv1=1, appends_per_s=70), report_scores(t=30, tikv1=85)
     stores = {name: replace(s, metrics=before.stores[name].metrics) for name, s in later.stores.items()}
     finding = evaluate_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))
     assert finding is not None
@@ -89,14 +91,14 @@ def test_score_with_stale_metrics_needs_confirmation_on_busy_host(pressure: floa
 @pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
 def test_score_before_first_scrape_needs_confirmation_on_busy_host(pressure: float, alone: bool) -> None:
     finding = evaluate_scores(
-        report_scores(0, 1, 1, 1), replace(report_scores(10, 1, 8, 1), observer=Observer(pressure=pressure))
+        report_scores(t=0, tikv1=1), replace(report_scores(t=10, tikv1=8), observer=Observer(pressure=pressure))
     )
     assert finding is not None
     assert finding.alone is alone
 
 
 def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Observation) -> Cluster:
-    """Return the cluster after PD's answer with the scores that each store gives its links."""
+    """Build a cluster from PD's network slow scores, given as `{store ID: {peer ID: score}}`."""
     stores = [
         {
             "store": {"id": n, "address": f"tikv{n}:20160", "state_name": "Up"},
@@ -112,8 +114,8 @@ def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Obser
 def test_link_score_needs_confirmation_if_store_has_link_metrics() -> None:
     detector, ledger = SlowScoreDetector(), Ledger()
     run_detector(detector, ledger, report_link_scores(0, {0: {}, 1: {}, 2: {}}))
-    figures = Observation(10, "tikv1", "metrics", {"net_n/0": 100.0})
-    cluster = report_link_scores(10, {0: {1: 16}, 1: {}, 2: {1: 8}}, figures)
+    link_metrics = Observation(10, "tikv1", "metrics", {"net_n/0": 100.0})
+    cluster = report_link_scores(10, {0: {1: 16}, 1: {}, 2: {1: 8}}, link_metrics)
     run_detector(detector, ledger, cluster)
     assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].alone
 
@@ -128,16 +130,16 @@ def test_high_link_scores_identify_affected_store() -> None:
         run_detector(detector, ledger, report_link_scores(t, scores))
     assert set(ledger.active) == {(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1")}
     run_detector(detector, ledger, report_link_scores(40, {0: {1: 13}, 1: {0: 29, 2: 13}, 2: {1: 5}}))
-    assert not ledger.active, "scores that only fall are old"
+    assert not ledger.active, "falling scores mean that the fault has ended"
 
 
 @pytest.mark.parametrize(("append_ms", "is_found"), [(80.0, True), (2.5, False)])
 def test_disk_slow_from_the_start_is_found_by_comparing_stores(append_ms: float, is_found: bool) -> None:
     def report(t: float, score: int) -> Cluster:
-        cluster, stores = report_scores(t, 1, score, 1), {}
+        cluster, stores = report_scores(t=t, tikv1=score), {}
         for name, store in cluster.stores.items():
             rates = {"append_n": 100.0, "append_s": (append_ms if name == "tikv1" else 2.0) / 10}
             stores[name] = replace(store, metrics=StoreMetrics(t, {"append_n": 1.0}, rates))
         return replace(cluster, stores=stores)
 
-    assert (evaluate_scores(report(0, 1), report(10, 16)) is not None) == is_found
+    assert (evaluate_scores(report(t=0, score=1), report(t=10, score=16)) is not None) == is_found

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from console.detect.detectors.store_links import StoreLinksDetector
 from console.detect.ledger import Ledger
-from console.model.cluster import Cluster, PdStore, Probe, Store, StoreMetrics
+from console.model.cluster import Cluster, Probe, Store, StoreMetrics
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 from .builders import run_detector
 
@@ -23,7 +24,7 @@ def scrape_stores(t: float, cut: str, gone: bool = False) -> Cluster:
         down = gone and name == cut
         metrics = None if down else StoreMetrics(t, {}, links)
         probes[name] = {"status": REFUSED_PROBE if down else Probe(reach=Reach.OK, at=t)}
-        stores[name] = Store(name, PdStore(n, name, "Up", None, 4, 12, None), metrics)
+        stores[name] = Store(name, build_pd_store(n, name, slow_score=None), metrics)
     return Cluster(t=t, stores=stores, probes=probes)
 
 
@@ -56,7 +57,7 @@ def scrape_late_tests(t: float, rate: float, latency_ms: float) -> Cluster:
         for m in (m for m in range(3) if m != n):
             count = rate if "tikv1" in (name, STORE_NAMES[m]) else 0.0
             rates |= {f"net_n/{m}": count, f"net_s/{m}": count * latency_ms / 1000}
-        stores[name] = Store(name, PdStore(n, name, "Up", None, 4, 12, None), StoreMetrics(t, {}, rates))
+        stores[name] = Store(name, build_pd_store(n, name, slow_score=None), StoreMetrics(t, {}, rates))
     return Cluster(t=t, stores=stores, probes={name: {"status": Probe(reach=Reach.OK, at=t)} for name in stores})
 
 

@@ -22,7 +22,7 @@ def open_beside_hanging_client(seconds: float) -> tuple[Detection, Stream]:
 def test_client_hung_at_session_start_is_detected_within_10s() -> None:
     detection, stream = open_beside_hanging_client(10)
     assert [i.findings[0].symptom for i in detection.incidents] == [Symptom.STALLED]
-    stream.ops = 20  # a few operations are no recovery
+    stream.ops = 20  # a few operations are not a recovery
     for obs in stream.run(10, 13):
         detection.feed(obs)
     assert detection.incidents[0].ended is None

@@ -26,12 +26,9 @@ SIGNATURE = Signature(FaultWord.PAUSE, "", "", "", "", commands=COMMANDS)
     ],
 )  # fmt: skip
 def test_command_names_the_container_and_its_host(container: str, platform: str, commands: tuple[str, ...]) -> None:
-    assert (
-        tuple(
-            fill_commands(SIGNATURE.adapt_to((), load_traits(platform)), KnownComponent("tikv1", container, platform))
-        )
-        == commands
-    )
+    signature = SIGNATURE.adapt_to((), load_traits(platform))
+    component = KnownComponent("tikv1", container, platform)
+    assert tuple(fill_commands(signature, component)) == commands
 
 
 @pytest.mark.parametrize(("store_id", "commands"), [("4", ["pd-ctl scheduler add evict-leader-scheduler 4"]), ("", [])])

@@ -6,12 +6,13 @@ import pytest
 
 from console.diagnose.evidence import Evidence, gather_evidence
 from console.diagnose.signatures import Clue
-from console.model.cluster import Cluster, Instance, Interval, PdStore, Probe, Store, Workload
+from console.model.cluster import Cluster, Instance, Probe, Store, Workload
 from console.model.component import Role
 from console.model.crash import EndReason
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import FaultWord, Symptom
+from tests.support.builders import build_pd_store, build_traffic
 
 INCIDENT_START, NOW = 100.0, 160.0
 
@@ -26,7 +27,7 @@ def collect_evidence(*findings: Finding, cluster: Cluster | None = None, compone
 
 
 def build_store_cluster(**more: object) -> Cluster:
-    pd = PdStore(1, "tikv1:20160", "Up", None, leaders=4, regions=12, slow_score=1)
+    pd = build_pd_store(1, "tikv1:20160", leaders=4, regions=12, slow_score=1)
     probes = {"tikv1": {"status": Probe(Reach.OK, at=NOW)}}
     return Cluster(t=NOW, stores={"tikv1": Store("tikv1", pd)}, probes=probes, **more)  # type: ignore[arg-type]
 
@@ -38,12 +39,12 @@ def build_running_cluster() -> Cluster:
 def collect_after_rates(*then: float) -> Evidence:
     """Collect evidence of 1,000 operations a second that then change to these rates, over and over."""
     rates = [1000.0] * 30 + [then[n % len(then)] for n in range(40)]
-    intervals = [Interval(INCIDENT_START - 30 + n, 1.0, int(r), r, None, 0, None) for n, r in enumerate(rates)]
+    intervals = [build_traffic(t=INCIDENT_START - 30 + n, ops=r) for n, r in enumerate(rates)]
     cluster = Cluster(t=INCIDENT_START + 40, workload=Workload(intervals=tuple(intervals)))
     return collect_evidence(build_finding(Symptom.FALLEN, None), cluster=cluster)
 
 
-STEADY_INTERVALS = tuple(Interval(INCIDENT_START + n, 1.0, 900, 900.0, None, 0, None) for n in range(-9, 6))
+STEADY_INTERVALS = tuple(build_traffic(t=INCIDENT_START + n, ops=900.0) for n in range(-9, 6))
 MADE: dict[Clue, Evidence] = {
     Clue.RUNNING: collect_evidence(cluster=build_running_cluster()),
     Clue.ALIVE_BUT_REFUSED: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
@@ -70,7 +71,7 @@ MADE: dict[Clue, Evidence] = {
 
 @pytest.mark.parametrize("clue", Clue)
 def test_every_clue_can_be_produced(clue: Clue) -> None:
-    assert clue in MADE, f"show in MADE of this file how console/diagnose/evidence.py makes {clue}"
+    assert clue in MADE, f"add an example of {clue} from console/diagnose/evidence.py to MADE in this file"
     assert clue in MADE[clue].clues
 
 

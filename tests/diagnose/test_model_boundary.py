@@ -51,12 +51,12 @@ def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
     prompt = build_user_text(made)
     before, _, rest = prompt.partition(f"<telemetry-{made.fence}>\n")
     within, _, after = rest.partition(f"\n</telemetry-{made.fence}>")
-    assert before == build_user_text(build_kill_bundle()).partition("<")[0], "nothing of the cluster stands before it"
+    assert before == build_user_text(build_kill_bundle()).partition("<")[0], "no cluster data precedes the tag"
     assert after == ""
     assert not set(within) & set("<>\x1b\u202e")
     assert "hunter" not in within
     assert measure_size(prompt) <= TOKEN_BUDGET * CHARS_PER_TOKEN
-    assert "tikv1" in within, "a long name takes nobody else's place"
+    assert "tikv1" in within, "a long name does not displace other names"
 
 
 @pytest.mark.thorough
@@ -218,7 +218,7 @@ async def serving(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[Ha
     ("write", "status", "is_local"),
     [(send_endless_text, 200, False), *((send_endless_line, s, local) for s in (200, 500) for local in (False, True))],
 )
-async def test_endless_response_is_cut_off(
+async def test_endless_response_is_truncated(
     serving: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
 ) -> None:
     model = ModelClient(ModelSettings(base_url=await serving(write, status), is_local=is_local))

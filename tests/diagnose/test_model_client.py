@@ -27,7 +27,7 @@ async def test_the_narrative_streams_and_the_answer_is_validated(endpoint: Scrip
     chunks = await collect_chunks(create_diagnostician(endpoint))
     texts = [c.text for c in chunks if isinstance(c, NarrativeText)]
     (answer,) = [c for c in chunks if isinstance(c, DiagnosisAnswer)]
-    assert len(texts) > 3, "it came in pieces"
+    assert len(texts) > 3, "the response was streamed"
     assert "".join(texts) == answer.diagnosis.narrative
     assert any(isinstance(c, TokenUsage) and c.tokens_in > 0 for c in chunks)
 
@@ -72,7 +72,7 @@ async def test_each_failure_has_specific_message_and_keeps_partial_text(
     kept, line = await collect_failure(create_diagnostician(endpoint))
     assert said.lower() in line.lower()
     assert bool(kept) is keeps
-    assert len(endpoint.requests) == 1, "no retry behind the operator's back"
+    assert len(endpoint.requests) == 1, "no automatic retry"
 
 
 @pytest.mark.parametrize(
@@ -137,7 +137,7 @@ async def test_request_has_no_injector_data_and_no_secret(endpoint: ScriptedEndp
     ):
         assert canary not in sent
     user = endpoint.requests[0].body["messages"][0]["content"]
-    assert user.count("</telemetry") == 1, "what is inside cannot close the fence"
+    assert user.count("</telemetry") == 1, "the content cannot close the tag"
     assert "tikv1" in user
 
 
@@ -168,7 +168,7 @@ def test_answer_is_checked_against_the_evidence() -> None:
     good = parse_answer(json.dumps(base), given)
     assert good.note == ""
     assert (good.diagnosis.confidence, good.diagnosis.severity) == (1.0, "warning")
-    assert good.diagnosis.commands == ("docker start lab-tikv1-1",), "of our own table"
+    assert good.diagnosis.commands == ("docker start lab-tikv1-1",), "commands come from the built-in rules"
     assert good.diagnosis.suggested == ("rm -rf /",), "shown as the model's words"
     assert good.diagnosis.hypotheses[0].supporting[0] != "E1", "ids are shown as the line they stand for"
     bad = parse_answer(

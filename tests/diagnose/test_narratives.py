@@ -72,7 +72,7 @@ def format_case(act: str, target: str) -> str:
 
 
 def format_unstaged() -> str:
-    """Return the first sentences of the kinds that the simulator does not stage, or tells by another word."""
+    """Return the first sentences for fault types that the simulator does not run, or runs under another name."""
     reported = {diagnosis.fault for case in CASES for diagnosis in tell_fault(*case)}
     words = {"c": "tikv1", "has": "has", "was": "was", "age": "28s", "lasted": "28s"}
     return "\n".join(

@@ -18,7 +18,7 @@ from tests.support.marks import parametrize_first_quick
 
 @dataclass(frozen=True)
 class ExpectedDetection:
-    """The injected fault, and how soon each vantage point must have seen it (seconds after the injection)."""
+    """The injected fault, and each source's detection deadline in seconds after the injection."""
 
     fault: str
     component: str
@@ -105,7 +105,7 @@ def test_hidden_signal_has_no_detection_time(name: str, vantage: str) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["kill_store_leader", "pause_store_leader"])
-def test_each_signal_finds_the_component_by_itself(name: str) -> None:
+def test_each_signal_finds_the_component_independently(name: str) -> None:
     reported = FLIGHTS[name]
     for vantage in reported.within:
         (incident,) = evaluate_flight(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]

@@ -43,7 +43,7 @@ def test_missing_signal_does_not_change_the_score(signature: Signature, present:
     found = {clue: weight for clue, weight in signature.weights.items() if clue in present}
     score = signature.prior + sum(found.values())
     if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in found.items()):
-        score = min(score, 0.0)  # that all is well speaks for no fault
+        score = min(score, 0.0)  # a healthy signal is not evidence of a fault
     assert score_clues(signature, present, is_seen=False) == pytest.approx(score)
 
 
@@ -146,7 +146,7 @@ def test_a_narrative_is_short_and_says_what_to_do() -> None:
     assert diagnosed.diagnosis.commands == ("docker start lab-tikv1-1",)
 
 
-def test_process_that_exits_by_itself_is_not_described_as_killed() -> None:
+def test_process_that_exits_is_not_described_as_killed() -> None:
     """The process exits on a panic (2, 101), an abort (134) or an invalid flag (1)."""
     watch, stream = start_pipeline(), Stream()
     stream.states["tikv1"] = "exited"
@@ -247,7 +247,7 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
     if symptom is Symptom.SLOW:
         findings.append(Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", alone=False))
     if impact is not None:
-        findings.append(Finding(Vantage.WORKLOAD, impact, None, 10.0, 11.0, ""))
+        findings.append(Finding(Vantage.WORKLOAD, impact, component=None, onset=10.0, seen=11.0, text=""))
     incident = Incident("i1", 10.0, 11.0, tuple(findings), ("tikv1",))
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
     assert diagnose(incident, cluster, rank_hypotheses(incident, cluster)).fault == fault
@@ -255,7 +255,9 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
 
 def test_low_confidence_hypothesis_is_only_listed_as_a_possibility() -> None:
     cluster = start_pipeline().cluster
-    incident = Incident("i1", 10.0, 11.0, (Finding(Vantage.WORKLOAD, Symptom.STALLED, None, 10.0, 11.0, ""),))
+    incident = Incident(
+        "i1", 10.0, 11.0, (Finding(Vantage.WORKLOAD, Symptom.STALLED, component=None, onset=10.0, seen=11.0, text=""),)
+    )
 
     guess = diagnose(incident, cluster, (Hypothesis("disk-slow", "tikv0", 0.13),))
     assert (guess.fault, guess.component, guess.commands) == ("unknown", "cluster", ())

@@ -53,7 +53,7 @@ def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[tuple[
 
 @pytest.mark.parametrize("fault", [f for f, s in load_signatures().items() if s.weights and f != FaultWord.ONE_WAY])
 def test_every_signature_can_win(fault: str) -> None:
-    assert fault in WINS, f"put into WINS of this file what is seen when {fault} is the answer"
+    assert fault in WINS, f"add the evidence for {fault} to WINS in this file"
     best, second = rank_faults(*WINS[fault], set(Signal) - {Signal.ENGINE})[:2]
     assert best[0] == fault
     assert best[1] > second[1]

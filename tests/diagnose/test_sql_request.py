@@ -11,7 +11,7 @@ import pytest
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.bundle import TOKEN_BUDGET, BaselineHistory, build_bundle
 from console.diagnose.llm.prompt import build_answer_schema
-from console.model.cluster import Cluster, Instance, Interval, Workload
+from console.model.cluster import Cluster, Instance, Workload
 from console.model.component import Role
 from console.model.incident import Incident
 from console.model.reads import OwnReads, ReadRound
@@ -28,6 +28,7 @@ from console.model.sql_evidence import (
 from console.session.sql_tool import SqlTool
 from console.sim.wire.anthropic.server import fill_schema
 from console.util.structs import replace
+from tests.support.builders import build_traffic
 
 from .model_requests import build_kill_bundle
 
@@ -37,12 +38,14 @@ BLOCKER = SqlInspection((OpenTransaction("42", "batch", 30, "Idle", 4, "shop.ord
 
 def build_cluster(t: float = 110, errors: float = 9, inspection: SqlInspection = BLOCKER) -> Cluster:
     increases = {"sql_n": 10, "sql_errors": errors, "sql_error/1146": errors}
-    samples = tuple(SqlSample(at, "tidb0", 1, increases, 0, 0) for at in (t - 1, t))
+    samples = tuple(
+        SqlSample(at, "tidb0", seconds=1, increases=increases, in_flight=0, connections=0) for at in (t - 1, t)
+    )
     probe = SqlProbeRound("lb:4000", ConnectResult.SILENT, 2, servers={"tidb0": ConnectResult.ACCEPTED}, t=t)
     return Cluster(
         t,
         instances={"tidb0": Instance("tidb0", "tidb0", Role.TIDB, "running", zone="a")},
-        workload=Workload((Interval(t, 1, 0, 0, None, 7, None, error_codes=(("2013", 7),)),)),
+        workload=Workload((build_traffic(t=t, ops=0, errors=7, error_codes=(("2013", 7),)),)),
         reads=OwnReads((ReadRound(1, 8, t=t, timestamp_waited_s=0),)),
         sql=SqlEvidence(samples, (probe,), inspection),
     )

@@ -54,7 +54,7 @@ async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEnd
     calls = [m["content"][0] for m in last["messages"] if m["role"] == "assistant"]
     assert [c["id"] for c in calls] == [r["tool_use_id"] for r in results]
     usage = [c for c in chunks if isinstance(c, TokenUsage)]
-    assert [u.tokens_in for u in usage] == sorted(u.tokens_in for u in usage), "the bill is of all requests"
+    assert [u.tokens_in for u in usage] == sorted(u.tokens_in for u in usage), "usage is cumulative"
     assert len(usage) == 4
 
 

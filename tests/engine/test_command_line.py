@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.faults.test_command_line import (  # noqa: F401 - the same tests on this folder's bed
+from tests.faults.test_command_line import (  # noqa: F401 - the same tests on a real engine
     test_watchdog_reverts_the_fault_of_an_inject_command,
 )
 

@@ -2,6 +2,6 @@
 
 import pytest
 
-from tests.faults.test_composite import *  # noqa: F403 - the same tests on this folder's bed
+from tests.faults.test_composite import *  # noqa: F403 - the same tests on a real engine
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.faults.test_consoles import (  # noqa: F401 - the same tests on this folder's bed
+from tests.faults.test_consoles import (  # noqa: F401 - the same tests on a real engine
     test_closing_the_session_reverts_its_faults,
-    test_fault_expires_by_itself,
+    test_fault_expires_automatically,
     test_the_kill_switch_is_obeyed_by_the_other_console,
 )
 

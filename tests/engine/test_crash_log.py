@@ -21,7 +21,7 @@ from .docker_cli import run_docker
 pytestmark = pytest.mark.thorough
 
 LONG_PANIC = SNAPSHOT_PANIC.replace("   1: <unknown>", "   1: a frame\\n" * 8000).partition("] ")[2]
-# The first process panics when it is told to, and the next one only logs its start.
+# The first process panics on request, and the next one only logs its start.
 SERVER = """exec >>"$1"; echo Welcome to TiKV
 [ ! -e /data/has-run ] || exec sleep 600
 touch /data/has-run; while [ ! -e /data/go ]; do sleep 0.05; done

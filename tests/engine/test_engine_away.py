@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.faults.test_engine_away import (  # noqa: F401 - the same tests on this folder's bed
+from tests.faults.test_engine_away import (  # noqa: F401 - the same tests on a real engine
     test_revert_succeeds_if_the_engine_returns_in_time,
     test_session_survives_an_engine_outage,
 )

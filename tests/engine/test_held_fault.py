@@ -7,7 +7,7 @@ import pytest
 from console.model.fault import Outcome
 from tests.faults.bed import Bed
 from tests.faults.fixtures import Hand
-from tests.faults.test_held_fault import *  # noqa: F403 - the same tests on this folder's bed
+from tests.faults.test_held_fault import *  # noqa: F403 - the same tests on a real engine
 
 pytestmark = pytest.mark.engine
 WRITE_AND_SYNC = "while :; do dd if=/dev/zero of=/data/written bs=256k count=8 conv=fsync; sync; done"

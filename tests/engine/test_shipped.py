@@ -17,8 +17,8 @@ MAX_OPEN_FILES = 20_000  # the limit in the Compose file; a TiKV of this configu
 
 
 @pytest.fixture(scope="module")
-def another() -> Iterator[Shipped]:
-    """A second lab of which only the images exist, before each test and after it."""
+def unstarted_lab() -> Iterator[Shipped]:
+    """A second lab that has images but no containers. Each test must leave it that way."""
     if why := explain_no_lab():
         pytest.skip(why)
     lab = Shipped(ENGINE_URL)
@@ -52,31 +52,33 @@ async def test_open_file_limit_is_applied_to_container(shipped: Shipped) -> None
     assert limits == [{"Name": "nofile", "Hard": MAX_OPEN_FILES, "Soft": MAX_OPEN_FILES}]
 
 
-async def test_excessive_open_file_limit_is_a_one_line_error(another: Shipped, tmp_path: Path) -> None:
+async def test_excessive_open_file_limit_is_a_one_line_error(unstarted_lab: Shipped, tmp_path: Path) -> None:
     """The one line names the services, the reason, the remedy, and the command that removes what is left."""
-    shell = another.create_shell(tmp_path, NOFILE="100000000")
-    failed = await shell.run("up", "--project", another.project)
+    shell = unstarted_lab.create_shell(tmp_path, NOFILE="100000000")
+    failed = await shell.run("up", "--project", unstarted_lab.project)
     assert failed.code == 5
     line = read_error_line(failed)
-    for said in ("tikv0", "rlimit", "NOFILE=", f"`chaos-console down --volumes --project {another.project}`"):
-        assert said in line
+    for expected in ("tikv0", "rlimit", "NOFILE=", f"`chaos-console down --volumes --project {unstarted_lab.project}`"):
+        assert expected in line
     assert not line.endswith("…")
-    assert another.list_remains()
-    assert (await shell.run("down", "--volumes", "--project", another.project)).code == 0
-    assert another.list_remains() == ""
+    assert unstarted_lab.list_remains()
+    assert (await shell.run("down", "--volumes", "--project", unstarted_lab.project)).code == 0
+    assert unstarted_lab.list_remains() == ""
 
 
-async def test_lab_works_with_the_older_compose(another: Shipped, tmp_path: Path) -> None:
+async def test_lab_works_with_the_older_compose(unstarted_lab: Shipped, tmp_path: Path) -> None:
     """`docker compose` is preferred if both are there; `docker-compose` reads the same file a little differently."""
     old = shutil.which("docker-compose")
-    plugin = await asyncio.create_subprocess_exec("docker", "compose", "version", stderr=-3, stdout=-3)
+    plugin = await asyncio.create_subprocess_exec(
+        "docker", "compose", "version", stderr=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL
+    )
     if old is None or await plugin.wait():
         pytest.skip("one Compose is installed here, and the other tests are run with it")
-    alone = tmp_path / "bin"
-    alone.mkdir()
-    (alone / "docker-compose").symlink_to(old)
-    shell = another.create_shell(tmp_path, PATH=str(alone))
-    started = await shell.run("up", "--project", another.project)
+    bin_dir = tmp_path / "bin"
+    bin_dir.mkdir()
+    (bin_dir / "docker-compose").symlink_to(old)
+    shell = unstarted_lab.create_shell(tmp_path, PATH=str(bin_dir))
+    started = await shell.run("up", "--project", unstarted_lab.project)
     assert started.code == 0, started.out + started.err
-    assert (await shell.run("down", "--volumes", "--project", another.project)).code == 0
-    assert another.list_remains() == ""
+    assert (await shell.run("down", "--volumes", "--project", unstarted_lab.project)).code == 0
+    assert unstarted_lab.list_remains() == ""

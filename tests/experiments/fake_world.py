@@ -15,12 +15,13 @@ from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import DiagnosisSummary, RunState
 from console.experiments.validation import check_experiment
-from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
+from console.model.cluster import Cluster, Interval, Member, Probe, Regions, SourceHealth, Store, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
+from tests.support.builders import build_pd_store, build_traffic
 
 EXPERIMENT_TEXT = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]
 HEALTHY_PROBE = Probe(reach=Reach.OK)
@@ -36,7 +37,7 @@ def build_experiment(**changes: Any) -> Experiment:
 
 @dataclass
 class FakeWorld:
-    """A fake cluster that loses `loss` of its throughput during a fault. Its clock moves only when somebody sleeps."""
+    """A fake cluster that loses `loss` of its throughput during a fault. Its clock advances only during sleeps."""
 
     t: float = 0.0
     ops: float = 1000.0
@@ -67,9 +68,9 @@ class FakeWorld:
     def cluster(self) -> Cluster:
         for second in range(len(self.intervals) - 2, int(self.t) + 1):
             ops = self.ops * (1 - self.loss) if self.hurt else self.ops
-            self.intervals.append(Interval(second, 1, int(ops), ops, 1500, 0, None))
+            self.intervals.append(build_traffic(t=second, ops=ops, mean_us=1500))
         steps = tuple(self.intervals)
-        pd = PdStore(1, "a", "Up", None, 4, 12, None)
+        pd = build_pd_store(1, "a", slow_score=None)
         stores = {f"tikv{n}": Store(f"tikv{n}", pd) for n in range(3)}
         probes = {f"{family}{n}": {"status": HEALTHY_PROBE} for family in ("tikv", "pd") for n in range(3)}
         if self.hurt:

@@ -157,7 +157,7 @@ def test_variant_changes_only_matrix_fields(target: str, duration: int) -> None:
     found = build_variant(plain, {"target": target, "duration": duration})
     assert (found.method[0].target, found.method[0].duration_s, found.duration_s) == (target, duration, duration)
     assert found.title == f"{plain.title} [target={target} duration={duration}]"
-    assert load_experiment() == plain, "and the original is as it was"
+    assert load_experiment() == plain, "the original is unchanged"
     same = replace(
         found, title=plain.title, method=plain.method, raw=plain.raw, target=plain.target, duration_s=plain.duration_s
     )

@@ -47,7 +47,20 @@ FOREIGN_EXPERIMENT: dict[str, Any] = {
         {"type": "action", "name": "back", "provider": {"type": "process", "path": "echo", "arguments": "ok"}},
     ],
 }  # fmt: skip
-STEADY_SAMPLE = Sample(1.0, "baseline", 100.0, 1.0, 0.0, 100.0, 3, 3, "GREEN")
+RUN_SETTING = RunSetting(
+    "r1", "lab", "LIVE", began_wall=100.0, ended_wall=160.0, environments=["test"], rerun_command="/tmp/x.jsonl"
+)
+STEADY_SAMPLE = Sample(
+    1.0,
+    "baseline",
+    ops=100.0,
+    latency_ms=1.0,
+    errors_percent=0.0,
+    coverage_percent=100.0,
+    stores=3,
+    members=3,
+    level="GREEN",
+)
 
 
 @pytest.fixture(autouse=True)
@@ -151,13 +164,13 @@ class Performing(FakeWorld):
 async def test_foreign_actions_and_rollbacks_are_run() -> None:
     world = Performing()
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
-    run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
+    run = evaluate_run(course, RUN_SETTING)
     assert world.calls == ["hypothesis", "swap", "file-exists", "put back", "hypothesis", "back"]
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
     world = Performing()
     world.broken = ("back",)
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
-    run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
+    run = evaluate_run(course, RUN_SETTING)
     assert (run.rollback, run.exit_code) == (Outcome.FAILED, 4)
 
 
@@ -178,8 +191,8 @@ async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> No
     )
     world = Performing(states=[bad])
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
-    assert world.calls == ["hypothesis", "back"], "the file wants its rollbacks always, as the importer wrote"
-    run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
+    assert world.calls == ["hypothesis", "back"], "the imported file always runs its rollbacks"
+    run = evaluate_run(course, RUN_SETTING)
     assert (run.exit_code, run.why) == (3, "no steady state before injection: probe right-version: 2.7")
     before = build_journal(run)["steady_states"]["before"]
     assert [(p["activity"]["name"], p["tolerance_met"]) for p in before["probes"]] == [("file-exists", False)]

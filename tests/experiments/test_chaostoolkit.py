@@ -32,7 +32,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[SimServ
 
 @pytest.mark.thorough
 def test_every_file_is_valid_for_chaos_toolkit(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Chaos Toolkit's own check imports every provider and looks at every argument."""
+    """Chaos Toolkit's own check imports every provider and validates every argument."""
     from chaoslib.experiment import ensure_experiment_is_valid, load_experiment
 
     for path in library.list_files():

@@ -10,6 +10,7 @@ from console.experiments.outage import summarize_outage
 from console.model.experiment import Sample
 from console.util.formatting import compact_units
 from tests.impact.clusters import build_cluster, build_stall, fold_rounds, summarize
+from tests.support.builders import build_run_measures
 
 NO_READS = {}
 NO_STALL = {t: {} for t in range(1, 41)}
@@ -26,7 +27,7 @@ def build_measures(counted_by: str, rounds: dict, ops: float = 90.0) -> RunMeasu
     before = [Sample(t, "baseline", 100.0, 5.0, counted_by=counted_by) for t in range(25, 30)]
     during = [Sample(t, "fault", ops, 5.0, counted_by=counted_by) for t in range(30, 40)]
     cluster = fold_rounds(rounds, build_cluster([ops] * 10, **LOAD_BY_SOURCE[counted_by]))
-    return RunMeasures(before + during, None, None, 0, 0, impact=summarize(cluster))
+    return build_run_measures(before + during, impact=summarize(cluster))
 
 
 @pytest.mark.parametrize("criterion", ["throughput_min >= 50%", "latency < 100 ms"])

@@ -48,7 +48,7 @@ from .fake_world import FakeWorld, build_experiment, run_experiment
 from .stored_runs import load_experiment
 
 VALID = Analysis(Verdict.VALID, checked=4812, unknown=7)
-STALE_READ = Operation(3, "read", 41, OperationOutcome.DONE, 30.0, 30.1, "r1", "tikv2")
+STALE_READ = Operation(3, "read", 41, OperationOutcome.DONE, began=30.0, ended=30.1, key="r1", node="tikv2")
 VIOLATED = Analysis(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), 4812, 7)
 
 UNEQUAL = (OracleResult(Oracle.REPLICAS, 1, "tikv1 lacks a key"),)
@@ -154,7 +154,7 @@ async def test_stale_reads_experiment_is_rejected_on_simulator(tmp_path: Path, m
 
 @pytest.fixture
 def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Any:
-    """Run the command against the guard of a simulated cluster; each run is played in the next of `worlds`.
+    """Run the command against the guard of a simulated cluster; each run uses the next of `worlds`.
 
     `worlds` may also be a function that returns the world for an experiment.
     """

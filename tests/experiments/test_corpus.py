@@ -129,7 +129,12 @@ async def run_with_console(
         course = await Execution(experiment, world, lambda what, said: None).run()
     finally:
         await world.toolkit.close()
-    return evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "again")), read_lines(watch_log)
+    return evaluate_run(
+        course,
+        RunSetting(
+            "r1", "lab", "LIVE", began_wall=100.0, ended_wall=160.0, environments=["test"], rerun_command="again"
+        ),
+    ), read_lines(watch_log)
 
 
 def read_lines(watch_log: Path) -> list[str]:

@@ -6,13 +6,13 @@ import pytest
 
 from console.cluster import fold
 from console.experiments.criteria import parse_criterion
-from console.experiments.criterion_metrics import RunMeasures
 from console.experiments.effect_watch import EffectWatch
 from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.reports.run_report import build_connections_section, build_stores_section
 from console.util.safe_output import clean_structure
 from tests.detect.builders import REFUSED_ANSWER, Stream
+from tests.support.builders import build_run_measures
 
 INJECTED_AT, REVERTED_AT = 10, 40
 REFUSED_LINE = '[2026/01/01] [INFO] ["[health check] check health error"] [store=tikv1:20160] [connection refused]'
@@ -35,7 +35,7 @@ def watch_kill(lines, *, regions=12, has_log=True):
 
 
 def evaluate(criterion, run):
-    return parse_criterion(criterion).evaluate(RunMeasures((), None, None, 0, 0, effects=run.effects)).passed
+    return parse_criterion(criterion).evaluate(build_run_measures((), effects=run.effects)).passed
 
 
 def test_bursts_of_errors_since_the_injection_are_added_up():

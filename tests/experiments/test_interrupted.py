@@ -14,8 +14,11 @@ from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
 from console.storage import Database, started_runs
 from console.storage.leases import ProcessIdentity, identify_this_process
+from console.util.structs import replace
 
 from .served import build_short_experiment, serve_cluster, wait_until
+
+THIS_PROCESS = identify_this_process()
 
 
 @pytest.mark.thorough
@@ -32,19 +35,19 @@ def test_a_killed_run_is_listed_and_reverted(tmp_path: Path) -> None:
                 return [s for (s,) in db.execute("SELECT state FROM injections")]
 
         assert list_states() != ["reverted"]
-        code, said = served.run("experiment", "runs", "--json")
-        (listed,) = json.loads(said)
+        code, output = served.run("experiment", "runs", "--json")
+        (listed,) = json.loads(output)
         assert (code, listed["status"], listed["folder"]) == (0, "INTERRUPTED", "")
         assert f"process {console.pid} exited before the run finished" in listed["why"]
         assert Path(listed["record"]).exists()
-        code, said = served.run("experiment", "report", listed["id"])
-        assert (code, "INTERRUPTED" in said) == (6, True)
+        code, output = served.run("experiment", "report", listed["id"])
+        assert (code, "INTERRUPTED" in output) == (6, True)
         wait_until(lambda: list_states() == ["reverted"], "end of the injection")
-        code, said = served.run("verify", listed["id"], "--json")
-        verified = json.loads(said)
-        assert verified["healthy"] is True, said
+        code, output = served.run("verify", listed["id"], "--json")
+        verified = json.loads(output)
+        assert verified["healthy"] is True, output
         checks = {c["check"]: c["passed"] for c in verified["checks"]}
-        assert (code, checks["injections"], checks["files"], checks["traces"]) == (0, True, None, True), said
+        assert (code, checks["injections"], checks["files"], checks["traces"]) == (0, True, None, True), output
         assert all(checks[name] for name in ("pd0", "pd1", "pd2", "tikv0", "tikv1", "tikv2"))
 
 
@@ -59,13 +62,10 @@ def load_short_experiment() -> Experiment:
 @pytest.mark.parametrize(
     ("process", "alive"),
     [
-        (identify_this_process(), True),
-        (
-            ProcessIdentity(identify_this_process().pid, "1", identify_this_process().boot),
-            False,
-        ),  # another process has its number
-        (ProcessIdentity(identify_this_process().pid, identify_this_process().start, "another boot"), False),
-        (ProcessIdentity(2**22 - 3, "", identify_this_process().boot), False),
+        pytest.param(THIS_PROCESS, True, id="running"),
+        pytest.param(replace(THIS_PROCESS, start="1"), False, id="PID reused"),
+        pytest.param(replace(THIS_PROCESS, boot="another boot"), False, id="rebooted"),
+        pytest.param(replace(THIS_PROCESS, pid=2**22 - 3, start=""), False, id="exited"),
     ],
 )
 async def test_run_status_follows_its_process(tmp_path: Path, process: ProcessIdentity, alive: bool) -> None:

@@ -14,12 +14,13 @@ from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import FileProblem, parse_document
 from console.experiments.validation import check_experiment
 from console.faults.kind import InjectionSpec
-from console.model.cluster import Cluster, Interval, StoreMetrics
+from console.model.cluster import Cluster, StoreMetrics
 from console.model.experiment import Experiment, Status
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.platforms.docker.faults.overload import Overload
 from console.reports.run_report import build_report
 from console.util.structs import replace
+from tests.support.builders import build_traffic
 
 from .fake_world import FakeWorld, run_experiment
 
@@ -78,7 +79,7 @@ class LoadedWorld(FakeWorld):
 
     def cluster(self) -> Cluster:
         found = super().cluster()
-        steps = tuple(Interval(self.t - n, 1, int(self.ops), self.ops, 1500, 0, None) for n in range(60, -1, -1))
+        steps = tuple(build_traffic(t=self.t - n, ops=self.ops, mean_us=1500) for n in range(60, -1, -1))
         at, n = self.reported
         values = {"process_start_time_seconds": self.starts, **({"grpc_n": n / 3} if self.served else {})}
         stores = {k: replace(s, metrics=StoreMetrics(at, values, {})) for k, s in found.stores.items()}
@@ -208,7 +209,7 @@ def find_problem(change: Callable[[dict[str, Any]], None]) -> FileProblem:
 
 
 def get_arguments(whole: dict[str, Any], n: int = 2) -> dict[str, Any]:
-    """Return the arguments of the n-th step; the third is the first with a share of the peak."""
+    """Return the arguments of the n-th step; the third is the first with a percentage of the peak."""
     found: dict[str, Any] = whole["method"][n]["provider"]["arguments"]
     return found
 

@@ -2,8 +2,9 @@
 
 import pytest
 
-from console.experiments.criterion_metrics import RunMeasures, _find_longest_move
+from console.experiments.criterion_metrics import _find_longest_move
 from console.model.experiment import Sample
+from tests.support.builders import build_run_measures
 
 
 @pytest.mark.parametrize(
@@ -13,4 +14,4 @@ from console.model.experiment import Sample
 def test_moves_count_even_if_no_operator_was_seen(changes, seconds):
     phases = ["baseline"] * 11 + ["fault"] * 70 + ["recovery"] * 10
     samples = [Sample(t, phase, moving_s=0.0, placement=sum(t >= c for c in changes)) for t, phase in enumerate(phases)]
-    assert _find_longest_move(RunMeasures(samples, None, None, 0, 0)) == seconds
+    assert _find_longest_move(build_run_measures(samples)) == seconds

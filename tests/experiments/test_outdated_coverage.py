@@ -3,17 +3,17 @@
 import pytest
 
 from console.experiments.criteria import parse_criterion
-from console.experiments.criterion_metrics import RunMeasures
 from console.model.experiment import Sample
+from tests.support.builders import build_run_measures
 
 
 @pytest.mark.parametrize(
     ("criterion", "fault_s", "outdated_s", "coverage", "passed"),
     [
-        ("coverage_late >= 90%", 4, 0, 100.0, None),
+        ("coverage_late >= 90%", 4, 0, 100.0, None),  # too short for PD to notice
         ("coverage_late >= 90%", 4, 0, 60.0, False),
-        ("coverage_late >= 90%", 30, 18, 100.0, True),
-        ("coverage_late >= 90%", 40, 40, 100.0, False),
+        ("coverage_late >= 90%", 30, 18, 100.0, True),  # stale only early in the fault
+        ("coverage_late >= 90%", 40, 40, 100.0, False),  # PD reports 100%, but the actual coverage is 67%
         ("coverage_late >= 60%", 40, 40, 100.0, True),
         ("coverage >= 100%", 40, 18, 100.0, False),
         ("coverage >= 100%", 40, 0, 100.0, True),
@@ -25,10 +25,10 @@ def test_coverage_does_not_pass_on_stale_pd_data(criterion, fault_s, outdated_s,
         Sample(t, "fault", coverage_percent=coverage - 33.0 * (t < outdated_s), reported_coverage_percent=coverage)
         for t in range(fault_s + 5)
     ]
-    measures = RunMeasures(samples, None, None, 0, 0, revert_began=fault_s - 0.5, store_fault_s=fault_s)
+    measures = build_run_measures(samples, revert_began=fault_s - 0.5, store_fault_s=fault_s)
     assert parse_criterion(criterion).evaluate(measures).passed is passed
 
 
 def test_a_short_fault_that_hits_no_store_is_evaluated():
     samples = [Sample(t, "fault", coverage_percent=100.0) for t in range(4)]
-    assert parse_criterion("coverage >= 100%").evaluate(RunMeasures(samples, None, None, 0, 0)).passed
+    assert parse_criterion("coverage >= 100%").evaluate(build_run_measures(samples)).passed

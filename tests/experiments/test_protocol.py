@@ -33,7 +33,7 @@ from console.util.structs import replace
 from .fake_world import EXPERIMENT_TEXT, FakeWorld, build_experiment, run_experiment
 
 
-async def test_confirmed_run_has_all_phases_and_consistent_figures() -> None:
+async def test_confirmed_run_has_all_phases_and_consistent_metrics() -> None:
     """All phases run in order, and the report, journal and plot show the same values."""
     world = FakeWorld()
     run = await run_experiment(world)
@@ -160,11 +160,11 @@ async def test_run_without_canary_records_is_refused(has_client: bool, needs_can
 async def test_abort_condition_ends_the_run_and_is_named() -> None:
     world = FakeWorld(loss=0.9)
     run = await run_experiment(world, build_experiment(abort_if=["throughput < 20% for 3 s"]))
-    assert (run.status, run.exit_code) == (Status.REJECTED, 1), "what was measured has said no"
+    assert (run.status, run.exit_code) == (Status.REJECTED, 1), "the measurements reject the hypothesis"
     assert "abort condition: throughput < 20% for 3s" in run.why
     assert world.reverted_at is not None
     assert world.injected is not None
-    assert world.reverted_at - world.injected < 10, "not only at its end"
+    assert world.reverted_at - world.injected < 10, "the fault was reverted early"
 
 
 async def test_abort_condition_can_apply_only_after_restore() -> None:
@@ -177,7 +177,7 @@ async def test_abort_condition_can_apply_only_after_restore() -> None:
     assert world.injected is not None
     assert world.reverted_at is not None
     assert world.reverted_at - world.injected == pytest.approx(40, abs=2), "the fault lasted as long as it was meant to"
-    assert world.t - world.reverted_at < 20, "and nobody waited for the whole two minutes"
+    assert world.t - world.reverted_at < 20, "the run did not wait the full two minutes"
     well = await run_experiment(FakeWorld(), build_experiment(abort_if=["errors > 50%", after]))
     assert well.status is Status.CONFIRMED, well.why
 
@@ -206,7 +206,7 @@ async def test_cancelled_run_reverts_first() -> None:
     assert world.calls[-1] == "put back"
     assert world.revert_reason.startswith("the run was interrupted")
     assert world.reverted_at is not None
-    assert world.t - world.reverted_at < 5, "whoever ends it does not wait for a recovery"
+    assert world.t - world.reverted_at < 5, "a stopped run does not wait for recovery"
 
 
 async def test_deviating_components_are_measured() -> None:

@@ -61,7 +61,7 @@ async def snapshot_cluster(bed: Bed, kind: str) -> tuple[Any, ...]:
 
 
 async def wait_until_restored(bed: Bed, kind: str, was: tuple[Any, ...]) -> None:
-    """Wait until all is as it was; the engine may still be removing a helper that ends by itself."""
+    """Wait until the original state is restored. The engine may still be removing a helper that has exited."""
 
     async def look() -> bool:
         return await snapshot_cluster(bed, kind) == was

@@ -8,7 +8,7 @@ def test_rate_covers_the_requested_period() -> None:
     assert calculate_rate(summaries[:2]) == 100
     assert calculate_rate(summaries, 20) == 45
     assert calculate_rate(summaries, 30) == 90
-    assert calculate_rate(summaries, 40) is None, "one summary says nothing yet"
+    assert calculate_rate(summaries, 40) is None, "a rate needs two summaries"
 
 
 def test_baseline_of_stuck_or_catching_up_client_is_its_average() -> None:

@@ -171,7 +171,7 @@ async def test_exit_codes_for_bad_usage_refusal_and_missing_cluster(bed: Bed, sh
 
 @pytest.mark.thorough
 async def test_failed_revert_exits_with_4_and_stays_listed(bed: Bed, shell: Shell) -> None:
-    """If somebody removed a network meanwhile, the exit code is 4 and the injection stays on the list."""
+    """If a network was removed during the fault, the exit code is 4 and the injection stays listed."""
     second = await bed.add_network()
     await bed.run_docker("network", "connect", second, bed.name("tikv1"))
     assert (await shell.run("inject", "partition", "tikv1", *shell.cluster_options)).code == 0

@@ -22,7 +22,7 @@ from .shell import Shell
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("partition", "tikv2")])
-async def test_fault_expires_by_itself(bed: Bed, sessions: Sessions, kind: str, target: str) -> None:
+async def test_fault_expires_automatically(bed: Bed, sessions: Sessions, kind: str, target: str) -> None:
     """At the end of its duration the fault is reverted without an operator."""
     session = await sessions()
     await wait_until_observed(session)
@@ -41,7 +41,7 @@ async def test_fault_expires_by_itself(bed: Bed, sessions: Sessions, kind: str, 
 
 
 async def _wait_for_the_end(session: Session) -> None:
-    """Leave the fault alone: it ends by itself."""
+    """Wait for the fault to expire."""
 
 
 REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]] = [
@@ -95,7 +95,7 @@ async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None
 
     await bed.wait_until(is_known, "the first console's injection on the second")
     await second.close("only looking")
-    assert (await bed.inspect("tikv1"))["State"]["Paused"], "a read-only console put back what is not its own"
+    assert (await bed.inspect("tikv1"))["State"]["Paused"], "a read-only console reverted another console's fault"
     await first.close("done")
     third = await sessions(record=False)
     assert not third.view().read_only

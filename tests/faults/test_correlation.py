@@ -53,7 +53,7 @@ async def test_correlation_id_links_intent_injection_and_revert(
     rows = await audit.read_rows(session.resources.database)
     words = {r.action: json.loads(r.data).get("correlation") for r in rows}
     assert {"session", "inject", "revert", "refused", "disarm", "arm", "note"} <= set(words)
-    assert words["inject"] == words["revert"], "the end of an injection belongs to its beginning"
+    assert words["inject"] == words["revert"], "the revert is correlated with its injection"
     assert len({words[a] for a in ("inject", "refused", "disarm", "arm")}) == 4
     assert json.loads(rows[0].data)["login"]["ssh"] == "10.0.0.7 50000 10.0.0.1 22"
     said = [e["message"] for e in log.entries if e.get("correlation") == words["inject"]]

@@ -48,7 +48,8 @@ async def test_restart_does_not_end_cpu_limit(bed: Bed, hand: Hand) -> None:
 
 @pytest.mark.thorough
 async def test_watchdog_closes_externally_reverted_fault(hands: Hands) -> None:
-    actor = (hand := await hands(owner=DETACHED_OWNER)).actor
+    hand = await hands(owner=DETACHED_OWNER)
+    actor = hand.actor
     injection = await hand.inject_or_fail("eviction", "tikv1")
     await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
     assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1

@@ -6,11 +6,12 @@ import pytest
 
 from console.faults.expected_clients import predict_client_impact
 from console.faults.guard import GuardInput
-from console.model.cluster import Cluster, PdStore, Store, StoreMetrics
+from console.model.cluster import Cluster, Store, StoreMetrics
 from console.model.election_settings import PD_ELECTION_PART, RAFT_FIGURES
 from console.model.fault import Availability, Effect
 from console.model.fault_catalogue import FAULTS
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 from .containers import SERVICE_NAMES, build_container
 
@@ -24,7 +25,7 @@ def build_cluster(leaders: tuple[int, ...] = (6, 3, 0), ticks_s: tuple[float, ..
     for number, (count, tick_s) in enumerate(zip(leaders, ticks_s, strict=True)):
         metrics = StoreMetrics(0, dict(zip(RAFT_FIGURES, (tick_s, 2, 10, 10, 20, 9), strict=True)), {})
         name = f"tikv{number}"
-        stores[name] = Store(name, PdStore(number, "", "Up", None, count, 9, 1), metrics=metrics)
+        stores[name] = Store(name, build_pd_store(number, "", leaders=count, regions=9), metrics=metrics)
     config = {PD_ELECTION_PART: {"tick_s": 0.5, "election_s": 3, "lease_s": 5}}
     return Cluster(leader="pd0", stores=stores, config=config)
 

@@ -10,7 +10,17 @@ from console.model.fault_catalogue import FAULTS
 from console.util.structs import replace
 
 GIB = 1 << 30
-IDLE = TargetUse("tikv1", 8.0, 1.5, 8, 100.0, 300.0, 900.0, 99 * GIB, 100 * GIB)
+IDLE = TargetUse(
+    "tikv1",
+    cpu_percent=8.0,
+    cpu_limit=1.5,
+    cores=8,
+    memory_mb=100.0,
+    written_kb=300.0,
+    sent_kbit=900.0,
+    free_bytes=99 * GIB,
+    capacity_bytes=100 * GIB,
+)
 
 
 def list_defaults(kind: str) -> dict[str, float]:

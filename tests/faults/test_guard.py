@@ -7,13 +7,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from console.faults.guard import REFUSAL_CODES, GuardInput, describe_quorum_effect, find_refusal
-from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, SourceHealth, Store
+from console.model.cluster import Cluster, Instance, Member, Probe, SourceHealth, Store
 from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.model.placement import Placement, RegionPeers, RegionVoters, VoterRule
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.tikv.names import guess_role
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 from .containers import SERVICE_NAMES, build_container
 from .fixtures import KINDS
@@ -101,7 +102,8 @@ def test_leftover_container_does_not_count_against_quorum() -> None:
     old = build_container("tikv9", running=False, state="exited")
     base = build_situation()
     known = {
-        n: Store(n, PdStore(i, f"{n}:20160", "Up", None, 1, 1, 1)) for i, n in enumerate(("tikv0", "tikv1", "tikv2"))
+        n: Store(n, build_pd_store(i, f"{n}:20160", leaders=1, regions=1))
+        for i, n in enumerate(("tikv0", "tikv1", "tikv2"))
     }
     boxes = {b.service: Instance(b.name, b.service, b.role, b.state) for b in (*base.instances, old)}
     cluster = replace(base.cluster, stores=known, instances=boxes)
@@ -160,7 +162,14 @@ def test_monitoring_that_went_quiet_is_stale() -> None:
     "unwell",
     [
         {"stores": {"tikv0": Store("tikv0")}, "probes": {"tikv0": {"status": Probe(Reach.REFUSED, at=1)}}},
-        {"stores": {"tikv0": Store("tikv0", pd=PdStore(1, "tikv0:1", "Disconnected", None, None, None, None))}},
+        {
+            "stores": {
+                "tikv0": Store(
+                    "tikv0",
+                    pd=build_pd_store(1, "tikv0:1", state="Disconnected", leaders=None, regions=None, slow_score=None),
+                )
+            }
+        },
     ],
 )
 def test_unhealthy_store_counts_against_quorum(unwell: dict[str, object]) -> None:
@@ -238,7 +247,7 @@ def test_region_majority_counts_its_own_replicas() -> None:
     assert "at most 0 of 2 may be lost" in describe_quorum_effect(build_situation("kill", ("tikv1",), peers=thin))
     assert find_refusal(build_situation("kill", ("tikv0",), peers=thin)) is None
     assert find_refusal(build_situation("kill", ("tikv1",), peers=thin, allow_quorum_loss=True)) is None
-    assert find_refusal(build_situation("cpu", ("tikv1",), peers=thin)) is None, "it takes nobody away"
+    assert find_refusal(build_situation("cpu", ("tikv1",), peers=thin)) is None, "no replica becomes unavailable"
 
 
 def test_unread_regions_count_as_under_replicated() -> None:

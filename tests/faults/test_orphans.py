@@ -100,7 +100,7 @@ async def is_restored(bed: Bed, was: object) -> bool:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["one-way", "bandwidth"])
-async def test_sweep_leaves_faults_of_another_data_folder_alone(
+async def test_sweep_leaves_faults_of_another_data_directory_alone(
     bed: Bed, lab: DockerLab, hand: Hand, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     """Two users with separate data directories share an engine. Neither removes the other's unexpired fault."""
@@ -111,7 +111,7 @@ async def test_sweep_leaves_faults_of_another_data_folder_alone(
     other.folder = tmp_path / "another"
     assert await orphans.sweep(other, (), ()) == []
     assert await orphans.list_orphans(other, (), ()) == []
-    assert (await bed.snapshot_service("tikv1"))["traces"], "the fault is in still"
+    assert (await bed.snapshot_service("tikv1"))["traces"], "the fault is still active"
     monkeypatch.setattr(helper_owner, "is_expired", lambda labels: True)
     assert {o.injection or injection.id for o, _ in await orphans.sweep(other, (), ())} == {injection.id}
     assert (await bed.snapshot_service("tikv1"))["traces"] == []
@@ -128,10 +128,10 @@ async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: py
     assert not helper_owner.is_owned_elsewhere(helper_owner.build_owner_labels(theirs, -1), ours), "its time is up"
     assert not helper_owner.is_owned_elsewhere({}, ours), "a helper of an older console"
     await db.close()
-    assert not helper_owner.is_owned_elsewhere(marks, ours), "nobody living"
+    assert not helper_owner.is_owned_elsewhere(marks, ours), "the owner has exited"
     machine, rest = marks[helper_owner.OWNER_LABEL].split(" ", 1)
     elsewhere = {**marks, helper_owner.OWNER_LABEL: f"{machine}x {rest}"}
-    assert helper_owner.is_owned_elsewhere(elsewhere, ours), "another machine's folder cannot be seen: its time decides"
+    assert helper_owner.is_owned_elsewhere(elsewhere, ours), "a helper from another machine is owned until it expires"
     assert not helper_owner.is_maker_alive({helper_owner.OWNER_LABEL: f"{machine} 999999999 "})
 
 

@@ -126,7 +126,7 @@ async def test_oversized_list_is_reported_as_unread() -> None:
     )
     assert found == {}
     assert "30,000 regions are under-replicated (pending-peer)" in unread
-    assert paths == list(REGION_CHECKS), "it was asked for once, and broken off after its count"
+    assert paths == list(REGION_CHECKS), "each list is requested once, and read only up to its count"
 
 
 @pytest.mark.parametrize(

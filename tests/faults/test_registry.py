@@ -60,7 +60,7 @@ async def test_own_injection_is_not_reported_as_foreign(db: Database) -> None:
     assert registry.live == (OWN_INJECTION,)
 
 
-async def test_injection_reverted_meanwhile_stays_reverted(db: Database) -> None:
+async def test_injection_reverted_concurrently_stays_reverted(db: Database) -> None:
     journal = LaggingJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
     reported = record_changes(registry)

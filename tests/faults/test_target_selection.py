@@ -9,10 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.faults.target_selection import SelectorError, parse_region, select_sides, select_targets
-from console.model.cluster import Cluster, PdStore, Store
+from console.model.cluster import Cluster, Store
 from console.model.component import Role
 from console.observe.instance_facts import InstanceFacts
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 from .containers import SERVICE_NAMES, build_container
 
@@ -21,7 +22,10 @@ ALL_CONTAINERS = [build_container(n, labels={"zone": "a" if n in ("tikv0", "pd0"
 LEADER_COUNTS = (("tikv0", 3), ("tikv1", 9), ("tikv2", 9))
 LED_CLUSTER = Cluster(
     leader="pd1",
-    stores={n: Store(n, pd=PdStore(1, f"{n}:20160", "Up", None, c, None, None)) for n, c in LEADER_COUNTS},
+    stores={
+        n: Store(n, pd=build_pd_store(1, f"{n}:20160", leaders=c, regions=None, slow_score=None))
+        for n, c in LEADER_COUNTS
+    },
 )
 
 

@@ -76,7 +76,7 @@ async def test_reverting_an_intent_makes_no_engine_call(
 
 
 @pytest.mark.thorough
-async def test_intent_applied_meanwhile_is_reverted(bed: Bed, lab: DockerLab, hand: Hand) -> None:
+async def test_intent_applied_concurrently_is_reverted(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     """The injection starts between being read as an intent and being closed."""
     done = await hand.inject_or_fail("pause", "tikv1")
     read = replace(done, state=InjectionState.INTENT)

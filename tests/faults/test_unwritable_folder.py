@@ -42,7 +42,7 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     session = await sessions(home=home)
     assert session.view().journal, "on screen, in the header"
     assert any("failed to write the journal" in e.text for e in session.timeline.events)
-    assert not (await bed.inspect("tikv1"))["State"]["Paused"], "its start puts back what the journal has"
+    assert not (await bed.inspect("tikv1"))["State"]["Paused"], "startup reverts the journaled faults"
     refused = await session.operations.inject(InjectionRequest("pause", "tikv2"))
     assert isinstance(refused, Refusal)
     assert refused.code == "NO_JOURNAL", refused

@@ -9,10 +9,11 @@ from console.cluster import fold
 from console.impact.attribution import summarize_span
 from console.impact.measurement import ClientImpact, measure_impact
 from console.model.application import Period
-from console.model.cluster import Cluster, Interval, Workload
+from console.model.cluster import Cluster, Workload
 from console.model.impact_summary import ImpactSummary
 from console.model.observation import Observation
 from console.model.reads import READER
+from tests.support.builders import build_traffic
 
 FAULT_AT = 30  # `build_cluster` generates a steady baseline until this time
 DURING_FAULT = (Period(FAULT_AT, math.inf),)
@@ -33,7 +34,9 @@ def build_cluster(
     latencies = [*[1.0] * calm, *(latencies_ms or [1.0] * len(percents))]
     failures = [*[0] * calm, *(errors or [0] * len(percents))]
     intervals = tuple(
-        Interval(number * seconds, seconds, round(ops * seconds), ops, 1000 * ms, failed, None)
+        build_traffic(
+            t=number * seconds, seconds=seconds, count=round(ops * seconds), ops=ops, mean_us=1000 * ms, errors=failed
+        )
         for number, (ops, ms, failed) in enumerate(zip(rates, latencies, failures, strict=True), start=1)
     )
     return Cluster(t=intervals[-1].t, workload=Workload(intervals, **load))

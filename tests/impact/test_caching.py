@@ -12,6 +12,7 @@ from console.impact.caching import CHUNK_SAMPLES, memoize_by_chunk
 from console.model.application import Period
 from console.model.cluster import Interval
 from console.model.impact_periods import Source
+from tests.support.builders import build_traffic
 
 
 def generate_samples(rng: random.Random, count: int) -> list[Interval]:
@@ -23,7 +24,16 @@ def generate_samples(rng: random.Random, count: int) -> list[Interval]:
         if rng.random() < 0.15:
             level = rng.choice([0, 0, 20, 60, 100, 100, 100, 100, 200])
         ops = level * rng.uniform(0.9, 1.1)
-        samples.append(Interval(t, seconds, round(ops), ops, rng.choice([None, 1e3, 9e3]), int(ops < 19), None))
+        samples.append(
+            build_traffic(
+                t=t,
+                seconds=seconds,
+                count=round(ops),
+                ops=ops,
+                mean_us=rng.choice([None, 1e3, 9e3]),
+                errors=int(ops < 19),
+            )
+        )
     return samples
 
 
@@ -47,7 +57,7 @@ def test_sliding_window_is_rated_as_in_one_uncached_pass(seed: int, monkeypatch:
 
 
 def test_only_the_edges_of_a_sliding_window_are_processed_again() -> None:
-    samples = [Interval(t, 1.0, 1, 1.0, None, 0, None) for t in range(901)]
+    samples = [build_traffic(t=t, ops=1.0) for t in range(901)]
     processed = []
     for window in (samples[:-1], samples[1:]):
         processed.clear()

@@ -70,7 +70,7 @@ class Simulation:
         return (self.count_until(ended) - self.count_until(began)) / (ended - began) / RATE
 
     def list_spans_below(self, share: float, min_seconds: float) -> list[Period]:
-        """Return the times in which every second of the client stayed below a share of its rate."""
+        """Return the periods in which throughput stayed below the fraction `share` of the target rate."""
         seconds = [t for t in self.times[:-4] if t > BASELINE_S]
         runs = (list(run) for is_low, run in groupby(seconds, lambda t: self.measure_share(t, t + 1) < share) if is_low)
         return [span for run in runs if (span := Period(run[0], run[-1] + 1)).seconds >= min_seconds]
@@ -92,7 +92,7 @@ def observe_sysbench(simulation: Simulation) -> Iterator[Observation]:
 
 
 def observe_go_tpc(simulation: Simulation) -> Iterator[Observation]:
-    """It prints nothing for an empty interval, and times an interval from its first completion."""
+    """go-tpc prints nothing for an empty interval, and times an interval from its first completion."""
     for t in simulation.list_report_times(5)[1:]:
         before = simulation.count_until(t - 5)
         if count := round(simulation.count_until(t) - before):

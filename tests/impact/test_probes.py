@@ -10,7 +10,7 @@ from console.cluster import fold
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.impact.measurement import measure_impact
 from console.impact.words import NOT_MEASURED, describe_impact, summarize_impact
-from console.model.cluster import Cluster, Interval, Workload
+from console.model.cluster import Cluster, Workload
 from console.model.observation import CHECK, YCSB, Observation
 from console.model.reads import OwnReads, ReadRound
 from console.sim.evaluate.simulated_observer import SimObserver
@@ -21,6 +21,7 @@ from console.ui.host import BLANK_VIEW
 from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import build_header_fields, compose_header
 from console.util.structs import replace
+from tests.support.builders import build_traffic
 
 from .clusters import build_stall, fold_rounds, summarize
 
@@ -159,7 +160,7 @@ def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
     times = [*range(140, 206, 5), 211.4, 220.3, 225.5, 230.3, 236.1, 240.6, 246.1]
     rates = [*[90.0] * 14, 85.7, 49.5, 0.2, 0.1, 13.2, 30.8, 103.7]
     intervals = tuple(
-        Interval(t, t - before, int(ops * 5), ops, None, 0, None, scraped_at=None if t == 225.5 else t - 3)
+        build_traffic(t=t, seconds=t - before, count=int(ops * 5), ops=ops, scraped_at=None if t == 225.5 else t - 3)
         for before, t, ops in zip([135, *times], times, rates, strict=False)
     )
     rounds = tuple(ReadRound(1.0, 16, t=float(t)) for t in range(200, 247))
@@ -176,7 +177,7 @@ def test_brief_read_recovery_does_not_split_outage(served_rounds: int, longest_s
 def test_a_later_incident_does_not_inherit_the_stall_of_a_load_that_has_ended() -> None:
     rates = [60] * 10 + [0] * 20
     intervals = tuple(
-        Interval(5.0 * n, 5.0, 5 * ops, ops, None, 0, None, scraped_at=5.0 * n) for n, ops in enumerate(rates, 1)
+        build_traffic(t=5.0 * n, seconds=5.0, ops=ops, scraped_at=5.0 * n) for n, ops in enumerate(rates, 1)
     )
     rounds = tuple(ReadRound(1.0, 3, waited_s=t - 50 if 50 < t <= 60 else 0, t=t) for t in range(1, 151))
     cluster = Cluster(t=150.0, workload=Workload(intervals=intervals, by_stores=True), reads=OwnReads(rounds))

@@ -30,7 +30,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
 
 
 async def ask_many(api: KubeApi) -> list[str]:
-    """Send many requests at once, and return the different errors."""
+    """Send many concurrent requests, and return the distinct errors."""
     answers = await asyncio.gather(*(api.request("GET", "/version") for _ in range(20)), return_exceptions=True)
     return sorted({str(answer) for answer in answers if answer != {}})
 

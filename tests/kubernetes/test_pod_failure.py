@@ -41,7 +41,7 @@ async def list_actions(lab: KubeLab) -> list[str]:
 
 
 async def test_a_store_that_still_runs_gets_sigkill(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The simulated process has ended already, so this also shows that a failed SIGKILL is no error."""
+    """The simulated process has ended already, so this also shows that a failed SIGKILL is not an error."""
     undo = await plan_kill(lab)
     create = AsyncMock(wraps=chaos_objects.create)
     monkeypatch.setattr(chaos_objects, "create", create)

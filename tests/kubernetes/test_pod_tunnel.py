@@ -50,10 +50,10 @@ def forwards(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     """The numbers of port-forwards that were `opened` and have `ended`, as the API server sees them."""
     counted, carry = Counter[str](), api_server.carry_bytes
 
-    async def count(*given: Any) -> Any:
+    async def count(*args: Any) -> Any:
         counted["opened"] += 1
         try:
-            return await carry(*given)
+            return await carry(*args)
         finally:
             counted["ended"] += 1
 
@@ -68,8 +68,8 @@ async def lab(server: SimServer, pki: Path) -> AsyncIterator[KubeLab]:
     await opened.disconnect()
 
 
-async def find_store(lab: KubeLab) -> str:
-    """Return the address of tikv1 as the console asks it."""
+async def find_store_url(lab: KubeLab) -> str:
+    """Return the URL of tikv1's status port."""
     store = await lab.pods.find_pod("tikv1")
     assert store is not None
     return str(store.build_url("20180/tcp"))
@@ -79,8 +79,8 @@ async def read_reach(url: str, deadline_s: float = TIMEOUT_S) -> Reach:
     return HttpResponse.parse(await probe.get(url, "/status", deadline_s)).reach
 
 
-async def wait_for_verdict(url: str) -> Reach:
-    """Return the first answer that says something about the store."""
+async def wait_for_known_reach(url: str) -> Reach:
+    """Probe until the result is no longer UNKNOWN, and return it."""
     async with asyncio.timeout(TIMEOUT_S):
         while (reach := await read_reach(url)) is Reach.UNKNOWN:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
@@ -103,10 +103,10 @@ async def hold_handshake(server: SimServer) -> AsyncIterator[None]:
 
 
 @pytest.mark.thorough
-async def test_one_tunnel_serves_all_probes_and_ends_with_the_console(lab: KubeLab, forwards: Counter[str]) -> None:
-    url = await find_store(lab)
-    assert await wait_for_verdict(url) is Reach.OK
-    for deadline_s in (0.001, 0.002, 0.004) * 5:  # these give up before or during their answer
+async def test_one_tunnel_serves_all_probes_and_closes_on_disconnect(lab: KubeLab, forwards: Counter[str]) -> None:
+    url = await find_store_url(lab)
+    assert await wait_for_known_reach(url) is Reach.OK
+    for deadline_s in (0.001, 0.002, 0.004) * 5:  # these time out before or during the response
         await read_reach(url, deadline_s)
         assert await read_reach(url) is Reach.OK
     assert forwards == {"opened": 1}
@@ -118,12 +118,12 @@ async def test_probe_result_is_unknown_during_slow_handshake(
     lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", TIMEOUT_S)
-    url = await find_store(lab)
+    url = await find_store_url(lab)
     async with hold_handshake(server):
         await read_reach(url)
         await wait_for_count(forwards, "opened", 1)
         assert [await read_reach(url) for _ in range(3)] == [Reach.UNKNOWN] * 3
-    assert await wait_for_verdict(url) is Reach.OK
+    assert await wait_for_known_reach(url) is Reach.OK
     assert forwards == {"opened": 1}
 
 
@@ -131,39 +131,41 @@ async def test_hung_handshake_is_closed_and_fails_probe(
     lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", 1.0)
-    url = await find_store(lab)
+    url = await find_store_url(lab)
     async with hold_handshake(server), asyncio.timeout(TIMEOUT_S):
         while await read_reach(url, 0.3) is Reach.UNKNOWN or not forwards["ended"]:
             continue
         assert await read_reach(url, 0.3) is not Reach.OK
-    assert await wait_for_verdict(url) is Reach.OK
+    assert await wait_for_known_reach(url) is Reach.OK
 
 
 @pytest.mark.thorough
 async def test_dead_store_is_reset_and_dead_api_server_is_unknown(lab: KubeLab, server: SimServer) -> None:
-    url = await find_store(lab)
-    assert await wait_for_verdict(url) is Reach.OK
+    url = await find_store_url(lab)
+    assert await wait_for_known_reach(url) is Reach.OK
     server.call(lambda world: world.calls.kill(world.find_container("tikv1")))
     for expected in (Reach.RESET, Reach.OK):  # the kubelet starts it again
         async with asyncio.timeout(TIMEOUT_S):
-            while await wait_for_verdict(url) is not expected:  # noqa: ASYNC110
+            while await wait_for_known_reach(url) is not expected:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
     server.close()
     assert await read_reach(url) is Reach.UNKNOWN
 
 
-@pytest.mark.parametrize(("flaw", "said"), [("ca", "certificate verification failed"), ("right", "portforward")])
-async def test_refused_tunnel_is_not_a_pod_failure(kube: KubeServer, pki: Path, flaw: str, said: str) -> None:
+@pytest.mark.parametrize(
+    ("flaw", "message"), [("ca", "certificate verification failed"), ("permission", "portforward")]
+)
+async def test_refused_tunnel_is_not_a_pod_failure(kube: KubeServer, pki: Path, flaw: str, message: str) -> None:
     kube.denied.update(
-        f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS if flaw == "right"
+        f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS if flaw == "permission"
     )
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))
     try:
         async with asyncio.timeout(TIMEOUT_S):
             while "being opened" in (answer := await lab.pd.request_any("GET", "/stores")).text:
                 continue
-        assert said in answer.text
-        assert await read_reach(await find_store(lab)) is Reach.UNKNOWN
+        assert message in answer.text
+        assert await read_reach(await find_store_url(lab)) is Reach.UNKNOWN
     finally:
         await lab.disconnect()
 
@@ -174,10 +176,10 @@ async def test_monitoring_and_pd_faults_work_through_tunnel(server: SimServer, p
     try:
         await session.start()
 
-        def count_well() -> list[int]:
+        def count_healthy() -> list[int]:
             return [sum(h.well for h in evaluate_components(session.view().cluster, r)) for r in (Role.PD, Role.STORE)]
 
-        assert await session.wait_until(lambda: count_well() == [3, 3], TIMEOUT_S), session.view().cluster
+        assert await session.wait_until(lambda: count_healthy() == [3, 3], TIMEOUT_S), session.view().cluster
         done = await session.operations.inject(InjectionRequest("eviction", "tikv1"))
         assert not isinstance(done, Refusal), done
         (result,) = await session.operations.revert_all("enough", disarm=False)
@@ -198,10 +200,10 @@ async def test_doctor_requires_port_forward_permission_for_tls(
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
 
 
-async def test_tls_port_is_reported_without_settings(server: SimServer) -> None:
+async def test_probe_without_tls_settings_reports_that_port_requires_tls(server: SimServer) -> None:
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
     try:
-        url = await find_store(lab)
+        url = await find_store_url(lab)
         async with asyncio.timeout(TIMEOUT_S):
             while (await probe.get(url, "/status", TIMEOUT_S))["error"] != SPEAKS_TLS:
                 continue
@@ -209,7 +211,7 @@ async def test_tls_port_is_reported_without_settings(server: SimServer) -> None:
         await lab.disconnect()
 
 
-async def test_a_clock_is_read_through_a_tunnel(lab: KubeLab, kube: KubeServer) -> None:
+async def test_clock_skew_is_verified_without_proxy_permission(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("get pods/proxy")
     member = next(p for p in await lab.list_instances() if p.name == "pd0")
     undo = await PodClockSkew().plan(lab, member, InjectionSpec("test", {"offset": 600}, 60))

@@ -14,13 +14,14 @@ from console.model.abort_conditions import (
     parse_condition,
     start_watch,
 )
-from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
+from console.model.cluster import Cluster, Interval, Member, Probe, Regions, SourceHealth, Store, Workload
 from console.model.observation import Reach
 from console.util.structs import replace
+from tests.support.builders import build_pd_store, build_traffic
 
 
 def build_interval(t: float, ops: float, errors: int = 0, mean_us: float = 2000) -> Interval:
-    return Interval(t, 1.0, int(ops), ops, mean_us, errors, None)
+    return build_traffic(t=t, ops=ops, mean_us=mean_us, errors=errors)
 
 
 def build_working_cluster(t: float, *ops: float, errors: int = 0, mean_us: float = 2000) -> Cluster:
@@ -72,7 +73,7 @@ def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
     assert measure_expression("latency > 1 ms", c) == 3
     assert measure_expression("latency > 1 s", c) == 0.003
     up, cut = Probe(reach=Reach.OK), Probe(reach=Reach.SILENT, misses=2)
-    pd = PdStore(1, "a", "Up", None, 3, 9, None)
+    pd = build_pd_store(1, "a", leaders=3, regions=9, slow_score=None)
     stores = {
         "a": Store("a", pd),
         "b": Store("b", replace(pd, state="Disconnected")),
@@ -112,7 +113,7 @@ def test_condition_must_hold_continuously() -> None:
     seen = start_watch(["throughput < 50% for 3 s"], baseline_ops=100)
     tripped = None
     for t, ops in enumerate([40, 40, 60, 40, 40, 40], start=11):
-        assert tripped is None, "only after three seconds in a row"
+        assert tripped is None, "tripping takes three consecutive seconds"
         seen, tripped = seen.check_cluster(build_working_cluster(t, ops))
     assert tripped is None
     seen, tripped = seen.check_cluster(build_working_cluster(17, 30))

@@ -11,6 +11,7 @@ from console.model.health.component_health import Condition, evaluate_member, ev
 from console.model.health.membership import is_leftover, list_components
 from console.model.observation import Reach
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 HEALTHY_PROBE = Probe(Reach.OK, at=9.0, last_ok=9.0)
 SILENT_ONCE = Probe(Reach.SILENT, at=9.0, misses=1)
@@ -18,19 +19,19 @@ SILENT_PROBE = Probe(Reach.SILENT, at=9.0, misses=2)
 REFUSED_PROBE = Probe(Reach.REFUSED, at=9.0, misses=1)
 
 
-def build_pd_store(state: str | None, number: int = 1) -> PdStore:
-    return PdStore(number, f"tikv{number}:20160", state, None, 1, 1, 1)
+def build_store_in_state(state: str | None, number: int = 1) -> PdStore:
+    return build_pd_store(number, f"tikv{number}:20160", state=state, leaders=1, regions=1)
 
 
 def build_store_cluster(probe: Probe = HEALTHY_PROBE, state: str | None = "Up", container: str = "running") -> Cluster:
     box = Instance("lab-tikv1-1", "tikv1", Role.STORE, container)
-    store = Store("tikv1", build_pd_store(state) if state else None)
+    store = Store("tikv1", build_store_in_state(state) if state else None)
     return Cluster(t=10, stores={"tikv1": store}, instances={"tikv1": box}, probes={"tikv1": {"status": probe}})
 
 
 def build_heard_cluster(state: str, age_s: float) -> Cluster:
     """Build a cluster that only PD can see, with one store whose last heartbeat is so old."""
-    pd = replace(build_pd_store(state), at=1000.0, beat_at=1000.0 - age_s)
+    pd = replace(build_store_in_state(state), at=1000.0, beat_at=1000.0 - age_s)
     return Cluster(t=1000, stores={"tikv1": Store("tikv1", pd)})
 
 
@@ -97,7 +98,7 @@ def build_members(views: dict[str, dict[str, bool]], lost: str = "") -> Cluster:
     [
         ({"pd1": {"pd0": True}, "pd2": {"pd0": True}}, Condition.WELL),
         ({"pd1": {"pd0": False}, "pd2": {"pd0": False}}, Condition.ILL),
-        ({"pd1": {"pd0": False}, "pd2": {"pd0": True}}, Condition.WELL),  # a member that is cut off doubts all others
+        ({"pd1": {"pd0": False}, "pd2": {"pd0": True}}, Condition.WELL),  # a partitioned member reports all as down
         ({}, Condition.WELL),
     ],
 )
@@ -112,9 +113,9 @@ def test_health_report_from_down_member_is_ignored() -> None:
 
 
 def test_quorum_ignores_tombstone_stores() -> None:
-    stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store("Up", n)) for n in range(3)}
-    stores["tikv8"] = Store("tikv8", build_pd_store("Tombstone", 8))
-    stores["tikv9"] = Store("tikv9", build_pd_store("Tombstone", 9))
+    stores = {f"tikv{n}": Store(f"tikv{n}", build_store_in_state("Up", n)) for n in range(3)}
+    stores["tikv8"] = Store("tikv8", build_store_in_state("Tombstone", 8))
+    stores["tikv9"] = Store("tikv9", build_store_in_state("Tombstone", 9))
     cluster = Cluster(t=10, stores=stores)
     assert list_components(cluster, Role.STORE) == ["tikv0", "tikv1", "tikv2"]
     assert find_lost_majority(cluster) is None
@@ -208,7 +209,7 @@ def test_member_health_is_unknown_without_pd_api_response() -> None:
 def test_failed_probes_alone_do_not_mean_quorum_loss(probe, beat_at, sick_until, level) -> None:
     cluster = replace(
         build_store_cluster(replace(probe, down_since=5.0)),
-        stores={"tikv1": Store("tikv1", replace(build_pd_store("Up"), beat_at=beat_at))},
+        stores={"tikv1": Store("tikv1", replace(build_store_in_state("Up"), beat_at=beat_at))},
         observer=Observer(sick_since=9.0, sick_until=sick_until, late_ms=300.0),
     )
     assert evaluate_level(cluster, ()) is level

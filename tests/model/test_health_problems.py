@@ -11,8 +11,9 @@ from console.model.health.cluster_level import Level, evaluate_level, list_reaso
 from console.model.health.health_problems import find_health_problems, list_notes
 from console.model.observation import Observation
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
-WELL = PdStore(1, "tikv0:20160", "Up", 1, 4, 12, 1, capacity="100GiB", available="50GiB")
+WELL = build_pd_store(1, "tikv0:20160", last_heartbeat_ns=1, capacity="100GiB", available="50GiB")
 NO_STORE_UP = "PD reports no TiKV store as Up"
 FULL = "TiKV rejects writes below its reserve (default 5 GiB)"
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from console.impact.reference_rates import measure_baseline_ops
-from console.model.cluster import Cluster, Interval, PdStore, Regions, Store, StoreMetrics, Workload
+from console.model.cluster import Cluster, Interval, Regions, Store, StoreMetrics, Workload
 from console.model.experiment import Sample, SteadyStateLimits
 from console.model.measures import MEASURES_BY_NAME, SAMPLED_MEASURES, Bound, measure_cluster, measure_stores_p99_ms
+from tests.support.builders import build_pd_store, build_traffic
 
 
 def build_interval(t: float, ops: float, errors: int = 0, mean_us: float | None = 2000.0) -> Interval:
-    return Interval(t, 1.0, int(ops), ops, mean_us, errors, 9000)
+    return build_traffic(t=t, ops=ops, mean_us=mean_us, errors=errors, p99_us=9000)
 
 
 def build_cluster(t: float, *intervals: Interval, finished: bool = False) -> Cluster:
@@ -38,7 +39,7 @@ def test_throughput_is_unmeasured_without_a_client(now: Cluster) -> None:
 
 
 def test_coverage_is_the_share_of_regions_that_have_a_leader() -> None:
-    stores = {f"tikv{n}": Store(f"tikv{n}", PdStore(n, "", "Up", None, 3, 9, 1)) for n in range(3)}
+    stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, "", leaders=3, regions=9)) for n in range(3)}
     now = Cluster(t=9, stores=stores, regions=Regions(total=12))
     assert measure_cluster("leaderless", now) == 3
     assert measure_cluster("coverage", now) == 75
@@ -47,7 +48,7 @@ def test_coverage_is_the_share_of_regions_that_have_a_leader() -> None:
 
 def test_rebalance_and_affected_are_measured() -> None:
     """Abort conditions use both measures: `rebalance > 40%`, `affected > 1`."""
-    stores = {f"tikv{n}": Store(f"tikv{n}", PdStore(n, "", "Up", None, 3, 8 + n, 1)) for n in range(1, 4)}
+    stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store(n, "", leaders=3, regions=8 + n)) for n in range(1, 4)}
     assert measure_cluster("rebalance", Cluster(stores=stores)) == 20
     assert measure_cluster("rebalance", Cluster()) is None
 

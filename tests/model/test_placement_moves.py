@@ -3,11 +3,12 @@
 import pytest
 
 from console.model.abort_conditions import start_watch
-from console.model.cluster import Cluster, PdStore, Regions, Store
+from console.model.cluster import Cluster, Regions, Store
+from tests.support.builders import build_pd_store
 
 
 def build_cluster(t: int, leaders: int) -> Cluster:
-    pd = PdStore(1, "tikv1:20160", "Up", None, leaders, leaders, None)
+    pd = build_pd_store(1, "tikv1:20160", leaders=leaders, regions=leaders, slow_score=None)
     return Cluster(t=t, stores={"tikv1": Store("tikv1", pd=pd)}, regions=Regions(total=99))
 
 

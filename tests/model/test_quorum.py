@@ -10,7 +10,7 @@ from itertools import combinations
 import pytest
 
 from console.cluster.fold import fold_all
-from console.model.cluster import Cluster, Instance, PdStore, Probe, Store
+from console.model.cluster import Cluster, Instance, Probe, Store
 from console.model.component import Role
 from console.model.health.cluster_level import Level, evaluate_level, find_lost_majority, list_reasons
 from console.model.health.health_problems import list_notes
@@ -19,6 +19,7 @@ from console.model.observation import Observation, Reach
 from console.model.placement import PlacedStore, Placement, RegionPeers, RegionVoters, VoterRule
 from console.tikv.pd_responses import reduce_members
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 UNSTARTED = {"member_id": 4104, "peer_urls": ["http://pd3:2380"]}
 
@@ -202,7 +203,9 @@ def test_instance_that_pd_lists_under_another_address_still_votes() -> None:
 
 
 def test_stale_state_from_a_new_pd_leader_does_not_override_observed_health() -> None:
-    cluster = Cluster(stores={"a2": Store("a2", PdStore(2, "a2:20160", "Up", 1, 1, 1, 1))})
+    cluster = Cluster(
+        stores={"a2": Store("a2", build_pd_store(2, "a2:20160", last_heartbeat_ns=1, leaders=1, regions=1))}
+    )
     peers = RegionPeers((build_region(7, "a1 a2 b1"),), is_complete=True)
     assert explain(build_quorums(cluster, Placement(stores=ONE_DOWN), peers), "a1") == []
     assert explain(build_quorums(Cluster(), Placement(stores=ONE_DOWN), peers), "a1") != []

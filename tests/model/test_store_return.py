@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.cluster import Cluster, Instance, PdStore, Store
+from console.model.cluster import Cluster, Instance, Store
 from console.model.component import Role
 from console.model.health.component_health import evaluate_store
 from console.model.store_return import StoreSigns, find_missing_sign
+from tests.support.builders import build_pd_store
 
 
 @pytest.mark.parametrize(
@@ -30,7 +31,9 @@ def test_store_health_waits_for_a_new_heartbeat() -> None:
     """The guard counts a store as down until PD receives a new heartbeat."""
 
     def evaluate(beat_at: float) -> tuple[bool, str]:
-        store = Store("tikv0", pd=PdStore(1, "tikv0:20160", "Up", 1, 3, 9, 1, beat_at=beat_at))
+        store = Store(
+            "tikv0", pd=build_pd_store(1, "tikv0:20160", last_heartbeat_ns=1, leaders=3, regions=9, beat_at=beat_at)
+        )
         container = Instance("tikv0", "tikv0", Role.STORE, "running", started_at=100.0)
         health = evaluate_store(Cluster(instances={"tikv0": container}, stores={"tikv0": store}), "tikv0")
         return health.failing, health.why

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from console.model.cluster import Cluster, Instance, InstanceStats, PdStore, Store
+from console.model.cluster import Cluster, Instance, InstanceStats, Store
 from console.model.component import Role
 from console.model.measures import describe_load
 from console.util.structs import replace
+from tests.support.builders import build_pd_store
 
 
 def build_store(number: int, leaders: int | None) -> Store:
-    return Store(f"tikv{number}", PdStore(number, "", "Up", None, leaders, 9, 1))
+    return Store(f"tikv{number}", build_pd_store(number, "", leaders=leaders, regions=9))
 
 
 LED_CLUSTER = Cluster(leader="pd0", stores={f"tikv{n}": build_store(n, leaders) for n, leaders in enumerate((6, 3, 0))})

@@ -10,7 +10,7 @@ from console.observe.clock import Clock
 
 
 class ManualClock(Clock):
-    """A clock that moves only when somebody sleeps."""
+    """A clock that advances only during sleeps."""
 
     def __init__(self, now: float) -> None:
         super().__init__()
@@ -28,9 +28,9 @@ class ManualClock(Clock):
     ("began", "now", "period", "offset", "due"),
     [
         (1.0, 1.02, 0.25, 0.0, 1.25),
-        (1.01, 1.02, 0.25, 0.0, 1.25),  # a task that is a little late returns to the beat
-        (1.0, 1.02, 0.5, 0.25, 1.75),  # a task with an offset, a quarter after the others
-        (1.0, 1.6, 0.25, 0.0, 1.75),  # a missed turn is left out
+        (1.01, 1.02, 0.25, 0.0, 1.25),  # a task that is a little late realigns with the tick
+        (1.0, 1.02, 0.5, 0.25, 1.75),  # a task with an offset, 0.25s after the others
+        (1.0, 1.6, 0.25, 0.0, 1.75),  # a missed tick is skipped
         (0.3, 0.31, 2.0, 0.5, 2.5),
     ],
 )

@@ -103,7 +103,7 @@ async def test_plain_port_is_not_taken_for_tls() -> None:
 
 
 def test_invalid_certificate_files_are_refused(tmp_path: Path, pki: Path) -> None:
-    assert load_tls(None, None, None, None) is NO_TLS
+    assert load_tls(ca=None, cert=None, key=None, server_name=None) is NO_TLS
     (tmp_path / "no.pem").write_text("x")
     for ca in (tmp_path / "missing.pem", tmp_path / "no.pem"):
         with pytest.raises(TlsError, match=ca.name):

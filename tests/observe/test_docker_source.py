@@ -79,7 +79,7 @@ class WatchedSource:
                 await self._news.wait()
 
     async def wait_for_lists(self, number: int) -> None:
-        """Wait for so many more lists."""
+        """Wait for the given number of additional container listings."""
         wanted = len(self.lists) + number
         await self.wait_until(lambda: len(self.lists) >= wanted)
 
@@ -87,7 +87,7 @@ class WatchedSource:
 async def test_idle_source_needs_only_the_list(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 3600.0)
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(6)
@@ -100,7 +100,7 @@ async def test_idle_source_needs_only_the_list(
 async def test_every_container_is_inspected_each_time_without_events(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
     engine.deaf = True
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
@@ -110,7 +110,7 @@ async def test_every_container_is_inspected_each_time_without_events(
 async def test_all_containers_are_inspected_periodically(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 0.0)
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
@@ -132,8 +132,8 @@ async def test_stats_batch_size_depends_on_engine_version(
     version: str, in_one_call: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On Docker 20.10, seven sequential samples take 7s, and all would get the last one's timestamp."""
-    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
-    monkeypatch.setitem(PERIODS, Poll.STATISTICS, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
+    monkeypatch.setitem(PERIODS, Poll.STATISTICS, Periods(full=0.1, steady=0.1, calm=0.1, idle=0.1))
     bed = SimBed(engine=version)
     engine = CollectingEngine(find_endpoint(bed.docker_host))
     try:

@@ -47,7 +47,7 @@ def test_current_context_gives_endpoint_and_certificates(home: Path) -> None:
     assert (found.url, found.source, found.remote) == ("https://lab.example:2376", "context lab", True)
     assert found.tls is not None
     again = find_endpoint(found.url)
-    assert again.tls is not None, "a watchdog is handed the address alone, and must reach the engine all the same"
+    assert again.tls is not None, "the watchdog must be able to connect with only the address"
     assert again.tls.cert == found.tls.cert
 
 

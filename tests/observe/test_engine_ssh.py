@@ -45,7 +45,7 @@ def wait_until_started(process: subprocess.Popen[bytes], port: int) -> bool:
 
 @pytest.fixture
 def url(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """The `ssh://` address of a simulated engine; keys and configurations are in the test's own folder."""
+    """The `ssh://` address of a simulated engine; keys and configurations are in the test's directory."""
     sim = SimServer(seed=5, engine="27.5")
     docker_host = sim.start().docker_host
     for name in ("host", "user"):
@@ -66,7 +66,7 @@ def url(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
     (tools / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tools}:{os.environ['PATH']}")
     if os.getuid() == 0:
-        Path("/run/sshd").mkdir(exist_ok=True)  # sshd needs this folder to drop its privileges
+        Path("/run/sshd").mkdir(exist_ok=True)  # sshd needs this directory to drop its privileges
     server = subprocess.Popen(
         [str(SSHD_PATH), "-D", "-e", "-f", str(tmp_path / "sshd_config")], stderr=subprocess.DEVNULL
     )

@@ -60,7 +60,7 @@ def test_two_probes_alternate_until_a_response_is_missing_or_slow(sign: dict[str
     assert pace.get_period(PORT, share=40) == 10.0, "many share the limit, so it is longer than that anyway"
     pace.note_response("tikv1", sign)
     assert pace.get_period(PORT) == PERIODS[PORT].full == 0.25
-    for n in range(CALM_AFTER_ANSWERS + 2):  # the return of tikv1 is news too
+    for n in range(CALM_AFTER_ANSWERS + 2):  # tikv1's recovery also counts as a change
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.CALM
 

@@ -9,7 +9,7 @@ from console.observe.read_rounds import MAX_READS_PER_ROUND, ReadRequest, ReadRo
 
 
 class Stores:
-    """Stores that hold every region, and answer at once or never."""
+    """Stores that hold every region, and respond immediately or never."""
 
     def __init__(self, count: int = 3, regions: int = 9) -> None:
         self.ids = list(range(1, count + 1))

@@ -51,5 +51,5 @@ def test_large_store_list_is_read_from_one_responsive_member() -> None:
     assert not turn.take_turn(0.0, has_answered=False)
     assert [turn.take_turn(t, has_answered=True) for t in (0.0, 0.0, 2.0, 4.0)] == [True, False, False, True]
     assert [turn.take_turn(t, has_answered=True, is_idle=True) for t in (8.0, 24.0)] == [False, True]
-    assert turn.take_turn(28.0, has_answered=True), "the first trouble brings the usual period back"
+    assert turn.take_turn(28.0, has_answered=True), "the first failure restores the normal period"
     assert StoreListTurn(lambda: 3).take_turn(0.0, has_answered=False)

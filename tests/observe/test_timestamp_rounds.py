@@ -8,7 +8,7 @@ MEMBERS = ["pd0", "pd1", "pd2"]
 
 
 class Members:
-    """PD members that answer at once, fail at once, or leave a request open."""
+    """PD members that respond immediately, fail immediately or hang."""
 
     def __init__(self) -> None:
         self.leader = "pd0"

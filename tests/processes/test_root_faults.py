@@ -93,7 +93,7 @@ async def test_partitioned_zone_stays_connected_internally(servers: StandIns) ->
 async def test_delay_affects_one_process(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
-        await inject(session, "latency", "tikv0", delay=1500)  # longer than a stand-in waits
+        await inject(session, "latency", "tikv0", delay=1500)  # longer than the mock server's timeout
         links = (("tikv1", "tikv0"), ("tikv1", "tikv2"), ("tikv2", "pd0"))
         assert await list_cut_links(servers, links) == {("tikv1", "tikv0")}
         await revert(session)

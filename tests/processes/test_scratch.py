@@ -376,7 +376,7 @@ async def test_disk_error_revert_restarts_store_with_its_data(programs: Path) ->
         store = next(each for each in await lab.list_instances() if each.service == "tikv0")
         tracer = re.search(r"TracerPid:\t(\d+)", Path(f"/proc/{store.pid}/status").read_text())[1]
         assert "fdatasync:error=EIO" in Path(f"/proc/{tracer}/cmdline").read_text()
-        os.kill(store.pid, signal.SIGKILL)  # the stand-in does not end itself
+        os.kill(store.pid, signal.SIGKILL)  # the mock server does not exit on its own
         await revert(session)
         assert kept.exists()
         assert len(list_lab_processes()) == len(record.spec.server_names)

@@ -46,7 +46,7 @@ def users() -> Iterator[list[User]]:
 
 
 class SharedHost(StandIns):
-    """Stand-ins that belong to the first of two users. `private`: a folder of root alone."""
+    """Mock servers owned by the first of two users. Only root can access the `private` directory."""
 
     def __init__(self, folder: Path, owner: User, stranger: User) -> None:
         super().__init__(folder)
@@ -239,7 +239,7 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
-async def test_control_group_name_is_never_executed(host: SharedHost, name: str) -> None:
+async def test_cgroup_name_is_never_executed(host: SharedHost, name: str) -> None:
     store = host.start_as(host.owner, "tikv0")
     groups = process_settings.read_settings(store).control_groups
     home = next((group for group in groups if os.access(f"{group}/cpu.cfs_quota_us", os.W_OK)), None)

@@ -32,7 +32,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux"
 
 @pytest.fixture
 def unit(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Run tikv0 in the control group of a service, under the stand-in for systemctl; yield the file of its state."""
+    """Run tikv0 in a service's cgroup under the mock systemctl, and yield the unit's state file."""
     name = f"tikv-{servers.id}.service"
     roots = (Path(control_groups.MOUNT, "unified"), Path(control_groups.MOUNT))
     root = next((root for root in roots if os.access(root / "cgroup.procs", os.W_OK)), None)

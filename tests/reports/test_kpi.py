@@ -15,11 +15,11 @@ from console.reports.period_figures import count_people
 from console.storage.audit import append
 from console.storage.audit_rows import LoginHour, list_login_hours
 from console.storage.database import open_database
-from console.storage.drill_attempts import Attempt
 from console.storage.fault_times import FaultTime
 from console.storage.runs import StoredRun
 from console.storage.watch_log import WatchedTime
 from console.util.structs import replace
+from tests.support.builders import build_attempt
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
@@ -28,7 +28,21 @@ DAY_S = 24 * HOUR_S
 def build_ticket(
     component: str = "tikv1", symptom: str = "exited", state: TicketState = TicketState.RESOLVED
 ) -> Ticket:
-    return Ticket("T1", "lab", "lab", "LIVE", component, symptom, "critical", state, 1, 0.0, 0.0, 0.0, 0.0)
+    return Ticket(
+        "T1",
+        "lab",
+        "lab",
+        "LIVE",
+        component,
+        symptom,
+        "critical",
+        state,
+        count=1,
+        first_wall=0.0,
+        last_wall=0.0,
+        began_wall=0.0,
+        over_wall=0.0,
+    )
 
 
 def build_history(*entries: tuple[str, float]) -> list[TicketEntry]:
@@ -142,7 +156,9 @@ def test_unwatched_time_does_not_count_as_free_of_incidents() -> None:
 def test_user_count_and_drill_kpis() -> None:
     """Each user counts once per period, without a target. A drill passes based on its score."""
     logins = [LoginHour(0.0, "ann"), LoginHour(HOUR_S, "ann"), LoginHour(HOUR_S, "bob"), LoginHour(DAY_S, "eve")]
-    attempts = [Attempt("ann", "dead-store", 1, 1, points, 0, 9.0, "kill", HOUR_S) for points in (100, 100, 20)]
+    attempts = [
+        build_attempt("ann", points=points, seconds=9.0, answer="kill", at_wall=HOUR_S) for points in (100, 100, 20)
+    ]
     rows = map_by_name(count_people(0.0, DAY_S, logins, attempts))
     assert (rows["people on this machine"].value, rows["people on this machine"].result) == (2, KpiResult.COUNT)
     assert rows["drills passed"].value == pytest.approx(66.7, abs=0.1)
@@ -157,7 +173,7 @@ async def test_a_login_is_counted_once_an_hour(tmp_path: Path) -> None:
             await append(db, f"pid {n}", "inject", {})
         hours = await list_login_hours(db, 0.0, 1e12)
     assert len({login.login for login in hours}) == 1
-    assert len(hours) <= 2, "the hour may change meanwhile"
+    assert len(hours) <= 2, "the hour may change during the test"
 
 
 def test_each_occurrence_has_its_own_first_acknowledgement() -> None:

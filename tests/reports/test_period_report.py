@@ -15,6 +15,7 @@ from console.storage import tickets
 from console.storage.database import open_database
 from console.storage.runs import StoredRun
 from console.util.structs import replace
+from tests.support.builders import build_exit_incident
 
 
 def build_run(n: int, status: str, rollback: str = "COMPLETE", why: str = "so it was") -> StoredRun:
@@ -41,7 +42,15 @@ def test_report_has_counts_findings_and_actions() -> None:
 def test_report_lists_incident_impact_cause_and_lessons() -> None:
     """Incidents are grouped by ticket and sorted by impact."""
     crash = UnplannedOutage(
-        "tikv1", "exited", 90_000.0, 90_043.0, "T1", 41_234.0, "kill", "it was <b>killed", ("raise it",)
+        "tikv1",
+        "exited",
+        began=90_000.0,
+        ended=90_043.0,
+        ticket="T1",
+        lost=41_234.0,
+        fault="kill",
+        cause="it was <b>killed",
+        notes=("raise it",),
     )
     slow = [
         UnplannedOutage("tikv2", "disk-slow", 100_000.0 + n, 100_300.0 + n, "T2", 10.0, "disk-slow")
@@ -93,9 +102,7 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
     async def store_incidents() -> None:
         async with open_database(tmp_path / "state") as db:
             for store in ("tikv1", "tikv2"):
-                snapshot = tickets.IncidentSnapshot(
-                    "lab", "lab", "LIVE", store, "exited", "critical", 90_000, 90_000, [], {}, ""
-                )
+                snapshot = build_exit_incident(store, began_wall=90_000, now_wall=90_000, record="")
                 await tickets.record_incident(db, "ann", snapshot)
             await tickets.record_end(db, "ann", "T1", 90_043, "over")
 

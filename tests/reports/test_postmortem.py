@@ -54,7 +54,7 @@ def test_postmortem_has_the_facts_and_names_no_person() -> None:
     ):  # fmt: skip
         assert words in text, words
     assert not {"ann@box", "bob@box"} & set(text.split())
-    assert "<b>" not in text, "a note is a stranger's text"
+    assert "<b>" not in text, "a note is untrusted text"
     assert "restarted it \\|" in text
     assert "injected" not in text.lower(), "before the reveal nothing is given away"
 

@@ -12,14 +12,36 @@ from tests.ui.screen_data import build_ticket
 
 def build_run(verdict: str, week: int) -> StoredRun:
     at, status = week * WEEK_S, f"HYPOTHESIS_{verdict}"
-    return StoredRun("r", "N-1", "", "", "", 1, status, "COMPLETE", "", "lab", "LIVE", at, at, None, None, "", {})
+    return StoredRun(
+        "r",
+        "N-1",
+        source="",
+        type="",
+        scope="",
+        max_targets=1,
+        status=status,
+        rollback="COMPLETE",
+        why="",
+        project="lab",
+        mode="LIVE",
+        began_wall=at,
+        ended_wall=at,
+        detection_s=None,
+        recovery_s=None,
+        folder="",
+        journal={},
+    )
 
 
 def test_report_shows_changes_and_unwatched_time():
     context = WeekContext(
         [build_run("CONFIRMED", 2), build_run("REJECTED", 3)],
         [WatchedTime("s", "lab", "LIVE", (), 2 * WEEK_S, 3 * WEEK_S)],
-        [TrialResult(1, "store-crash", 0.0, 1, "data-plane", "failed", "")],
+        [
+            TrialResult(
+                trial=1, scenario="store-crash", at_wall=0.0, seed=1, mode="data-plane", result="failed", said=""
+            )
+        ],
     )
     ticket = replace(build_ticket(1), state=TicketState.HELD)
     text = build_text(PeriodFigures(3 * WEEK_S, 4 * WEEK_S, [], [(ticket, [])], [], []), context=context)

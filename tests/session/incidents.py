@@ -20,4 +20,6 @@ def build_diagnosed_incident(
     said = Diagnosis(
         "kill", "tikv1", 0.9, "it was killed", (Hypothesis("kill", "tikv1", 0.9),), "start it", severity=severity
     )
-    return DiagnosedIncident(Incident(id_, 100.0, 100.0, findings, ("tikv1",), over, sure), said)
+    return DiagnosedIncident(
+        Incident(id_, began=100.0, opened=100.0, findings=findings, components=("tikv1",), ended=over, sure=sure), said
+    )

@@ -61,7 +61,7 @@ WRITERS: dict[str, Callable[[], object]] = {
 
 @pytest.mark.parametrize("name", WRITERS)
 @pytest.mark.parametrize("there", [True, False], ids=["leads somewhere", "dangles"])
-def test_symlinks_in_the_data_folder_are_not_followed(tmp_path: Path, name: str, there: bool) -> None:
+def test_symlinks_in_the_data_directory_are_not_followed(tmp_path: Path, name: str, there: bool) -> None:
     outside = tmp_path / "outside"
     if there and name in ("records", "backups"):
         outside.mkdir()

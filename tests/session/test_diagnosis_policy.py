@@ -49,7 +49,7 @@ async def inspect_nothing(component: str) -> ComponentDetails:
 
 
 def create_policy(watch: FakePipeline, diagnoser: Diagnoser) -> DiagnosisPolicy:
-    made: Any = DiagnosisPolicy(DiagnoseSettings(), watch, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # stand-ins
+    made: Any = DiagnosisPolicy(DiagnoseSettings(), watch, diagnoser, inspect_nothing, Path())  # type: ignore[arg-type] # mocks
     return made  # type: ignore[no-any-return] # it is one
 
 

@@ -117,7 +117,7 @@ async def run_beats(
     monkeypatch.setattr(lab_supervisor, "asyncio", SimpleNamespace(sleep=count_beat))
     with pytest.raises(asyncio.CancelledError):
         await supervisor.run(kept)
-    assert done(), f"not within {MAX_BEATS} beats; told: {kept.reported}"
+    assert done(), f"not within {MAX_BEATS} beats; reported: {kept.reported}"
 
 
 async def find_owner(db: Database) -> str | None:
@@ -136,7 +136,7 @@ async def test_lab_lease_is_exclusive(db: Database) -> None:
     assert "`q` in that console" in refused
     assert "`chaos-console revert`" in refused
     await second.release_lease()
-    assert await find_owner(db) == OWN_CONSOLE, "who never had it gives nothing back"
+    assert await find_owner(db) == OWN_CONSOLE, "only the owner can release the lease"
 
 
 async def test_released_lease_is_free(db: Database) -> None:

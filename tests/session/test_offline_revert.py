@@ -52,20 +52,20 @@ class TwoLabs:
 @pytest.fixture
 async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TwoLabs]:
     db = await Database.open_in(get_state_dir())
-    made = TwoLabs(db)
+    two_labs = TwoLabs(db)
     for lab in (FIRST_LAB, SECOND_LAB):
         project = lab.partition("/")[2]
         await remember_lab(db, lab, f"unix:///{project}.sock", project)
         target = Target("tikv1", "c", "n", "s")
         undo = {"container": "c"}
         await Journal(db, lab).begin(Injection(project, lab, "kill", (target,), undo=undo, owner="dead"))
-    stand_in(made, monkeypatch)
-    yield made
+    install_mocks(two_labs, monkeypatch)
+    yield two_labs
     await db.close()
 
 
-def stand_in(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Replace engines and revert engine: they answer and revert at once, unless `broken` names them."""
+def install_mocks(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Mock the engines and the revert procedure. Each step succeeds immediately unless `world.broken` names it."""
 
     class Engine:
         def __init__(self, where: Any) -> None:
@@ -105,7 +105,7 @@ def stand_in(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
 def fail_for_first(
     world: TwoLabs, work: Callable[..., Any], lab_of: Callable[..., str], why: str
 ) -> Callable[..., Any]:
-    """Return `work` with a StorageError for the first lab."""
+    """Wrap `work` so that it raises StorageError for the first lab."""
 
     async def fail_or_work(*args: Any, **more: Any) -> Any:
         if world.broken and lab_of(*args) == FIRST_LAB:
@@ -120,9 +120,9 @@ async def map_states(world: TwoLabs) -> dict[str, InjectionState]:
 
 
 async def test_all_labs_are_reverted_and_disarmed(world: TwoLabs) -> None:
-    done = await revert_labs(None)
-    assert [r.injection for r in done.results] == ["first", "second"]
-    assert done == RevertReport(done.results, disarmed=["first", "second"])
+    report = await revert_labs(None)
+    assert [r.injection for r in report.results] == ["first", "second"]
+    assert report == RevertReport(report.results, disarmed=["first", "second"])
     assert [(await read_arming(world.db, lab)).disarmed for lab in (FIRST_LAB, SECOND_LAB)] == [True, True]
     assert [r.action for r in await audit.read_rows(world.db)] == ["revert", "revert"]
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
@@ -131,16 +131,16 @@ async def test_all_labs_are_reverted_and_disarmed(world: TwoLabs) -> None:
 async def test_revert_can_select_one_project_or_injection(world: TwoLabs) -> None:
     assert [r.injection for r in (await revert_labs(None, project="second", disarm=False)).results] == ["second"]
     assert [r.injection for r in (await revert_labs("first")).results] == ["first"]
-    assert not (await read_arming(world.db, FIRST_LAB)).disarmed, "one alone is no kill switch"
-    assert (await revert_labs("second")).results == [], "it is back already"
+    assert not (await read_arming(world.db, FIRST_LAB)).disarmed, "reverting one fault does not disarm"
+    assert (await revert_labs("second")).results == [], "it is already reverted"
 
 
 async def test_silent_engine_does_not_stop_other_reverts(world: TwoLabs) -> None:
     world.broken = "engine"
-    done = await revert_labs(None)
+    report = await revert_labs(None)
     assert world.undone == ["second"]
-    (said,) = done.unreachable
-    assert said == "first: the engine at unix:///first.sock is unreachable: connection refused"
+    (error,) = report.unreachable
+    assert error == "first: the engine at unix:///first.sock is unreachable: connection refused"
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
@@ -153,46 +153,46 @@ async def test_engine_without_certificates_is_reported_unreachable(
         return find_endpoints(url)
 
     monkeypatch.setattr(docker_platform, "find_endpoints", refuse_first)
-    done = await revert_labs(None)
+    report = await revert_labs(None)
     assert world.undone == ["second"]
-    assert done.unreachable == ["first: the certificates of first are gone"]
+    assert report.unreachable == ["first: the certificates of first are gone"]
 
 
 async def test_unreadable_settings_do_not_prevent_the_revert(world: TwoLabs, tmp_path: Path) -> None:
     """The revert uses the default settings and reports the error once."""
     (tmp_path / "config.toml").write_text("[observe]\npoll = 'x'\n")
-    done = await revert_labs(None)
+    report = await revert_labs(None)
     assert world.undone == ["first", "second"]
     assert all(s == Settings() for s in world.settings)
-    (reason,) = done.write_errors
+    (reason,) = report.write_errors
     assert "failed to read settings" in reason
     assert "observe.poll" in reason
 
 
 async def test_failed_disarm_does_not_prevent_the_revert(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     """The revert runs before the disarm."""
-    world.broken = "lever"
-    moved = fail_for_first(world, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
-    monkeypatch.setattr(offline_revert, "set_disarmed", moved)
-    done = await revert_labs(None)
+    world.broken = "disarm"
+    failing_disarm = fail_for_first(world, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
+    monkeypatch.setattr(offline_revert, "set_disarmed", failing_disarm)
+    report = await revert_labs(None)
     assert world.undone == ["first", "second"]
-    assert done.write_errors == ["first: failed to disarm: read-only"]
+    assert report.write_errors == ["first: failed to disarm: read-only"]
     assert (await read_arming(world.db, SECOND_LAB)).disarmed
 
 
 async def test_failed_audit_write_does_not_prevent_the_revert(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     world.broken = "audit"
     monkeypatch.setattr(audit, "append", fail_for_first(world, audit.append, lambda *a: str(a[3]["lab"]), "disk full"))
-    done = await revert_labs(None)
+    report = await revert_labs(None)
     assert world.undone == ["first", "second"]
-    assert done.write_errors == ["first: audit log: disk full"]
+    assert report.write_errors == ["first: audit log: disk full"]
 
 
 async def test_journal_failure_does_not_stop_other_reverts(world: TwoLabs) -> None:
     world.broken = "revert"
-    done = await revert_labs(None)
+    report = await revert_labs(None)
     assert world.undone == ["second"]
-    assert done.failed == ["first: the journal's disk is full"]
+    assert report.failed == ["first: the journal's disk is full"]
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
@@ -200,9 +200,9 @@ async def test_simulations_of_dead_consoles_are_closed_first(world: TwoLabs) -> 
     lab = f"{EMBEDDED_PREFIX}abc/sim"
     await remember_lab(world.db, lab, "unix:///gone.sock", "sim")
     await Journal(world.db, lab).begin(Injection("sunk", lab, "kill", (), undo={"container": "c"}))
-    done = await revert_labs(None)
+    report = await revert_labs(None)
     assert world.undone == ["first", "second"]
-    assert not done.unreachable
+    assert not report.unreachable
     assert [i.id for i in await list_injections(everything=False)] == []
     assert {i.id for i in await list_injections(everything=True)} == {"first", "second", "sunk"}
 

@@ -63,25 +63,29 @@ async def test_proxy_page_is_neither_success_nor_a_missing_container(cluster, co
     assert "<" not in str(failure.value)
 
 
+def format_errors(session):
+    return " ".join(list_source_errors(session.cluster))
+
+
+def get_reach(session, endpoint):
+    probe = session.cluster.get_probes("pd0").get(endpoint)
+    return probe.reach if probe else Reach.UNKNOWN
+
+
 @pytest.mark.parametrize("endpoint", ["ping", "health", "stores"])
 async def test_denied_pd_path_is_named_and_works_under_a_prefix_once_allowed(cluster, tmp_path, endpoint):
     rules = {f"/{endpoint}": 403}
-
-    def list_errors():
-        return " ".join(list_source_errors(session.cluster))
-
-    def get_reach():
-        probe = session.cluster.get_probes("pd0").get(endpoint)
-        return probe.reach if probe else Reach.UNKNOWN
-
     async with serve_proxy(cluster.pd["pd0"], rules) as url:
         session = await open_session(Options(home=tmp_path, pd=(url,), record=False))
         try:
             await session.start()
-            assert await session.wait_until(lambda: f"/pd/api/v1/{endpoint} (HTTP 403)" in list_errors(), 60)
-            assert get_reach() is not Reach.ERROR
-            assert "<" not in list_errors()
-            rules.clear()
-            assert await session.wait_until(lambda: get_reach() is Reach.OK and "403" not in list_errors(), 60)
+            assert await session.wait_until(lambda: f"/pd/api/v1/{endpoint} (HTTP 403)" in format_errors(session), 60)
+            assert get_reach(session, endpoint) is not Reach.ERROR
+            assert "<" not in format_errors(session)
+
+            rules.clear()  # The proxy now allows the path.
+            assert await session.wait_until(
+                lambda: get_reach(session, endpoint) is Reach.OK and "403" not in format_errors(session), 60
+            )
         finally:
             await session.close("over")

@@ -67,7 +67,17 @@ async def test_ticket_pins_its_recording(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     try:
         snapshot = IncidentSnapshot(
-            "lab", "project", "live", "tikv1", "exited", "critical", 1.0, 2.0, [], {}, "/records/a.jsonl"
+            "lab",
+            "project",
+            "live",
+            "tikv1",
+            "exited",
+            "critical",
+            began_wall=1.0,
+            now_wall=2.0,
+            evidence=[],
+            diagnosis={},
+            record="/records/a.jsonl",
         )
         await record_incident(db, "somebody", snapshot)
         assert await list_needed_records(db) == {"/records/a.jsonl"}

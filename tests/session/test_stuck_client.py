@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.cluster import ClientErrorBurst, Cluster, Interval, PdStore, Probe, Store, Workload
+from console.model.cluster import ClientErrorBurst, Cluster, Probe, Store, Workload
 from console.model.observation import Reach
 from console.model.vocabulary import ClientErrorKind
 from console.session.stuck_client import is_client_stuck, lacks_connection
 from console.util.structs import replace
+from tests.support.builders import build_pd_store, build_traffic
 from tests.ui.parts import build_container
 
 BEGAN, ENDED = 30.0, 60.0
@@ -17,9 +18,9 @@ BEGAN, ENDED = 30.0, 60.0
 def build_cluster(ops_after: float, *, state: str = "Up", generator: str = "running") -> Cluster:
     """Return a cluster whose clients did 1,000 ops/s before a fault, nothing during it, and this much afterwards."""
     rates = [1000.0 if t < BEGAN else 0.0 if t <= ENDED else ops_after for t in range(1, 100)]
-    intervals = tuple(Interval(float(t), 1.0, int(ops), ops, None, 0, None) for t, ops in enumerate(rates, 1))
+    intervals = tuple(build_traffic(t=float(t), ops=ops) for t, ops in enumerate(rates, 1))
     probes = {"tikv0": {"status": Probe(Reach.OK, at=99.0, last_ok=99.0)}}
-    store = Store("tikv0", PdStore(1, "tikv0:20160", state, None, 1, 1, 1))
+    store = Store("tikv0", build_pd_store(1, "tikv0:20160", state=state, leaders=1, regions=1))
     instances = {"ycsb": build_container("ycsb", generator)} if generator else {}
     workload = Workload(intervals=intervals)
     return Cluster(t=100.0, stores={"tikv0": store}, probes=probes, workload=workload, instances=instances)

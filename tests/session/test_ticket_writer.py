@@ -274,7 +274,7 @@ async def test_diagnosis_and_run_that_precede_ticket_are_linked(world: TicketSes
     run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
     ended = cast(Any, SimpleNamespace(id="r1", began_wall=WALL_OFFSET, ended_wall=WALL_OFFSET + 109.0))
     world.now, world.seen = 100.5, [build_diagnosed_incident()]
-    assert await world.update_tickets(DiagnosisDone(100.6, run)) == (), "its cause has no name yet"
+    assert await world.update_tickets(DiagnosisDone(100.6, run)) == (), "it has no diagnosis yet"
     world.now = 110.0
     (kept,) = await world.update_tickets(RunEnded(110.0, ended))
     assert (kept.state, kept.diagnosis["author"], kept.run) == (TicketState.DIAGNOSED, "model-x", "r1")

@@ -88,7 +88,7 @@ def test_missed_fault_is_reported(others: list[DiagnosedIncident]) -> None:
     line, tone = score_injection(build_injection(), others)
     assert line.startswith("missed: pause tikv1")
     assert tone == "warn"
-    assert score_injection(build_injection("duplicate"), others)[1] == "info", "nothing shows of that one"
+    assert score_injection(build_injection("duplicate"), others)[1] == "info", "this fault has no symptoms"
 
 
 def test_fault_injected_through_one_member_is_scored_for_pd() -> None:

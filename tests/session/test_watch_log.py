@@ -6,13 +6,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
-from console.model.cluster import Cluster, Interval, Workload
+from console.model.cluster import Cluster, Workload
 from console.model.view import Mode
 from console.session.resources import SessionResources
 from console.session.watch_log import WatchLog
 from console.storage import Database
 from console.storage.watch_log import ClientMinute, list_answer_times, list_minutes, list_watched_times
 from console.util.structs import replace
+from tests.support.builders import build_traffic
 from tests.ui.parts import build_cluster
 
 
@@ -34,9 +35,9 @@ async def test_watched_period_ends_when_monitoring_stops(tmp_path: Path) -> None
 async def test_last_minute_of_client_traffic_is_aggregated(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     intervals = (
-        Interval(30.0, 10.0, 9000, 900.0, 90_000.0, 0, None),  # more than a minute ago
-        Interval(100.0, 10.0, 300, 30.0, 2000.0, 0, None),
-        Interval(110.0, 10.0, 100, 10.0, 6000.0, 5, None),
+        build_traffic(t=30.0, seconds=10.0, ops=900.0, mean_us=90_000.0),  # more than a minute ago
+        build_traffic(t=100.0, seconds=10.0, ops=30.0, mean_us=2000.0),
+        build_traffic(t=110.0, seconds=10.0, ops=10.0, mean_us=6000.0, errors=5),
     )
     cluster = replace(build_cluster(), t=110.0, workload=Workload(intervals=intervals))
     parts = SimpleNamespace(
@@ -46,7 +47,9 @@ async def test_last_minute_of_client_traffic_is_aggregated(tmp_path: Path) -> No
         pipeline=SimpleNamespace(cluster=cluster),
     )
     await WatchLog(cast(SessionResources, parts), "lab").write_entry()
-    assert await list_minutes(db, 0.0, 9999.0, "LIVE") == [ClientMinute("lab", 100, 3.0, 400, 5)]
+    assert await list_minutes(db, 0.0, 9999.0, "LIVE") == [
+        ClientMinute("lab", minute=100, answer_ms=3.0, operations=400, failed=5)
+    ]
     assert [(a.lab, a.service) for a in await list_answer_times(db, 0.0, 9999.0, "LIVE")] == [("lab", "PD")]
     assert not await list_minutes(db, 0.0, 9999.0, "SIMULATED")
     await db.close()

@@ -25,7 +25,7 @@ def test_events_run_in_time_order(moments: list[float]) -> None:
 
 @given(st.lists(st.floats(0.01, 30), min_size=1, max_size=20))
 def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
-    """Advancing in steps or at once runs the same events."""
+    """Advancing in many small steps or one large step runs the same events."""
 
     def run_in_steps(cuts: list[float]) -> list[float]:
         timeline, seen = SimTimeline(), []

@@ -38,7 +38,7 @@ def test_all_links_work_in_a_healthy_cluster() -> None:
 def test_connection_states_match_measurements(
     act: str, inside: ConnectionState, published: PortState, direct: PortState
 ) -> None:
-    """Results are those of docs/facts/diagnosis.md 3.2, but a killed container's own address refuses at once."""
+    """Results match docs/facts/diagnosis.md 3.2, except that a killed container's address refuses immediately."""
     world = simulate_world(1)
     store = world.find_container("tikv1")
     if act == "kill":

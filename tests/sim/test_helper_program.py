@@ -244,7 +244,7 @@ def test_helper_answers_the_queries_of_disk_faults() -> None:
     assert run_in_helper(world, asker, "read", file) == []
     start_helper(world, "tikv1", "hold", "def456", "300", "write", file, "8:16 524288", "8:16 0", name="again")
     finish_call(world, world.calls.kill(target))
-    assert file not in world.control_files, "a control group goes with its process"
+    assert file not in world.control_files, "a cgroup is removed with its process"
     assert world.stores[4].disk.write_rate == float("inf")
     world.write_file(world.find_container("tikv2"), "/data/big", 1 << 20)
     mounting = start_helper(world, "tikv2", "marks", name="mounting")

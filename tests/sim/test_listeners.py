@@ -99,7 +99,7 @@ def test_grpc_port_accepts_connections_until_paused(sim: SimServer) -> None:
 
 
 def test_paused_process_responds_after_unpause(sim: SimServer) -> None:
-    """Connections wait in the kernel meanwhile."""
+    """During the pause, the kernel queues the connections."""
     face = split_url(sim.addresses.status["tikv1"])
     call_engine(sim, "pause", "tikv1")
     waiting = []

@@ -41,7 +41,7 @@ def test_short_pause_keeps_leaders() -> None:
 
 
 def test_hibernated_region_elects_later_after_pause_than_kill() -> None:
-    """It hibernates: the election timeout begins only after a keepalive of 13 s, but at once if a connection closes."""
+    """The election timeout starts after the 13s keepalive, or immediately if the connection closes."""
 
     def measure_first_move(call: str) -> float:
         world = simulate_world(30, regions=9)

@@ -22,8 +22,8 @@ from console.sim.wire.clock import SimClock
 from .wires import create_client, probe_port, split_url, wait_until
 
 
-def test_close_releases_ports_folder_and_thread() -> None:
-    """Ports refuse, the folder is removed and the thread ended; a second close is harmless, and calls are refused."""
+def test_close_releases_ports_directory_and_thread() -> None:
+    """Closing twice is harmless, and later calls are refused."""
     server = SimServer(seed=1, speed=5.0, warmup=5.0)
     where = server.start()
     folder = Path(where.docker_host.removeprefix("unix://")).parent

@@ -1,4 +1,4 @@
-"""Compare pictures of the screen: states in several sizes, dialogs, other screens, themes. Each was looked at once.
+"""Compare screens, dialogs and themes at several terminal sizes with reviewed snapshots.
 
 After a wanted change run `make test ARGS='tests/snapshots --snapshot-update'`, and look at what changed.
 """

@@ -12,5 +12,15 @@ def build_injection(id_: str = "a1", lab: str = "lab/1", **more: object) -> Inje
 
 
 EXIT_SIGHTING = IncidentSnapshot(
-    "lab/1", "lab", "LIVE", "tikv1", "exited", "warning", 1000.0, 1001.0, ["it exited"], {"fault": "kill"}, "r1"
+    "lab/1",
+    "lab",
+    "LIVE",
+    "tikv1",
+    "exited",
+    "warning",
+    began_wall=1000.0,
+    now_wall=1001.0,
+    evidence=["it exited"],
+    diagnosis={"fault": "kill"},
+    record="r1",
 )

@@ -212,7 +212,7 @@ async def test_accepted_loss_is_recorded_and_the_log_continues(tmp_path: Path, h
     assert json.loads(last.data)["fault"] == lost
     await write_rows(tmp_path, 2)
     assert await find_fault(tmp_path) is None
-    assert [p for p in list_files(tmp_path) if "accepted-" in p.name], "what was there is set aside"
+    assert [p for p in list_files(tmp_path) if "accepted-" in p.name], "the previous file is preserved"
     build_sql_harm("UPDATE audit SET data = '{}' WHERE seq = (SELECT max(seq) FROM audit)")(tmp_path)
     assert await find_fault(tmp_path) is not None
 

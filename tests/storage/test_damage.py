@@ -108,7 +108,7 @@ async def test_readable_rows_survive_the_damage(tmp_path: Path, harm: Impact) ->
     (damage,) = await list_unacknowledged_damages(looked_at)
     assert "it is damaged" in looked_at.unwritable
     await looked_at.close()
-    assert (tmp_path / DATABASE_FILE).read_bytes() == bytes(image), "who only looks changes nothing"
+    assert (tmp_path / DATABASE_FILE).read_bytes() == bytes(image), "reading does not modify the file"
     assert len(read) >= INJECTION_COUNT // 4
     db = await Database.open_in(tmp_path)
     assert {i.id for i in await Journal(db, "lab/1").list_live()} == read
@@ -117,7 +117,7 @@ async def test_readable_rows_survive_the_damage(tmp_path: Path, harm: Impact) ->
     live = {f"i{n:02}" for n in range(0, INJECTION_COUNT, 2)} | {"large"}
     lost = {i for i in live - read if i in str(damage)}
     assert read <= live
-    assert lost or len(read) == len(live) or harm is cut_end, "of whom the name is left, the name is told"
+    assert lost or len(read) == len(live) or harm is cut_end, "a lost row is reported if its ID is readable"
     await db.close()
 
 

@@ -5,6 +5,7 @@ import pytest
 from console.storage import fault_times, leases, tickets
 from console.storage.database import open_database
 from console.storage.fault_times import FaultTime
+from tests.support.builders import build_exit_incident
 
 
 @pytest.mark.parametrize(
@@ -18,14 +19,14 @@ from console.storage.fault_times import FaultTime
 )
 async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last_seen, is_watched, history):
     async def list_faults(db, until):
-        return [FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), 100.0, 200.0, is_over)]
+        return [
+            FaultTime("i1", "kill", "lab", frozenset({"tikv1"}), began_wall=100.0, ended_wall=200.0, is_over=is_over)
+        ]
 
     monkeypatch.setattr(fault_times, "list_fault_times", list_faults)
     async with open_database(tmp_path) as db:
         for store in ("tikv1", "tikv2"):
-            snapshot = tickets.IncidentSnapshot(
-                "lab", "lab", "LIVE", store, "exited", "critical", 101.0, last_seen, [], {}
-            )
+            snapshot = build_exit_incident(store, began_wall=101.0, now_wall=last_seen)
             await tickets.record_incident(db, "ann", snapshot)
         if is_watched:
             await leases.acquire_lease(db, "lab", f"{leases.TICKET_LEASE_PREFIX}1", "ann", 0.0)
@@ -47,9 +48,7 @@ def test_injected_load_explains_the_ticket_of_any_store():
 async def test_drill_resolves_only_its_own_tickets(tmp_path):
     async with open_database(tmp_path) as db:
         for store, record in (("tikv1", "drill.jsonl"), ("tikv2", "other.jsonl")):
-            snapshot = tickets.IncidentSnapshot(
-                "lab", "lab", "SIMULATED", store, "exited", "critical", 1, 2, [], {}, record
-            )
+            snapshot = build_exit_incident(store, mode="SIMULATED", began_wall=1, now_wall=2, record=record)
             await tickets.record_incident(db, "ann", snapshot)
         await fault_times.end_drill_tickets(db, "drill.jsonl", "cut-off")
         found = {t.id: (t.state, t.injection) for t in await tickets.list_tickets(db)}

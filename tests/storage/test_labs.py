@@ -61,7 +61,7 @@ async def test_disarmed_labs_are_listed(db: Database) -> None:
 
 async def test_engine_url_is_found_by_lab_or_project(db: Database) -> None:
     assert await find_engine_url(db, SECOND_LAB.id, "") == "ssh://two"
-    assert await find_engine_url(db, "another/one", "one") == "unix:///one.sock", "by its project, where the id is new"
+    assert await find_engine_url(db, "another/one", "one") == "unix:///one.sock", "an unknown ID is matched by project"
     assert await find_engine_url(db, "another/three", "three") is None
 
 

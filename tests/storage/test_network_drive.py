@@ -91,4 +91,4 @@ def test_rebuild_removes_stale_sqlite_journal(tmp_path: Path) -> None:
     journal = tmp_path / f"{DATABASE_FILE}-journal"
     journal.write_bytes(b"of the damaged file")
     rebuild_database(path, "damaged")
-    assert not journal.exists(), "SQLite would roll the new file back by it"
+    assert not journal.exists(), "SQLite would apply the stale journal to the new file"

@@ -76,7 +76,7 @@ async def test_stale_revert_does_not_reopen_reverted_injection(db: Database) -> 
         with pytest.raises(ConcurrentUpdateError):
             await journal.transition(stale, event)
     assert await journal.list_live() == []
-    assert (await journal.transition(reverted, InjectionEvent.REVERT_BEGAN)).state.live, "who knows that may repeat it"
+    assert (await journal.transition(reverted, InjectionEvent.REVERT_BEGAN)).state.live, "a revert can be repeated"
 
 
 async def test_blocked_event_loop_does_not_hold_database_lock(db: Database) -> None:
@@ -138,7 +138,7 @@ async def test_parallel_transitions_do_not_mix(db: Database) -> None:
     assert len(await journal.list_live()) == 20
 
 
-async def test_second_process_sees_a_write_at_once(db: Database) -> None:
+async def test_second_process_sees_a_write_immediately(db: Database) -> None:
     await Journal(db, "lab/1").begin(build_injection())
     other = sqlite3.connect(db.path)
     assert other.execute("SELECT state FROM injections").fetchall() == [("intent",)]
@@ -203,9 +203,9 @@ async def test_lab_lease_is_exclusive(db: Database) -> None:
     other = await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5)
     assert other is not None
     assert other.name == "one"
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "one", 5) is None, "renewing one's own is no conflict"
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "one", 5) is None, "the holder can renew its lease"
     await release_lease(db, "lab/1", CONSOLE_LEASE, "two")
-    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is not None, "only the holder gives it back"
+    assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is not None, "only the holder can release it"
     await release_lease(db, "lab/1", CONSOLE_LEASE, "one")
     assert await acquire_lease(db, "lab/1", CONSOLE_LEASE, "two", 5) is None
 

@@ -48,7 +48,7 @@ async def open_unwritable(folder: Path, *ids: str, repair: bool = True) -> Datab
     assert await list_unacknowledged_damages(db) == []
     with pytest.raises(StorageError):
         await Journal(db, "lab/1").begin(build_injection("new"))
-    assert map_files(folder) == before, "nothing was set aside, nothing made anew"
+    assert map_files(folder) == before, "no file was moved or recreated"
     return db
 
 
@@ -73,7 +73,7 @@ async def test_disk_that_fills_later_keeps_the_journal_readable(small_disk: Smal
     journal = Journal(db, "lab/1")
     await journal.begin(build_injection("a"))
     small_disk.fill()
-    assert "the disk is full" in db.unwritable, "there may be room in SQLite's log: it is not for new faults"
+    assert "the disk is full" in db.unwritable, "new faults are refused even if the WAL has room"
     assert [i.id for i in await journal.list_live()] == ["a"]
     small_disk.free()
     assert db.unwritable == ""

@@ -43,9 +43,9 @@ def format_json(blocks: list[list[str]]) -> str:
 
 
 def test_plain_row_is_parsed() -> None:
-    assert parse_rows(PLAIN_ROW) == (SummaryRow("READ", 10.0, 14445, 500, 2000),)
+    assert parse_rows(PLAIN_ROW) == (SummaryRow("READ", takes_s=10.0, count=14445, avg_us=500, p99_us=2000),)
     assert parse_rows(PLAIN_ROW.replace("READ  ", "READ_MODIFY_WRITE")) == (
-        SummaryRow("READ_MODIFY_WRITE", 10.0, 14445, 500, 2000),
+        SummaryRow("READ_MODIFY_WRITE", takes_s=10.0, count=14445, avg_us=500, p99_us=2000),
     )
 
 
@@ -75,14 +75,16 @@ def test_truncated_summary_has_no_rows(line: str) -> None:
 
 def test_timestamps_and_line_ends_are_stripped() -> None:
     for prefix in ("2026-01-01T00:00:00.123456789Z ", "2026-01-01T00:00:00+02:00 ", ""):
-        assert parse_rows(strip_line(f"{prefix}{PLAIN_ROW}\r\n")) == (SummaryRow("READ", 10.0, 14445, 500, 2000),)
+        assert parse_rows(strip_line(f"{prefix}{PLAIN_ROW}\r\n")) == (
+            SummaryRow("READ", takes_s=10.0, count=14445, avg_us=500, p99_us=2000),
+        )
 
 
 def test_table_rows_are_parsed() -> None:
     lines = format_table([build_cells("READ", 10, 100), build_cells("UPDATE", 10, 200)])
     assert [parse_rows(x) for x in lines if not is_decoration(x)] == [
-        (SummaryRow("READ", 10.0, 100, 500, 2000),),
-        (SummaryRow("UPDATE", 10.0, 200, 500, 2000),),
+        (SummaryRow("READ", takes_s=10.0, count=100, avg_us=500, p99_us=2000),),
+        (SummaryRow("UPDATE", takes_s=10.0, count=200, avg_us=500, p99_us=2000),),
     ]
 
 

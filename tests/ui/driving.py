@@ -67,7 +67,7 @@ class Driver:
         return isinstance(self.app.screen, kind)
 
     async def type_text(self, text: str) -> None:
-        """Insert text into the focused input all at once, because simulating individual keys is slow."""
+        """Insert text into the focused input in one step, because simulating individual keys is slow."""
         line = self.app.focused
         assert isinstance(line, Input)
         line.insert_text_at_cursor(text)

@@ -398,8 +398,26 @@ def build_checking(*, is_violated: bool = False) -> View:
     analysis = Analysis(Verdict.VALID, checked=4812, unknown=7)
     if is_violated:
         evidence = (
-            Operation(5, "write", 44, OperationOutcome.DONE, FAULT_AT + 3.88, FAULT_AT + 3.9, "r1", "tikv0"),
-            Operation(3, "read", 41, OperationOutcome.DONE, FAULT_AT + 6.4, FAULT_AT + 6.41, "r1", "tikv2"),
+            Operation(
+                5,
+                "write",
+                44,
+                OperationOutcome.DONE,
+                began=FAULT_AT + 3.88,
+                ended=FAULT_AT + 3.9,
+                key="r1",
+                node="tikv0",
+            ),
+            Operation(
+                3,
+                "read",
+                41,
+                OperationOutcome.DONE,
+                began=FAULT_AT + 6.4,
+                ended=FAULT_AT + 6.41,
+                key="r1",
+                node="tikv2",
+            ),
         )
         reason = "Client 3 read 41 from tikv2 at 294.4s, although the write of 44 was acknowledged at 291.9s."
         analysis = Analysis(Verdict.VIOLATED, reason, evidence, 4812, 7)
@@ -408,12 +426,12 @@ def build_checking(*, is_violated: bool = False) -> View:
         CheckPhase.RECORDING,
         ticks[0].began,
         analysis,
-        None,
-        31,
-        12.0,
-        is_violated,
-        ticks,
-        "/data/histories/run",
+        violated_at=None,
+        not_done=31,
+        longest_gap_s=12.0,
+        stale_reads=is_violated,
+        ticks=ticks,
+        history="/data/histories/run",
     )
     view = build_detected()
     return replace(view, cluster=replace(view.cluster, consistency=check))

@@ -15,6 +15,7 @@ from console.model.health.cluster_level import Level
 from console.model.incident import Incident
 from console.model.view import RevertProgress, TimelineEvent, View
 from console.util.structs import replace
+from tests.support.builders import build_traffic
 
 from . import fakes, happenings, parts
 from .fake_session import FakeSession
@@ -101,7 +102,7 @@ class MovingSession(FakeSession):
             ops = 9800 * (1 + 0.09 * math.sin(t / 5) + 0.05 * math.sin(t * 2.3))
             if self.fault is not None and t >= self.fault_at:
                 ops *= 0.62
-            out.append(Interval(float(t) + 1, 1.0, int(ops), float(int(ops)), 800.0, 0, 3120))
+            out.append(build_traffic(t=float(t) + 1, ops=float(int(ops)), mean_us=800.0, p99_us=3120))
         return tuple(out)
 
     def _add_fault(self, view: View, now: float, since: float) -> View:

@@ -10,7 +10,6 @@ from console.model.cluster import (
     InstanceStats,
     Interval,
     Member,
-    PdStore,
     Probe,
     Regions,
     SourceHealth,
@@ -23,6 +22,7 @@ from console.model.fault import Availability, Fault, Param
 from console.model.observation import Reach
 from console.model.view import FaultEntry
 from console.util.structs import replace
+from tests.support.builders import build_pd_store, build_traffic
 
 WALL = 1_763_640_000.0
 NOW = 300.0
@@ -54,9 +54,9 @@ def _build_entry(
     return FaultEntry(fault, Availability(not why, why, "load the module on the host" if why else ""))
 
 
-DELAY_PARAM = Param("delay", 100, 1, 2000, "ms", "outbound packet delay")
-JITTER_PARAM = Param("jitter", 10, 0, 500, "ms", "delay variation")
-SHARE_PARAM = Param("share", 10, 1, 100, "%", "of one core")
+DELAY_PARAM = Param("delay", default=100, low=1, high=2000, unit="ms", help="outbound packet delay")
+JITTER_PARAM = Param("jitter", default=10, low=0, high=500, unit="ms", help="delay variation")
+SHARE_PARAM = Param("share", default=10, low=1, high=100, unit="%", help="of one core")
 CATALOGUE = (
     _build_entry("kill", "process", "Kill", "docker kill (SIGKILL)"),
     _build_entry("stop", "process", "Stop", "docker stop (SIGTERM, then SIGKILL after 10s)"),
@@ -123,8 +123,14 @@ def build_container(
 
 
 def build_store(name: str, n: int, state: str = "Up", beat: float = 4.0, leaders: int = 12) -> Store:
-    pd = PdStore(
-        (1, 4, 5, 8)[n] if n < 4 else 10 + n, f"{name}:20160", state, None, leaders, 36, 1, NOW, NOW - beat - n
+    pd = build_pd_store(
+        (1, 4, 5, 8)[n] if n < 4 else 10 + n,
+        f"{name}:20160",
+        state=state,
+        leaders=leaders,
+        regions=36,
+        at=NOW,
+        beat_at=NOW - beat - n,
     )
     return Store(name, pd)
 
@@ -142,7 +148,7 @@ def build_intervals(
         ops = level * (1 + 0.09 * math.sin(t / 5) + 0.05 * math.sin(t * 2.3))
         if dip_from is not None and t >= dip_from:
             ops = dip
-        out.append(Interval(float(t) + 0.8, 1.0, int(ops), float(int(ops)), 816.0 if ops else None, 0, 3120))
+        out.append(build_traffic(t=float(t) + 0.8, ops=float(int(ops)), mean_us=816.0 if ops else None, p99_us=3120))
     return tuple(out)
 
 

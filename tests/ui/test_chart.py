@@ -21,12 +21,13 @@ from console.ui.widgets.chart import AXIS_WIDTH, average_by_column, draw_chart, 
 from console.ui.widgets.chart_marks import MAX_SHIFT_COLUMNS, draw_mark
 from console.ui.widgets.time_axis import TimeAxis, fit_time_axis, scroll_time_axis
 from console.util.structs import replace
+from tests.support.builders import build_traffic
 
 WIDTH = 100
 
 
 def build_intervals(values: list[float], start: int = 0) -> tuple[Interval, ...]:
-    return tuple(Interval(start + n + 1.0, 1.0, int(v), v, 800.0, 0, 3000) for n, v in enumerate(values))
+    return tuple(build_traffic(t=start + n + 1.0, ops=v, mean_us=800.0, p99_us=3000) for n, v in enumerate(values))
 
 
 def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=(), by_stores=False, periods=()):

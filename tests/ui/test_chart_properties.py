@@ -8,13 +8,14 @@ from unittest import mock
 import pytest
 
 from console.impact.measurement import measure_impact
-from console.model.cluster import Cluster, Interval, Workload
+from console.model.cluster import Cluster, Workload
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.view import ChartMark
 from console.ui.styled_text import Span
 from console.ui.widgets import chart
 from console.ui.widgets.chart_periods import AREA_STYLES, BAND_STYLES
 from console.ui.widgets.time_axis import fit_time_axis, scroll_time_axis
+from tests.support.builders import build_traffic
 
 FILLS = {style.fill for style in (*AREA_STYLES.values(), *BAND_STYLES.values())}
 
@@ -35,7 +36,7 @@ class RandomChart:
         self.burst_ended = len(rates)
         rates += [normal_ops] * random.randint(1, 20)
         noisy_rates = [rate * random.uniform(0.9, 1.1) for rate in rates]
-        samples = tuple(Interval(n + 1.0, 1.0, int(ops), ops, None, 0, None) for n, ops in enumerate(noisy_rates))
+        samples = tuple(build_traffic(t=n + 1.0, ops=ops) for n, ops in enumerate(noisy_rates))
 
         now = samples[-1].t
         impact = measure_impact(Cluster(t=now, workload=Workload(samples)), ())

@@ -173,10 +173,10 @@ async def check_views(views: Sequence[View]) -> None:
             for timer in view.fault_records:
                 key = timer.key
                 if format_detection_time(timer, view.now) == "--":
-                    assert key not in figures or not timer.incident, "a detection was taken back"
+                    assert key not in figures or not timer.incident, "a detection disappeared"
                     continue
                 figure = float(format_detection_time(timer, view.now))
-                assert figure >= figures.get(key, 0.0), "a timer ran back"
+                assert figure >= figures.get(key, 0.0), "a timer decreased"
                 figures[key] = figure
     assert figures
 

@@ -354,7 +354,7 @@ async def test_a_number_below_zero_can_be_typed_where_it_is_allowed() -> None:
 @pytest.mark.thorough
 async def test_keys_that_come_before_the_next_frame_reach_a_new_dialog() -> None:
     async with open_app() as d:
-        with d.app.batch_update():  # Textual lays nothing out meanwhile
+        with d.app.batch_update():  # suspends layout
             await d.press("f", *"part", "enter")
         assert isinstance(d.overlay, PreviewForm)
         assert d.overlay.fault.kind == "partition"

@@ -93,7 +93,7 @@ def test_keymap_cannot_unbind_kill_switch() -> None:
     assert apply_keymap(kill, {"kill": "f12"}).keys == "ctrl+r,f12"
     assert build_textual_keymap({"inject": "n", "nonsense": "x"}) == {"DASHBOARD.inject": "n"}
     assert "inject" in list_rebindable_actions()
-    assert "note" not in list_rebindable_actions(), "it has no key that could be another one"
+    assert "note" not in list_rebindable_actions(), "it has no key to rebind"
 
 
 async def test_first_help_page_fits_80x24_and_points_to_second() -> None:

@@ -47,7 +47,7 @@ async def test_kill_switch_runs_on_the_loop_and_only_once_at_a_time() -> None:
 async def test_kill_switch_bypasses_a_stuck_loop() -> None:
     switch = FakeKillSwitch()
     KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=0.01).pull_switch()
-    assert switch.alone.wait(20), "the loop stands still here"
+    assert switch.alone.wait(20), "the event loop is blocked here"
     assert switch.pulls == 0
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -15,9 +17,8 @@ from .driving import open_app
 
 def is_covered_once(places: Places, columns: int, rows: int) -> bool:
     regions = [region for region in places if region.area]
-    return sum(r.area for r in regions) == columns * rows and not any(
-        a.overlaps(b) for n, a in enumerate(regions) for b in regions[n + 1 :]
-    )
+    has_overlap = any(a.overlaps(b) for a, b in combinations(regions, 2))
+    return sum(region.area for region in regions) == columns * rows and not has_overlap
 
 
 @given(st.integers(72, 300), st.integers(20, 120), st.integers(0, 5), st.integers(0, 4))

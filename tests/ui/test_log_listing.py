@@ -75,7 +75,7 @@ async def test_mouse_selects_partial_lines() -> None:
         await drag(d, "#log", (5, 0), (3, y))
         text = d.app.current.get_selected_text()
         assert text is not None
-        assert text.endswith("line 36\nli"), "from the frame on: from the first line that is visible"
+        assert text.endswith("line 36\nli"), "the text starts at the first visible line"
         wrapped = find_row(d, "word1 ")
         await drag(d, "#log", (2, wrapped), (2 + 3, wrapped + 1))
         text = d.app.current.get_selected_text()

@@ -158,7 +158,7 @@ async def test_esc_confirmation_expires(monkeypatch: pytest.MonkeyPatch) -> None
         for _ in range(2):
             await d.press("escape")
             async with asyncio.timeout(20):
-                while d.notice:  # noqa: ASYNC110 - the console removes the notice by itself
+                while d.notice:  # noqa: ASYNC110 - the notice expires automatically
                     await asyncio.sleep(0.01)
         assert not d.session.list_calls("abort_demo")
 

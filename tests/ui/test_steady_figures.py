@@ -3,27 +3,35 @@
 from console.impact.words import round_rate
 from console.ui.formatting import ROUND_TRIP_NOISE, SteadyFigures
 
+METRIC = ("tikv0",)
 
-def show_figures(values: list[float], noise: object = ROUND_TRIP_NOISE) -> list[float]:
-    steady = SteadyFigures()
-    return [steady(("tikv0",), v, float(t), noise) for t, v in enumerate(values)]  # type: ignore[arg-type]
+
+def display_latencies(latencies_ms: list[float]) -> list[float]:
+    """Record one sample per second, and return the value displayed after each."""
+    smooth = SteadyFigures()
+    return [smooth(METRIC, value, at=t, noise=ROUND_TRIP_NOISE) for t, value in enumerate(latencies_ms)]
 
 
 def test_noise_does_not_change_displayed_value() -> None:
-    assert set(show_figures([1.2, 2.9, 0.8, 1.6, 30.0, 1.1, 0.9, 2.2, 1.4, 1.0])) == {1.2}
+    displayed = display_latencies([1.2, 2.9, 0.8, 1.6, 30.0, 1.1, 0.9, 2.2, 1.4, 1.0])
+    assert set(displayed) == {1.2}
 
 
 def test_sustained_latency_increase_is_shown() -> None:
-    assert show_figures([1.0] * 9 + [101.0] * 6)[-1] == 101.0
+    displayed = display_latencies([1.0] * 9 + [101.0] * 6)
+    assert displayed[-1] == 101.0
 
 
 def test_throughput_drop_is_shown_immediately() -> None:
-    assert [round_rate(ops, 3300) for ops in (3300, 3420, 3180, 1500)] == [3300, 3300, 3300, 1500]
+    displayed = [round_rate(ops, baseline_ops=3300) for ops in (3300, 3420, 3180, 1500)]
+    assert displayed == [3300, 3300, 3300, 1500]
 
 
 def test_repeated_sample_counts_once_and_rewind_resets() -> None:
-    steady = SteadyFigures()
-    assert [steady(("a",), 1.0, 5.0, ROUND_TRIP_NOISE)] + [
-        steady(("a",), 90.0, 6.0, ROUND_TRIP_NOISE) for _ in range(9)
-    ] == [1.0] * 10
-    assert steady(("a",), 40.0, 2.0, ROUND_TRIP_NOISE) == 40.0
+    smooth = SteadyFigures()
+    first = smooth(METRIC, value=1.0, at=5.0, noise=ROUND_TRIP_NOISE)
+    repeated = [smooth(METRIC, value=90.0, at=6.0, noise=ROUND_TRIP_NOISE) for _ in range(9)]
+    rewound = smooth(METRIC, value=40.0, at=2.0, noise=ROUND_TRIP_NOISE)
+    assert first == 1.0
+    assert repeated == [1.0] * 9
+    assert rewound == 40.0

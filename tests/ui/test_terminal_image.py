@@ -31,8 +31,13 @@ def build_strip(spans: list[tuple[str, int]]) -> Strip:
     return Strip([Segment(text, STYLES[n]) for text, n in spans]).adjust_cell_length(COLUMN_COUNT, STYLES[0])
 
 
+def draw(image: TerminalImage, text: str, *, row: int, style: int) -> str:
+    """Draw one row in `STYLES[style]`, and return the terminal output."""
+    return image.build_update([(row, 0, build_strip([(text, style)]))], ColorSystem.TRUECOLOR)
+
+
 class PyteTerminal:
-    """A terminal of pyte whose rows can be compared; a blank without underline or reverse has no text colour."""
+    """A pyte terminal with comparable rows. The text color of plain blank cells is ignored."""
 
     def __init__(self) -> None:
         self.screen = pyte.Screen(COLUMN_COUNT, ROW_COUNT)
@@ -51,29 +56,27 @@ class PyteTerminal:
 @settings(max_examples=150, deadline=None)
 @given(frames)
 def test_terminal_matches_a_full_repaint(updates: list[tuple[int, list[tuple[str, int]]]]) -> None:
-    image, kept = TerminalImage(), PyteTerminal()
+    image, incremental = TerminalImage(), PyteTerminal()
     for y, spans in updates:
         new = build_strip(spans)
-        kept.stream.feed(image.build_update([(y, 0, new)], ColorSystem.TRUECOLOR))
-        whole = PyteTerminal()
-        whole.stream.feed(TerminalImage().build_update([(y, 0, new)], ColorSystem.TRUECOLOR))
+        incremental.stream.feed(image.build_update([(y, 0, new)], ColorSystem.TRUECOLOR))
+        repainted = PyteTerminal()
+        repainted.stream.feed(TerminalImage().build_update([(y, 0, new)], ColorSystem.TRUECOLOR))
         textual = PyteTerminal()
-        textual.stream.feed(f"\x1b[{y + 1};1H" + "".join(Strip.render_style(s.style or STYLES[0], s.text, ColorSystem.TRUECOLOR) for s in new))  # fmt: skip  # noqa: E501
-        assert kept.read_row(y) == whole.read_row(y) == textual.read_row(y)
+        rendered = "".join(Strip.render_style(s.style or STYLES[0], s.text, ColorSystem.TRUECOLOR) for s in new)
+        textual.stream.feed(f"\x1b[{y + 1};1H" + rendered)
+        assert incremental.read_row(y) == repainted.read_row(y) == textual.read_row(y)
 
 
 def test_unchanged_cells_are_not_written() -> None:
     image = TerminalImage()
-    image.build_update([(1, 0, build_strip([("ops 3300", 1)]))], ColorSystem.TRUECOLOR)
-    assert image.build_update([(1, 0, build_strip([("ops 3300", 1)]))], ColorSystem.TRUECOLOR) == ""
-    assert (
-        image.build_update([(1, 0, build_strip([("ops 3400", 1)]))], ColorSystem.TRUECOLOR)
-        == "\x1b[2;6H\x1b[48;2;16;16;16m4"
-    )
+    draw(image, "ops 3300", row=1, style=1)
+    assert draw(image, "ops 3300", row=1, style=1) == ""
+    assert draw(image, "ops 3400", row=1, style=1) == "\x1b[2;6H\x1b[48;2;16;16;16m4"
 
 
 def test_terminal_in_an_unknown_state_is_repainted() -> None:
     image = TerminalImage()
-    first = image.build_update([(0, 0, build_strip([("up", 2)]))], ColorSystem.TRUECOLOR)
+    first = draw(image, "up", row=0, style=2)
     image.forget_cells()
-    assert image.build_update([(0, 0, build_strip([("up", 2)]))], ColorSystem.TRUECOLOR) == first != ""
+    assert draw(image, "up", row=0, style=2) == first != ""

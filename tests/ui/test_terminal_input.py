@@ -34,7 +34,7 @@ def test_no_input_delays_the_kill_switch(tmp_path: Path) -> None:
         assert terminal.restored
     done = calls.read_text()
     assert "close ('kill switch',)" in done
-    assert done.count("inject") == 1, "what was pasted is no command"
+    assert done.count("inject") == 1, "pasted text is not run as commands"
 
 
 @pytest.mark.thorough
@@ -45,7 +45,7 @@ def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
         terminal.read_until("note added")
         terminal.send(b"fpart\r")
         terminal.read_until("partition on")
-        assert terminal.process.poll() is None, "no q of the note was taken for the key that quits"
+        assert terminal.process.poll() is None, "a q in the note did not quit the console"
 
 
 def test_woken_waiter_finds_the_event_set(monkeypatch: pytest.MonkeyPatch) -> None:

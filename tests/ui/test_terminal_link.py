@@ -21,10 +21,10 @@ def test_backlog_defers_frames() -> None:
 
 @pytest.mark.thorough
 def test_stalled_terminal_catches_up_to_latest_frame() -> None:
-    """A paused tmux or a stalled link does this; keys still work meanwhile."""
+    """Keys still work while output is blocked, as with a paused tmux or a stalled connection."""
     with Terminal("--inject", COLORTERM="truecolor") as terminal:
         terminal.read_until("FAULT ACTIVE")
-        for _ in range(60):  # nobody reads, and every key would draw something
+        for _ in range(60):  # each key causes a redraw, but the output is not read
             os.write(terminal.master, b"\x0cz")
             time.sleep(0.02)
         os.write(terminal.master, b"i")

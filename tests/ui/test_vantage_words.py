@@ -2,11 +2,11 @@
 
 import pytest
 
-from console.model.cluster import PdStore
 from console.ui.vantage_words import describe_heartbeat
+from tests.support.builders import build_pd_store
 
 
 @pytest.mark.parametrize(("beat_at", "shown"), [(93.0, ("<10s", "dim")), (85.0, ("23s", "warn"))])
 def test_only_overdue_heartbeat_ages_between_polls(beat_at, shown):
-    store = PdStore(1, "tikv0", "Up", None, 4, 12, 1, at=100.0, beat_at=beat_at)
+    store = build_pd_store(1, "tikv0", at=100.0, beat_at=beat_at)
     assert describe_heartbeat(store, 108.0) == shown

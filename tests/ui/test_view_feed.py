@@ -73,7 +73,7 @@ def test_no_frames_while_paused_or_starting() -> None:
         assert feed.poll_frame() is None
 
 
-def test_idle_feed_ticks_the_clock_and_draws_changes_at_once() -> None:
+def test_idle_feed_ticks_the_clock_and_draws_changes_immediately() -> None:
     session = ManualClockSession(fakes.build_view())
     feed = ViewFeed(session)
     feed.poll_frame()
@@ -91,7 +91,7 @@ def test_idle_feed_ticks_the_clock_and_draws_changes_at_once() -> None:
 
 
 class MeasuredSession(ManualClockSession):
-    """A session whose figures change all the time, and whose news change only when a test says so."""
+    """A session whose metrics change constantly, and whose state changes only when a test changes it."""
 
     happened = 0
 

@@ -22,7 +22,7 @@ def test_valid_quantity_is_parsed(text: str, unit: str, number: float) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "unit", "said"),
+    ("text", "unit", "message"),
     [
         ("5 GiB", "s", "5 GiB is not a finite number of s; accepted units: ms, s, sec, m, min, h"),
         ("soon", "s", "soon is not a finite number of s"),
@@ -33,6 +33,6 @@ def test_valid_quantity_is_parsed(text: str, unit: str, number: float) -> None:
         ("nan", "s", "is not a finite number"),
     ],
 )
-def test_invalid_quantity_is_refused(text: str, unit: str, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_invalid_quantity_is_refused(text: str, unit: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         parse_quantity(text, unit)

@@ -39,7 +39,7 @@ def build_campaign(**fields: Any) -> Campaign:
 
 @dataclass
 class CampaignSession:
-    """A fake session whose runs end as told, each after `took` seconds with `bad` of them outside any SLO."""
+    """A fake session with scripted run results. Each run lasts `took` seconds and violates the SLOs for `bad`."""
 
     db: Database
     ends: dict[str, dict[str, Any]] = field(default_factory=dict)
@@ -103,8 +103,8 @@ async def stage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
 
 async def begin_campaign(stage: CampaignSession, plan: Campaign, id_: str = "c1") -> str:
     stored = StoredCampaign(
-        id_, plan.title, plan.source, plan.digest, plan.budget, plan.stop_on, {}, "lab", "LIVE", "lab/1", 1000.0, None,
-        CampaignState.INTERRUPTED, "",
+        id_, plan.title, plan.source, plan.digest, plan.budget, plan.stop_on, options={}, project="lab",
+        mode="LIVE", lab="lab/1", began_wall=1000.0, ended_wall=None, state=CampaignState.INTERRUPTED, reason="",
     )  # fmt: skip
     await campaigns.add_campaign(stage.db, stored, plan)
     return id_

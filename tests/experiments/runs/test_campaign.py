@@ -130,7 +130,7 @@ async def test_process_that_lost_the_lease_stops(stage: CampaignSession) -> None
     await stage.db.execute("UPDATE leases SET holder = 'another' WHERE name = 'campaign'")
     with pytest.raises(CampaignError, match="taken over"):
         await first
-    assert (await read_campaign_record(stage)).items[0].state is ItemState.RUNNING, "which is the other one's to say"
+    assert (await read_campaign_record(stage)).items[0].state is ItemState.RUNNING, "the other process owns this state"
 
 
 async def test_the_trend_compares_the_same_experiment(stage: CampaignSession) -> None:

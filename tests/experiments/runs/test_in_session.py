@@ -29,7 +29,7 @@ ONE_TARGET, MANY_TARGETS = "tier-client", "domain-n-2"
 
 @dataclass
 class ExperimentSession:
-    """A fake session with its clock, rights, notes and tasks."""
+    """A fake session with its clock, permissions, notes and tasks."""
 
     read_only: str = ""
     limit: int = 1
@@ -96,7 +96,7 @@ class Execution:
             GateResult("Repeatability", mandatory=False, passed=True, message="again"),
         )
         return Run(
-            "r1", e, Status.CONFIRMED, Outcome.COMPLETE, "so it was", "lab", "LIVE", 0.0, 1.0,
+            "r1", e, Status.CONFIRMED, Outcome.COMPLETE, "so it was", "lab", "LIVE", began_wall=0.0, ended_wall=1.0,
             verdicts=(CriterionVerdict("stores >= 2", "3", passed=True),), gates=gates,
         )  # fmt: skip
 
@@ -143,7 +143,7 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
     await stage.wait_until_ended()
     (seen,) = during
     assert (seen.running, seen.phase) == (True, "fault")
-    assert seen.steps == ((5.0, "injected", "kill on tikv1"),), "what a run says is cleaned"
+    assert seen.steps == ((5.0, "injected", "kill on tikv1"),), "run output is sanitized"
     assert next(g for g in seen.gauges if g.name == "throughput").live == 100.0
     assert len(seen.gates) == 5
     run = ours.run
@@ -151,7 +151,7 @@ async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> No
     assert (run.running, run.status) == (False, "HYPOTHESIS_CONFIRMED")
     assert run.summary.verdict.startswith("PASS")
     assert run.verdicts == (("stores >= 2", "3", True),)
-    assert run.gates == (("Rollback Complete", "COMPLETE", True),), "those that decide, and no others"
+    assert run.gates == (("Rollback Complete", "COMPLETE", True),), "only mandatory gates are listed"
     assert run.report == str(HOME_FOLDER / "experiments" / "r1" / "report.md")
 
 

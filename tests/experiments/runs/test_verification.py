@@ -14,7 +14,7 @@ from console.cli.main import run as command
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.runs.run_files import write_run_files
 from console.experiments.runs.verification import REPORT_FILES, CheckResult, check_cluster, check_evidence, find_errors
-from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Store
+from console.model.cluster import Cluster, Member, Probe, Regions, Store
 from console.model.fault import Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.platforms.docker.lab import _parse_time
@@ -22,6 +22,7 @@ from console.storage import Database, audit, runs, started_runs
 from console.storage.journal import Journal
 from console.util.structs import replace
 from tests.experiments.fake_world import FakeWorld, run_experiment
+from tests.support.builders import build_pd_store
 
 RUN_LOCATION = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
 
@@ -103,7 +104,7 @@ async def test_injections_outside_the_run_are_not_counted(tmp_path: Path) -> Non
 
 
 HEALTHY_PROBE, LOST_PROBE = Probe(Reach.OK, at=1.0), Probe(Reach.REFUSED, at=1.0, misses=5)
-UP_STORE = PdStore(1, "a", "Up", None, 4, 12, None)
+UP_STORE = build_pd_store(1, "a", slow_score=None)
 HEALTHY_PROBES = {"tikv0": {"status": HEALTHY_PROBE}, "pd0": {"ping": HEALTHY_PROBE}}
 HEALTHY_CLUSTER = Cluster(
     t=1.0,

@@ -14,7 +14,7 @@ from console.extras.advisor.wording import parse_question
 
 from .grounds import ask_advisor
 
-FOLDER = "docs"  # of the made-up pages, which are no citations
+FOLDER = "docs"  # a constant, so that the fake page paths are not checked as citations
 ROWS = "\n".join(f"| `valve{n}` | opens pipe {n} |" for n in range(60))
 PAGES = {
     "docs/index.md": "# Manual\n## Use\n- [Garden](garden.md): horticulture.\n## Develop\n- [Design](design.md)",

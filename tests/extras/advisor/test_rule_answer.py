@@ -248,7 +248,10 @@ async def test_demos_are_counted_apart_from_experiments(monkeypatch: pytest.Monk
 @pytest.mark.parametrize("question", ["which experiments failed", "did my last experiment pass"])
 async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypatch: pytest.MonkeyPatch) -> None:
     results = {"Demo: a": "HYPOTHESIS_CONFIRMED", "N-1": "HYPOTHESIS_REJECTED", "N-2": "HYPOTHESIS_CONFIRMED"}
-    entries = tuple(ReportEntry("r1", name, status, "", "", "LIVE", 0.0, 1.0) for name, status in results.items())
+    entries = tuple(
+        ReportEntry("r1", name, status, rollback="", why="", mode="LIVE", began_wall=0.0, took_s=1.0)
+        for name, status in results.items()
+    )
     monkeypatch.setattr("console.session.run_reports.Reports.list_runs", AsyncMock(return_value=entries))
     answer = await ask_advisor(None, question)
     assert "HYPOTHESIS_REJECTED" in answer.text

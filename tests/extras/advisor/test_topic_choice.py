@@ -31,7 +31,7 @@ def test_every_example_has_a_topic_and_every_topic_twenty_examples() -> None:
     index = load_index()
     assert {e.topic for e in index.examples} == {*QUESTION_TOPICS, MANUAL_TOPIC}
     texts = [e.text for e in index.examples if e.topic != MANUAL_TOPIC]
-    assert len(texts) == len(set(texts)), "an example stands under one topic alone"
+    assert len(texts) == len(set(texts)), "each example belongs to one topic"
     for name in ("health", "repair", "blocked", "injected", "history", "next"):
         assert sum(e.topic == name for e in index.examples) >= 20, name
 

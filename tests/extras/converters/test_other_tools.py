@@ -139,10 +139,10 @@ def test_workflow_is_converted_to_ordered_steps(tmp_path: Path) -> None:
     assert (first.kind, first.duration_s, first.after_s) == ("cpu-stress", 9, 9)
     assert between.reverts, "the first fault is gone before the second begins"
     assert (second.kind, second.params, second.before_s) == ("crash-loop", {"times": 4, "every": 5}, 7)
-    assert second.after_s == 5, "injecting it takes as long as the deaths"
+    assert second.after_s == 5, "the kills use up the rest of the deadline"
     assert any("StatusCheck" in line for line in lines)
     assert any("'gone' is skipped: template not found" in line for line in lines)
-    assert any("is skipped: there are more than" in line for line in lines), "a template that names itself ends"
+    assert any("is skipped: there are more than" in line for line in lines), "recursion is bounded"
 
 
 def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
@@ -189,7 +189,7 @@ def test_litmus_experiment_provides_defaults_for_chaos_engine(tmp_path: Path) ->
     step = convert_single(tmp_path, definition, build_engine("pod-cpu-hog", TOTAL_CHAOS_DURATION="20"))
     assert (step.duration_s, step.params) == (20, {"workers": 4})
     step = convert_single(tmp_path, definition)
-    assert (step.target, step.duration_s) == ("random", 60), "alone, it names no application"
+    assert (step.target, step.duration_s) == ("random", 60), "without an engine, there is no selector"
 
 
 @pytest.mark.parametrize("form", ["list", "mapping", "answer", "single"])
@@ -220,8 +220,8 @@ def test_unconvertible_file_reports_reason(tmp_path: Path) -> None:
     path.write_text(yaml.safe_dump(build_chaos("KernelChaos", **STORES)))
     text, lines = import_file(path)
     assert text == ""
-    said = "no equivalent fault for KernelChaos; see `chaos-console faults`"
-    assert lines == [f"{path}:5: spec: {said}"]
+    message = "no equivalent fault for KernelChaos; see `chaos-console faults`"
+    assert lines == [f"{path}:5: spec: {message}"]
 
 
 @pytest.mark.parametrize(

@@ -45,6 +45,7 @@ from console.session.live import Session
 from console.sim.scenarios.scenario import load_scenarios
 from console.storage.database import open_database
 from console.storage.drill_attempts import Attempt, add_attempt, delete_attempts, list_attempts
+from tests.support.builders import build_attempt
 from tests.ui.fakes import build_view
 from tests.ui.happenings import build_injection
 
@@ -188,7 +189,10 @@ def test_planted_postmortem_flaws_match_review_findings() -> None:
 
 
 def _build_passed_attempts(who: str = "ann", at: float = NOW) -> list[Attempt]:
-    return [Attempt(who, d.name, d.level, 1, 90, 0, 20.0, "", at + n) for n, d in enumerate(load_drills().values())]
+    return [
+        build_attempt(who, drill=d.name, level=d.level, points=90, at_wall=at + n)
+        for n, d in enumerate(load_drills().values())
+    ]
 
 
 def test_next_drill_advances_and_repeats_after_days() -> None:
@@ -201,9 +205,9 @@ def test_next_drill_advances_and_repeats_after_days() -> None:
 
 
 def test_team_summary_shows_levels_and_retention() -> None:
-    again = [Attempt("ann", "dead-store", 1, 9, p, 0, 20.0, "", NOW + 2 * REPEAT_AFTER_S) for p in (20, 95)]
+    again = [build_attempt("ann", seed=9, points=p, at_wall=NOW + 2 * REPEAT_AFTER_S) for p in (20, 95)]
     ann, bob = list_learners(
-        [*_build_passed_attempts(), *again, Attempt("bob", "dead-store", 1, 1, 30, 0, 9.0, "", NOW)], load_drills()
+        [*_build_passed_attempts(), *again, build_attempt("bob", points=30, seconds=9.0, at_wall=NOW)], load_drills()
     )
     assert (ann.who, ann.passed, ann.levels, ann.kept) == ("ann", 20, (1, 2, 3, 4), 0.5)
     assert (bob.passed, bob.levels, bob.kept) == (0, (), None)
@@ -212,7 +216,7 @@ def test_team_summary_shows_levels_and_retention() -> None:
 async def test_attempts_are_stored_by_person(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         for who, points in (("ann", 90), ("bob", 20), ("ann", 40)):
-            await add_attempt(db, Attempt(who, "dead-store", 1, 7, points, 1, 20.5, "kill tikv1"))
+            await add_attempt(db, build_attempt(who, seed=7, points=points, hints=1, seconds=20.5, answer="kill tikv1"))
         assert [a.points for a in await list_attempts(db, "ann")] == [90, 40]
         assert await delete_attempts(db, "ann", "dead-store") == 2
         assert [a.who for a in await list_attempts(db)] == ["bob"]

@@ -9,25 +9,25 @@ from console.extras.synthesis.claim import split_statements
 
 from .fake_classifier import REWORDED_PAIR, FakeClassifier
 
-FIGURES = "Ann: The store recovers within 30 s.\nBo: The store recovers within 90 s."
+CONFLICTING_NUMBERS = "Ann: The store recovers within 30 s.\nBo: The store recovers within 90 s."
 
 
 @pytest.mark.parametrize(
-    ("text", "evaluate", "finders"),
+    ("text", "classifier", "finders"),
     [
         (REWORDED_PAIR, FakeClassifier(), ["local model: fake"]),
         (REWORDED_PAIR, FakeClassifier(scores=(1.0, 0.5)), []),
         (REWORDED_PAIR, FakeClassifier(similarity=0.4), ["local model: fake"]),
         (REWORDED_PAIR, FakeClassifier(similarity=0.2), []),
         ("Logs go to Loki.\nMetrics stay in Prometheus.", FakeClassifier(similarity=0.4), []),
-        (FIGURES, FakeClassifier(), ["rule of thumb: different figures; local model: fake"]),
-        (FIGURES, FakeClassifier(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
+        (CONFLICTING_NUMBERS, FakeClassifier(), ["rule of thumb: different figures; local model: fake"]),
+        (CONFLICTING_NUMBERS, FakeClassifier(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
     ],
 )
 def test_pair_is_listed_once_with_its_detection_methods(
-    text: str, evaluate: FakeClassifier, finders: list[str]
+    text: str, classifier: FakeClassifier, finders: list[str]
 ) -> None:
-    found, _ = local_reader.find_contradictions(split_statements({"n": text}), evaluate)
+    found, _ = local_reader.find_contradictions(split_statements({"n": text}), classifier)
     assert [c.found_by for c in found] == finders
 
 
@@ -44,13 +44,13 @@ def test_pair_is_listed_once_with_its_detection_methods(
     ],
 )
 def test_statements_that_cannot_contradict_are_not_evaluated(text: str) -> None:
-    evaluate = FakeClassifier()
-    local_reader.find_contradictions(split_statements({"n": text}), evaluate)
-    assert not evaluate.asked
+    classifier = FakeClassifier()
+    local_reader.find_contradictions(split_statements({"n": text}), classifier)
+    assert not classifier.asked
 
 
 def test_pair_count_is_capped_with_a_note() -> None:
-    evaluate, text = FakeClassifier(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
-    _, notes = local_reader.find_contradictions(split_statements({"n": text}), evaluate)
-    assert len(evaluate.asked) == local_reader.MAX_EVALUATED_PAIRS
+    classifier, text = FakeClassifier(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
+    _, notes = local_reader.find_contradictions(split_statements({"n": text}), classifier)
+    assert len(classifier.asked) == local_reader.MAX_EVALUATED_PAIRS
     assert "only the 300 most similar of 435 pairs" in notes[-1]

@@ -22,8 +22,9 @@ def build_run(status: str = "HYPOTHESIS_CONFIRMED", **facts: Any) -> StoredRun:
         "chaos-console": {**AGREEING_FACTS, **facts},
     }
     return StoredRun(
-        "r1", "A store lost", "", "infra", "", 1, status, "COMPLETE", "why", "lab", "LIVE", 0.0, 9.0, 0.3, 5.0, "/r1",
-        journal,
+        "r1", "A store lost", source="", type="infra", scope="", max_targets=1, status=status, rollback="COMPLETE",
+        why="why", project="lab", mode="LIVE", began_wall=0.0, ended_wall=9.0, detection_s=0.3, recovery_s=5.0,
+        folder="/r1", journal=journal,
     )  # fmt: skip
 
 

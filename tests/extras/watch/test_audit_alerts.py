@@ -39,7 +39,7 @@ async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
         ]
         assert await alerts.collect_due_alerts() == []
         outages = (await load_period_figures(db, 2500.0, 1e11, "LIVE")).outages
-    assert outages == [], "a finding of an experiment is no incident"
+    assert outages == [], "an experiment finding is not an incident"
 
 
 async def test_forged_requests_are_counted_in_one_audit_row(tmp_path):

@@ -38,7 +38,7 @@ def read_dashboard() -> Any:
 
 
 def list_metrics(query: str) -> set[str]:
-    """Return the metrics of a PromQL query: words that are no function, label or text."""
+    """Return the metric names in a PromQL query, skipping functions, labels and strings."""
     bare = re.sub(r'"[^"]*"|\{[^{}]*\}|\[[^\]]*\]', " ", re.sub(r'"[^"]*"', "", query))
     bare = re.sub(r"\b(by|on|ignoring|without)\s*\([^)]*\)", " ", bare)
     return set(re.findall(r"\b[a-z_][a-z0-9_]*\b(?!\s*\()", bare)) - PROMQL_WORDS

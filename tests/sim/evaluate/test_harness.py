@@ -105,7 +105,7 @@ def test_flight_is_deterministic() -> None:
 @pytest.mark.thorough
 def test_sham_fault_raises_no_incident() -> None:
     """A sham fault installs harmless rules and serves as a control."""
-    sham = run_flight(EvalCase("sham", "sham", "store", "full", "target", 4, 20.0, control=True))
+    sham = run_flight(EvalCase("sham", "sham", "store", "full", "target", seed=4, lasts_s=20.0, control=True))
     assert all(view.incidents == () for view in sham.results_by_mode.values())
 
 
@@ -113,13 +113,15 @@ def test_sham_fault_raises_no_incident() -> None:
 @pytest.mark.parametrize(("act", "fault"), [("cut", "partition"), ("pause", "pause")])
 def test_direct_probe_distinguishes_a_partition_from_a_pause(act: str, fault: str) -> None:
     """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
-    reported = run_flight(EvalCase(act, act, "store", "full", "target", 6, 12.0, component="target", faults=(fault,)))
+    reported = run_flight(
+        EvalCase(act, act, "store", "full", "target", seed=6, lasts_s=12.0, component="target", faults=(fault,))
+    )
     assert score_flight(reported, "data-plane").right
 
 
 @pytest.mark.thorough
 def test_flight_error_identifies_its_case() -> None:
-    broken = EvalCase("odd", "no such act", "store", "full", "target", 1, 10.0)
+    broken = EvalCase("odd", "no such act", "store", "full", "target", seed=1, lasts_s=10.0)
     with pytest.raises(harness.FlightError, match="odd full target seed 1"):
         harness.run_flights([broken], processes=1)
 

@@ -22,7 +22,7 @@ from console.sim.server import SimServer
 pytestmark = pytest.mark.thorough
 
 TARGET, DEADLINE_S = "tikv1", 120
-MIN_HEARD_S = 20  # by then every question has been asked
+MIN_OBSERVED_S = 20  # by then every endpoint has been polled
 KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
 ROUND_FIELDS_OF_A_STALL = {"stalled", "waited_s"}  # only a round with an open read has them
 UNCOMPARED_KINDS = ("tcp", REGION_LIST_KIND)  # the list of regions is for the map, and no detector reads it
@@ -30,7 +30,7 @@ Shapes = dict[tuple[str, str], set[str]]
 
 
 def list_shapes(stream: Iterable[Observation]) -> Shapes:
-    """Return the fields of the good answers, by the family of their source and their kind."""
+    """Return the fields of successful responses, by source type and observation kind."""
     shapes: Shapes = defaultdict(set)
     for obs in stream:
         data = obs.data[0] if isinstance(obs.data, list) and obs.data else obs.data
@@ -49,7 +49,7 @@ def list_shapes(stream: Iterable[Observation]) -> Shapes:
 
 
 def evaluate(stream: Iterable[Observation]) -> tuple[Reach, set[str]]:
-    """Return how the target's port answers in the end, and the faults that are diagnosed there."""
+    """Return the target's last probe result and the faults diagnosed on it."""
     pipeline = DiagnosisPipeline()
     for obs in stream:
         pipeline.feed(obs)
@@ -59,9 +59,9 @@ def evaluate(stream: Iterable[Observation]) -> tuple[Reach, set[str]]:
 
 @pytest.mark.parametrize(("fault", "reach"), [("kill", Reach.REFUSED), ("pause", Reach.SILENT)])
 async def test_simulated_observer_matches_real_sources(tmp_path: Path, fault: str, reach: Reach) -> None:
-    copied: list[Observation] = []
+    simulated: list[Observation] = []
     with SimServer() as sim:
-        sim.call(lambda world: SimObserver(world, copied.append, stalls=False))
+        sim.call(lambda world: SimObserver(world, simulated.append, stalls=False))
         session = await open_session(Options(home=tmp_path, address=sim.addresses.docker_host))
 
         async def wait_until(is_seen: Callable[[], bool]) -> None:
@@ -69,19 +69,19 @@ async def test_simulated_observer_matches_real_sources(tmp_path: Path, fault: st
                 while not is_seen():  # noqa: ASYNC110 - a stream has no event
                     await asyncio.sleep(0.5)
 
-        def has_heard_all(cluster: Cluster) -> bool:
-            has_figures = all(s.metrics and cluster.instances[n].stats for n, s in cluster.stores.items())
-            return cluster.t > MIN_HEARD_S and has_figures and "rules" in cluster.config
+        def has_all_sources(cluster: Cluster) -> bool:
+            has_metrics = all(s.metrics and cluster.instances[n].stats for n, s in cluster.stores.items())
+            return cluster.t > MIN_OBSERVED_S and has_metrics and "rules" in cluster.config
 
         try:
             await session.start()
-            await wait_until(lambda: has_heard_all(session.view().cluster))
+            await wait_until(lambda: has_all_sources(session.view().cluster))
             sim.call(lambda world: ACT_BY_NAME[fault](world, [world.find_container(TARGET)], 1.0))
             await wait_until(
-                lambda: evaluate(copied)[0] is session.view().cluster.get_port_probe(TARGET).reach is reach
+                lambda: evaluate(simulated)[0] is session.view().cluster.get_port_probe(TARGET).reach is reach
             )
         finally:
             await session.close("over")
     real = list(read_record(session.resources.recording.path).observations)
-    assert list_shapes(copied) == list_shapes(real)
-    assert evaluate(copied) == evaluate(real) == (reach, {fault})
+    assert list_shapes(simulated) == list_shapes(real)
+    assert evaluate(simulated) == evaluate(real) == (reach, {fault})

@@ -119,7 +119,7 @@ def test_score_lists_excluded_faults() -> None:
 
 
 # The points that a record loses, host-aware and without the engine's view, in which some faults have no source
-# (docs/internals/evaluation.md). A better result fails too, so that this table stays at the measured figures.
+# (docs/internals/evaluation.md). A better result fails too, so that this table stays at the measured values.
 LOST_POINTS = {
     "bandwidth_store_leader": (0, 0.4),
     "cpu_quota_leader": (0, 0.4),

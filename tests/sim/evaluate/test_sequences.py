@@ -36,7 +36,19 @@ def test_report_lists_exclusions_and_missed_thresholds() -> None:
     injected = Counter({FaultClass.EXPLICIT: 4, FaultClass.GRAY_WITH_IMPACT: 2, FaultClass.GRAY_WITHOUT_IMPACT: 5})
     correct = Counter({FaultClass.EXPLICIT: 3, FaultClass.GRAY_WITH_IMPACT: 2, FaultClass.GRAY_WITHOUT_IMPACT: 1})
     mistakes = ("pause tikv0 from 9 to 30s: no incident",)
-    sequences = summarize_sequences([SequenceResult(7, injected, correct, 0, 0, mistakes, 300.0)])
+    sequences = summarize_sequences(
+        [
+            SequenceResult(
+                seed=7,
+                injected=injected,
+                correct=correct,
+                unexplained_count=0,
+                revised_count=0,
+                mistakes=mistakes,
+                simulated_s=300.0,
+            )
+        ]
+    )
     result = {**build_result([], modes=()), "sequences": sequences}
     page = render_markdown(result)
     assert "| injected faults excluded | 5 (5: no client impact), 1 of them diagnosed |" in page

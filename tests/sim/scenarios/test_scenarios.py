@@ -31,7 +31,7 @@ def test_scenario_has_all_required_fields(scenario: Scenario) -> None:
     assert not scenario.stage.act or scenario.stage.act in {*ACT_BY_NAME, "stall"}
     assert all(word in load_signatures() for word in scenario.answer.faults if word != "none")
     if scenario.where == "live":
-        assert scenario.kinds, "what can be injected live has a kind"
+        assert scenario.kinds, "a live scenario needs a fault type"
 
 
 def test_uncheckable_scenario_gives_its_reason() -> None:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
-from console.model.cluster import Cluster, PdStore, Store
+from console.model.cluster import Cluster, Store
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
+from tests.support.builders import build_pd_store
 
 
 def build_cluster(available: str) -> Cluster:
-    pd = PdStore(1, "tikv0:20160", "Up", 1, 4, 12, 1, capacity="100GiB", available=available)
+    pd = build_pd_store(1, "tikv0:20160", last_heartbeat_ns=1, capacity="100GiB", available=available)
     return Cluster(t=10, stores={"tikv0": Store("tikv0", pd=pd)})
 
 
