@@ -33,7 +33,7 @@ def test_a_number_may_have_a_unit() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("[observe]\npoll = 'fast'\n", "observe.poll"),
         ("[record]\ndays = '2 GB'\n", "record.days: 2 GB is not a finite number of days; accepted units: ms, s"),
@@ -57,11 +57,11 @@ def test_a_number_may_have_a_unit() -> None:
         ("#" * 2_000_000, "too large for a config file"),
     ],
 )
-def test_bad_file_is_a_one_line_error_with_its_path(text: str, said: str) -> None:
+def test_bad_file_is_a_one_line_error_with_its_path(text: str, message: str) -> None:
     get_config_path().write_bytes(text.encode("latin-1"))
     with pytest.raises(SettingsError) as error:
         load_settings()
-    assert said in str(error.value)
+    assert message in str(error.value)
     assert str(get_config_path()) in str(error.value)
     assert "\n" not in str(error.value)
 

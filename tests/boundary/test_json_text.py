@@ -12,7 +12,7 @@ SMALL_CAP = Cap(1_000_000, 1000)
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("[" * 990 + "]" * 990, "nested deeper"),
         ("[" * 60 + "]" * 60, "nested deeper"),
@@ -23,8 +23,8 @@ SMALL_CAP = Cap(1_000_000, 1000)
         ('"' + "x" * 1_000_001 + '"', "more than 1 MB"),
     ],
 )
-def test_json_beyond_the_limits_is_a_one_line_error(text: str, said: str) -> None:
-    with pytest.raises(ExcessError, match=said):
+def test_json_beyond_the_limits_is_a_one_line_error(text: str, message: str) -> None:
+    with pytest.raises(ExcessError, match=message):
         decode_json(text, SMALL_CAP)
 
 

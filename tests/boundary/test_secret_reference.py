@@ -25,15 +25,15 @@ def test_vault_reference_resolves_to_its_field(held: object) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "said"),
+    ("answer", "message"),
     [
         (LocalResponse(403, {"errors": ["permission denied"]}), "Vault returned HTTP 403"),
         (LocalResponse(200, {"data": {"data": {"other": "x"}}}), "no text field of that name"),
         (LocalResponse(0), "no response"),
     ],
 )
-def test_vault_failure_is_a_one_line_error(answer: LocalResponse, said: str) -> None:
-    with serve_http(LocalHttp(answer)) as url, pytest.raises(MissingSecretError, match=said) as raised:
+def test_vault_failure_is_a_one_line_error(answer: LocalResponse, message: str) -> None:
+    with serve_http(LocalHttp(answer)) as url, pytest.raises(MissingSecretError, match=message) as raised:
         resolve_secret("vault:secret/data/chaos#pager", {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"})
     assert "\n" not in str(raised.value)
 

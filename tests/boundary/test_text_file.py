@@ -38,7 +38,7 @@ def test_every_encoding_gives_the_same_text(raw: bytes, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("raw", "said"),
+    ("raw", "message"),
     [
         (TEXT.encode("cp1252"), r"line 1 is not UTF-8 .probably a legacy encoding .* save it as UTF-8"),
         (b"a picture\0\1\2 and more bytes", "not a text file"),
@@ -48,8 +48,8 @@ def test_every_encoding_gives_the_same_text(raw: bytes, tmp_path: Path) -> None:
     ],
     ids=range(5),
 )
-def test_undecodable_file_is_refused(raw: bytes, said: str) -> None:
-    with pytest.raises(ValueError, match=said):
+def test_undecodable_file_is_refused(raw: bytes, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         decode_text(raw, CAP)
 
 

@@ -42,11 +42,11 @@ async def test_hostile_pd_response_is_a_bad_answer(first: bytes, more: bytes, sa
     assert said in answer.message
 
 
-@pytest.mark.parametrize(("first", "more", "said"), HOSTILE_ANSWERS)
-async def test_hostile_engine_response_is_an_error(first: bytes, more: bytes, said: str) -> None:
+@pytest.mark.parametrize(("first", "more", "message"), HOSTILE_ANSWERS)
+async def test_hostile_engine_response_is_an_error(first: bytes, more: bytes, message: str) -> None:
     async with serve_bytes(first, more) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"), deadline_s=10)
-        with pytest.raises(EngineError, match=said):
+        with pytest.raises(EngineError, match=message):
             await engine.read_version()
         await engine.close()
 
@@ -80,18 +80,18 @@ async def test_trickling_engine_response_times_out() -> None:
 
 
 @pytest.mark.parametrize(
-    ("first", "more", "said"),
+    ("first", "more", "message"),
     [
         pytest.param(JSON_HEADERS + b"\r\n", b"x 1\n" * 20_000, "more than 6 MB", id="endless"),
         pytest.param(JSON_HEADERS + b"\r\n" + b"\n" * 300_000, b"", "more than 200,000 lines", id="many"),
         pytest.param(JSON_HEADERS + GZIP_HEADER + gzip.compress(b"\n" * 10_000_000), b"", "compressed", id="bomb"),
     ],
 )
-async def test_hostile_metrics_page_is_a_source_error(first: bytes, more: bytes, said: str) -> None:
+async def test_hostile_metrics_page_is_a_source_error(first: bytes, more: bytes, message: str) -> None:
     async with serve_bytes(first, more) as where:
         source = StoreMetricsSource("tikv0", lambda: f"http://{where}", Clock(), lambda _: None)
         connections = HttpConnections(NO_TLS)
-        with pytest.raises(SourceError, match=said):
+        with pytest.raises(SourceError, match=message):
             await source._observe_once(connections)
         await connections.close()
 

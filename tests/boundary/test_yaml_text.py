@@ -11,7 +11,7 @@ ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         pytest.param(ALIAS_BOMB, "more than 100,000 items", id="aliases"),
         pytest.param("- " * 250_000, "nested deeper", id="block"),
@@ -22,8 +22,8 @@ ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}
         pytest.param("a: 0x" + "f" * 500, "a number that exceeds 64 bits", id="hexadecimal"),
     ],
 )
-def test_yaml_beyond_the_limits_is_a_one_line_error(text: str, said: str) -> None:
-    with pytest.raises(ExcessError, match=said):
+def test_yaml_beyond_the_limits_is_a_one_line_error(text: str, message: str) -> None:
+    with pytest.raises(ExcessError, match=message):
         decode_yaml(text, EXPERIMENT_FILE)
 
 

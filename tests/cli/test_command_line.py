@@ -19,7 +19,7 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
 
 
 @parametrize_first_quick(
-    ("arguments", "code", "said"),
+    ("arguments", "code", "message"),
     [
         (("stauts",), 2, "did you mean 'status'"),
         (("--bogus",), 2, "--bogus"),
@@ -61,10 +61,10 @@ NO_ENGINE = ("--docker-host", "unix:///no/such.sock")
         ((), 2, "terminal"),
     ],
 )
-def test_failure_prints_one_line_and_sets_the_exit_code(arguments: tuple[str, ...], code: int, said: str) -> None:
+def test_failure_prints_one_line_and_sets_the_exit_code(arguments: tuple[str, ...], code: int, message: str) -> None:
     result = run_console(*arguments)
     assert result.returncode == code, result.stderr
-    assert said in result.stderr
+    assert message in result.stderr
     assert "Traceback" not in result.stderr
     assert len(result.stderr.strip().splitlines()) == 1
 

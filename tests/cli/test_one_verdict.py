@@ -52,7 +52,7 @@ class OnePd(LocalHttp):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("schedule", "status", "code", "said"),
+    ("schedule", "status", "code", "message"),
     [
         ({}, {}, 0, ""),
         ({"halt-scheduling": "true"}, {}, 1, "scheduling-stopped"),  # PD reports its configuration last
@@ -62,9 +62,9 @@ class OnePd(LocalHttp):
     ids=["well", "halted", "no limits", "full"],
 )
 def test_both_commands_give_the_same_verdict(
-    schedule: dict[str, Any], status: dict[str, Any], code: int, said: str, capfd: pytest.CaptureFixture[str]
+    schedule: dict[str, Any], status: dict[str, Any], code: int, message: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
     with serve_http(OnePd(schedule, status)) as url:
         for command in (["status"], ["incidents", "--wait", "1"]):
             assert run([*command, "--pd", url]) == code
-            assert said in capfd.readouterr().out
+            assert message in capfd.readouterr().out

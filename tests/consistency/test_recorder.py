@@ -106,7 +106,7 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("bug", "act", "said"),
+    ("bug", "act", "message"),
     [
         (PlantedBug.LOST_WRITE, FaultWord.ISOLATE_PEERS, "although"),
         (PlantedBug.LOST_WRITE, FaultWord.KILL, "although"),
@@ -114,10 +114,10 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
         (PlantedBug.DOUBLE_SWAP, "nothing", "only this swap"),
     ],
 )
-def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, said: str) -> None:
+def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, message: str) -> None:
     analysis = check(act, bug=bug)[0].analysis
     assert analysis.verdict is Verdict.VIOLATED
-    assert said in analysis.reason
+    assert message in analysis.reason
     assert 1 <= len(analysis.evidence) <= 5
 
 

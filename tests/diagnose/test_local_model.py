@@ -95,7 +95,7 @@ async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server
 
 
 @pytest.mark.parametrize(
-    ("scenario", "said"),
+    ("scenario", "message"),
     [
         ("400", "exceeds the available context size"),
         ("401", "ANTHROPIC_API_KEY"),
@@ -108,10 +108,10 @@ async def test_prompt_processing_is_limited_only_by_total_timeout(server: Server
         ("stall", "raise diagnose.silence"),
     ],
 )
-async def test_each_failure_has_specific_message(server: Server, scenario: str, said: str) -> None:
+async def test_each_failure_has_specific_message(server: Server, scenario: str, message: str) -> None:
     server[0].queue_scenarios([scenario])
     _, line = await collect_failure(create_client(server[1], silence=0.3 if scenario == "stall" else None))
-    assert said in line
+    assert message in line
 
 
 @pytest.mark.thorough

@@ -51,7 +51,7 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("scenario", "said", "keeps"),
+    ("scenario", "message", "keeps"),
     [
         ("error", "overloaded_error mid-response", True),
         ("refusal", "declined", False),
@@ -66,25 +66,25 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
     ],
 )
 async def test_each_failure_has_specific_message_and_keeps_partial_text(
-    endpoint: ScriptedEndpoint, scenario: str, said: str, keeps: bool
+    endpoint: ScriptedEndpoint, scenario: str, message: str, keeps: bool
 ) -> None:
     endpoint.queue_scenarios([scenario])
     kept, line = await collect_failure(create_diagnostician(endpoint))
-    assert said.lower() in line.lower()
+    assert message.lower() in line.lower()
     assert bool(kept) is keeps
     assert len(endpoint.requests) == 1, "no automatic retry"
 
 
 @pytest.mark.parametrize(
-    ("scenario", "said"), [("stall", "no data for"), ("hang", "response timed out"), ("pings", "response timed out")]
+    ("scenario", "message"), [("stall", "no data for"), ("hang", "response timed out"), ("pings", "response timed out")]
 )
-async def test_silent_model_times_out(endpoint: ScriptedEndpoint, scenario: str, said: str) -> None:
+async def test_silent_model_times_out(endpoint: ScriptedEndpoint, scenario: str, message: str) -> None:
     endpoint.queue_scenarios([scenario])
     gap = 30.0 if scenario == "pings" else 0.4
     _, line = await collect_failure(
         create_diagnostician(endpoint, gap_s=gap, whole_s=8.0 if scenario == "stall" else 1.0)
     )
-    assert said in line
+    assert message in line
 
 
 @pytest.mark.parametrize("is_local", [False, True])

@@ -78,7 +78,7 @@ async def _inspect_component(component: str) -> ComponentDetails:
 
 
 @pytest.mark.parametrize(
-    ("name", "asked", "said"),
+    ("name", "asked", "message"),
     [
         ("pd_query", {"path": "../../admin/cache"}, "no such path"),
         ("pd_query", {}, "no such path"),
@@ -89,8 +89,8 @@ async def _inspect_component(component: str) -> ComponentDetails:
         ("exec", {"command": "rm"}, "no such tool"),
     ],
 )
-async def test_forbidden_or_failed_tool_call_is_reported(name: str, asked: dict[str, Any], said: str) -> None:
-    assert said in await build_model_tools().run_tool(name, asked)
+async def test_forbidden_or_failed_tool_call_is_reported(name: str, asked: dict[str, Any], message: str) -> None:
+    assert message in await build_model_tools().run_tool(name, asked)
 
 
 async def test_log_tail_is_truncated_sanitized_and_redacted() -> None:

@@ -165,15 +165,15 @@ def test_variant_changes_only_matrix_fields(target: str, duration: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "axes", "said"),
+    ("name", "axes", "message"),
     [
         ("domain-n-1", {"ms": 5}, "valid axes for domain-n-1 are target, duration"),
         ("infra-api-latency", {"delay": 10**9}, "outside"),
         ("domain-n-1", {"target": ""}, "missing"),
     ],
 )
-def test_invalid_axis_is_refused(name: str, axes: dict[str, Any], said: str) -> None:
-    with pytest.raises(AxisError, match=said):
+def test_invalid_axis_is_refused(name: str, axes: dict[str, Any], message: str) -> None:
+    with pytest.raises(AxisError, match=message):
         build_variant(load_experiment(name), axes)
 
 
@@ -254,7 +254,7 @@ def test_bad_and_unknown_seconds_never_exceed_the_time(steps: list[tuple[float, 
 
 
 @pytest.mark.parametrize(
-    ("limits", "spent", "said"),
+    ("limits", "spent", "message"),
     [
         (Budget(), CampaignSpending(1e9, 1e9, 1e9), ""),
         (Budget(time_s=300), CampaignSpending(300), "time budget: 300 of 300s"),
@@ -272,5 +272,5 @@ def test_bad_and_unknown_seconds_never_exceed_the_time(steps: list[tuple[float, 
         (Budget(slo=SLO_LIMITS), CampaignSpending(bad_s=86.3), ""),
     ],
 )
-def test_budget_is_checked_before_each_run(limits: Budget, spent: CampaignSpending, said: str) -> None:
-    assert budget.find_budget_excess(limits, spent, load_experiment()) == said
+def test_budget_is_checked_before_each_run(limits: Budget, spent: CampaignSpending, message: str) -> None:
+    assert budget.find_budget_excess(limits, spent, load_experiment()) == message

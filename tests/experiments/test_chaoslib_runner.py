@@ -115,7 +115,7 @@ async def test_every_probe_is_checked_against_its_own_tolerance() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("provider", "said"),
+    ("provider", "message"),
     [
         ({"type": "process", "path": "sh", "arguments": ["-c", "echo no >&2; exit 3"]}, "exit code 3: no"),
         ({"type": "process", "path": "no-such-command", "arguments": ""}, "no-such-command"),
@@ -124,8 +124,8 @@ async def test_every_probe_is_checked_against_its_own_tolerance() -> None:
         ({"type": "process", "path": "sleep", "arguments": "60", "timeout": 0.2}, "took too long"),
     ],
 )
-async def test_an_action_that_fails_says_why(provider: dict[str, Any], said: str) -> None:
-    with pytest.raises(RuntimeError, match=said):
+async def test_an_action_that_fails_says_why(provider: dict[str, Any], message: str) -> None:
+    with pytest.raises(RuntimeError, match=message):
         await perform_activity(FOREIGN_EXPERIMENT, {"type": "action", "name": "a", "provider": provider})
 
 

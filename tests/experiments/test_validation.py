@@ -175,10 +175,10 @@ def test_all_problems_are_reported_in_file_order() -> None:
 
 
 @pytest.mark.parametrize(
-    ("raw", "said"), [(b"\xff", "UTF-8"), (b"a: [", "invalid YAML or JSON"), (b"- 1", "mapping"), (b"", "mapping")]
+    ("raw", "message"), [(b"\xff", "UTF-8"), (b"a: [", "invalid YAML or JSON"), (b"- 1", "mapping"), (b"", "mapping")]
 )
-def test_document_that_is_no_experiment_is_refused(raw: bytes, said: str) -> None:
-    with pytest.raises(ReadingError, match=f"^x.yaml.*{said}"):
+def test_document_that_is_no_experiment_is_refused(raw: bytes, message: str) -> None:
+    with pytest.raises(ReadingError, match=f"^x.yaml.*{message}"):
         parse_document(raw, "x.yaml")
 
 

@@ -28,7 +28,7 @@ def list_defaults(kind: str) -> dict[str, float]:
 
 
 @pytest.mark.parametrize(
-    ("kind", "said"),
+    ("kind", "message"),
     [
         ("cpu", "tikv1 uses 8% of a core now"),
         ("cpu-stress", "tikv1 may use 1.5 of 8 cores"),
@@ -38,9 +38,9 @@ def list_defaults(kind: str) -> dict[str, float]:
         ("disk-full", "this fills 1% of the 99 GiB free on tikv1"),
     ],
 )
-def test_ineffective_default_suggests_effective_value(kind: str, said: str) -> None:
+def test_ineffective_default_suggests_effective_value(kind: str, message: str) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), IDLE)
-    assert effect.text.startswith(said)
+    assert effect.text.startswith(message)
     assert not effect.is_felt
     assert effect.offer
     assert describe_wrong_parameter(FAULTS[kind], effect.offer) is None

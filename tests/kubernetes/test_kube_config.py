@@ -100,7 +100,7 @@ def with_user(user: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("text", "context", "said"),
+    ("text", "context", "message"),
     [
         (LAB, "nowhere", r"config: context 'nowhere' not found \(available: lab, other\)"),
         (LAB, "other", "references cluster 'gone', which has no server"),
@@ -141,9 +141,9 @@ def with_user(user: str) -> str:
     ],
     ids=count(),
 )
-def test_bad_kubeconfig_is_a_one_line_error(config: Path, text: str, context: str, said: str) -> None:
+def test_bad_kubeconfig_is_a_one_line_error(config: Path, text: str, context: str, message: str) -> None:
     config.write_text(text)
-    with pytest.raises(PlatformError, match=said) as refused:
+    with pytest.raises(PlatformError, match=message) as refused:
         KubeLogin(load_access(context))
     assert "\n" not in str(refused.value)
 

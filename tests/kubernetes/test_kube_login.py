@@ -113,7 +113,7 @@ async def test_login_before_ui_start_is_reused(front: LoginServer, monkeypatch: 
 
 
 @pytest.mark.parametrize(
-    ("script", "fields", "said"),
+    ("script", "fields", "message"),
     [
         ("", {"command": "./none", "installHint": "Install\n  it."}, "cannot be run: No such file .*; Install it."),
         ("", {"interactiveMode": "Always"}, r"requires a terminal \(interactiveMode: Always\)"),
@@ -127,8 +127,10 @@ async def test_login_before_ui_start_is_reused(front: LoginServer, monkeypatch: 
         (format_answer(token="a"), {"apiVersion": "client.authentication.k8s.io/v1beta1"}, "returned apiVersion"),
     ],
 )
-async def test_invalid_plugin_is_reported(front: LoginServer, script: str, fields: dict[str, str], said: str) -> None:
-    with pytest.raises(PlatformError, match=said):
+async def test_invalid_plugin_is_reported(
+    front: LoginServer, script: str, fields: dict[str, str], message: str
+) -> None:
+    with pytest.raises(PlatformError, match=message):
         await front.open_api(front.write_plugin(script, **fields)).request("GET", "/version")
 
 
@@ -143,7 +145,7 @@ PAGE = {"text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SS
 
 
 @pytest.mark.parametrize(
-    ("answer", "said"),
+    ("answer", "message"),
     [
         ({"status": 302, "headers": {"Location": "/login?state=1"}}, "HTTP 302: a redirect to /login, which"),
         (PAGE, "HTTP 200: Sign in: VPN & SSO$"),
@@ -153,9 +155,9 @@ PAGE = {"text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SS
         ({"text": "welcome"}, "HTTP 200: welcome"),
     ],
 )
-async def test_gateway_error_is_named_and_retryable(front: LoginServer, answer: dict, said: str) -> None:
+async def test_gateway_error_is_named_and_retryable(front: LoginServer, answer: dict, message: str) -> None:
     front.answer = lambda: web.Response(**answer)
-    with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{said}") as failed:
+    with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{message}") as failed:
         await front.open_api({}).request("GET", "/version")
     assert failed.value.retryable
     assert not failed.value.missing  # a revert would take its object for gone
@@ -169,7 +171,7 @@ async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
 
 
 @pytest.mark.parametrize(
-    ("scheme", "refusal", "said"),
+    ("scheme", "refusal", "message"),
     [
         ("http", b"HTTP/1.1 407 Who are you\r\n\r\n", "refused to connect to .*: HTTP 407 Who are you"),
         ("socks5", b"\5\xff", "cannot be used: it requires authentication"),
@@ -177,13 +179,13 @@ async def test_a_websocket_follows_no_redirect(front: LoginServer) -> None:
         ("socks5", b"", "cannot be used: connection refused"),
     ],
 )
-async def test_proxy_failure_identifies_proxy(front: LoginServer, scheme: str, refusal: bytes, said: str) -> None:
+async def test_proxy_failure_identifies_proxy(front: LoginServer, scheme: str, refusal: bytes, message: str) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         proxy = (
             await front.start_proxy(scheme, refusal) if refusal else f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
         )
-        with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {said}"):
+        with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {message}"):
             await front.open_api({}, {"proxy-url": proxy}).request("GET", "/version")
 
 

@@ -67,7 +67,7 @@ def test_a_record_is_bounded_and_keeps_its_newest_parts(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "message"),
     [
         (b"", "not a recording"),
         (b"hello\n", "not a recording"),
@@ -82,12 +82,12 @@ def test_a_record_is_bounded_and_keeps_its_newest_parts(tmp_path: Path) -> None:
         (b'{"t":1e9,"src":"a","kind":"b"}', "not a valid time"),
     ],
 )
-def test_bad_file_is_a_one_line_error(tmp_path: Path, content: bytes, said: str) -> None:
+def test_bad_file_is_a_one_line_error(tmp_path: Path, content: bytes, message: str) -> None:
     path = tmp_path / "x.jsonl"
     path.write_bytes(content)
     with pytest.raises(RecordError) as error:
         read_record(path)
-    assert said in str(error.value)
+    assert message in str(error.value)
     assert str(path) in str(error.value)
     assert "\n" not in str(error.value)
 
@@ -134,7 +134,7 @@ def test_damaged_compressed_record_is_read_up_to_the_damage(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "said"),
+    ("name", "value", "message"),
     [
         ("RECORD_PART", Cap(2000), "a recording of more than 2,000 bytes"),
         ("RECORD_PART", Cap(10**6, 10), "a recording of more than 10 lines"),
@@ -142,14 +142,14 @@ def test_damaged_compressed_record_is_read_up_to_the_damage(tmp_path: Path) -> N
     ],
 )
 def test_oversized_record_is_read_up_to_the_limit(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, value: object, said: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, value: object, message: str
 ) -> None:
     path = tmp_path / "x.jsonl"
     path.write_text("".join(json.dumps({"t": t, "src": f"a{t}", "kind": "b"}) + "\n" for t in range(500)))
     monkeypatch.setattr(caps, name, value)
     record = read_record(path)
     assert 1 <= len(record.observations) < 100
-    assert said in record.skipped[0]
+    assert message in record.skipped[0]
 
 
 def test_lines_out_of_order_are_put_in_order(tmp_path: Path) -> None:

@@ -251,7 +251,7 @@ async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, t
 
 
 @pytest.mark.parametrize(
-    ("row", "user", "said"),
+    ("row", "user", "message"),
     [
         ({"host": "-oProxyCommand=touch x"}, "tidb", r"pd_servers\[0\].host: .* is not a valid name"),
         ({"host": "db1", "manage_host": "db1; id"}, "tidb", "manage_host: .* is not a valid name"),
@@ -262,9 +262,9 @@ async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, t
     ],
 )
 def test_shell_injection_in_topology_is_rejected(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, row: dict, user: str, said: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, row: dict, user: str, message: str
 ) -> None:
-    with pytest.raises(PlatformError, match=f"meta.yaml: .*{said}"):
+    with pytest.raises(PlatformError, match=f"meta.yaml: .*{message}"):
         read_topology(write_meta(tmp_path, monkeypatch, {"pd_servers": [row]}, user))
 
 

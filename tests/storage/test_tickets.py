@@ -80,7 +80,7 @@ async def test_diagnosis_updates_the_ticket_and_keeps_its_acknowledgement(db: Da
 
 
 @pytest.mark.parametrize(
-    ("ticket", "acts", "said"),
+    ("ticket", "acts", "message"),
     [
         ("T9", [TicketAct.ACK], "ticket 'T9' not found"),
         ("T1", [TicketAct.NOTE], "a note must not be empty"),
@@ -89,13 +89,13 @@ async def test_diagnosis_updates_the_ticket_and_keeps_its_acknowledgement(db: Da
     ],
 )
 async def test_invalid_ticket_action_is_refused_and_changes_nothing(
-    db: Database, ticket: str, acts: list[TicketAct], said: str
+    db: Database, ticket: str, acts: list[TicketAct], message: str
 ) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     for act in acts[:-1]:
         await tickets.apply_act(db, "ann", ticket, act, "")
     before = await tickets.list_tickets(db), await list_events(db, "T1")
-    with pytest.raises(TicketError, match=said):
+    with pytest.raises(TicketError, match=message):
         await tickets.apply_act(db, "ann", ticket, acts[-1], "")
     assert (await tickets.list_tickets(db), await list_events(db, "T1")) == before
 

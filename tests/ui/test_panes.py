@@ -249,15 +249,15 @@ async def test_failure_is_one_clear_line() -> None:
 
 
 @pytest.mark.parametrize(
-    ("status", "said"),
+    ("status", "message"),
     [(DiagnosisStatus.STREAMING, "reading the evidence for 23s"), (DiagnosisStatus.FAILED, "failed")],
 )
-async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: DiagnosisStatus, said: str) -> None:
+async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: DiagnosisStatus, message: str) -> None:
     view = fakes.build_explained()
     run = happenings.build_diagnosis_run(status, text="", answer=None)
     run = replace(run, started=view.now - 23, first_text=None, finished=None)
     text = await read_pane(replace(view, diagnosis=run), "#diagnosis")
-    assert said in text
+    assert message in text
     assert "tikv1 was killed 22s ago (rule-based)" in text
     assert "paused" not in text
 

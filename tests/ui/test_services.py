@@ -22,6 +22,8 @@ async def test_each_service_shows_its_state() -> None:
         assert not d.app.screen.query("#services")
 
 
-@pytest.mark.parametrize(("seconds", "said"), [(0, "1s"), (89, "89s"), (300, "5min"), (7200, "2h"), (9 * 86400, "9d")])
-def test_duration_is_formatted(seconds: float, said: str) -> None:
-    assert format_duration(seconds) == said
+@pytest.mark.parametrize(
+    ("seconds", "message"), [(0, "1s"), (89, "89s"), (300, "5min"), (7200, "2h"), (9 * 86400, "9d")]
+)
+def test_duration_is_formatted(seconds: float, message: str) -> None:
+    assert format_duration(seconds) == message

@@ -145,10 +145,11 @@ async def test_the_trend_compares_the_same_experiment(stage: CampaignSession) ->
 
 
 @pytest.mark.parametrize(
-    ("before", "now", "said"), [(20, 20.4, "unchanged"), (20, 18.5, "unchanged"), (20, 15, "better"), (2, 3, "worse")]
+    ("before", "now", "message"),
+    [(20, 20.4, "unchanged"), (20, 18.5, "unchanged"), (20, 15, "better"), (2, 3, "worse")],
 )
-def test_trend_says_better_or_worse(before: float, now: float, said: str) -> None:
-    assert describe_trend(before, now) == said
+def test_trend_says_better_or_worse(before: float, now: float, message: str) -> None:
+    assert describe_trend(before, now) == message
 
 
 @pytest.mark.thorough

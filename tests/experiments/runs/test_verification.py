@@ -161,11 +161,11 @@ def test_error_lines_are_grouped_by_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "skew"),
+    ("message", "skew"),
     [("1970-01-01T00:01:40.123456789Z", 0.123456), ("1970-01-01T00:00:00Z", -100.0), ("", None), ("soon", None)],
 )
-def test_verification_reads_the_engine_clock(said: str, skew: float | None) -> None:
-    clock = _parse_time(said)
+def test_verification_reads_the_engine_clock(message: str, skew: float | None) -> None:
+    clock = _parse_time(message)
     assert clock == (None if skew is None else pytest.approx(100.0 + skew))
 
 

@@ -36,7 +36,7 @@ DIAGNOSED_VIEW = build_diagnosed_view()
 
 
 @pytest.mark.parametrize(
-    ("view", "question", "said", "source"),
+    ("view", "question", "message", "source"),
     [
         (DIAGNOSED_VIEW, "what is wrong?", "kill of tikv1", "rule-based"),
         (DIAGNOSED_VIEW, "is the cluster healthy?", "kill of tikv1", "rule-based"),
@@ -49,9 +49,11 @@ DIAGNOSED_VIEW = build_diagnosed_view()
         (None, "what is wrong?", "Not connected to a cluster", "live state"),
     ],
 )
-async def test_a_question_is_answered_with_its_source(view: View | None, question: str, said: str, source: str) -> None:
+async def test_a_question_is_answered_with_its_source(
+    view: View | None, question: str, message: str, source: str
+) -> None:
     answer = await ask_advisor(view, question)
-    assert said in answer.text.replace("**", "")
+    assert message in answer.text.replace("**", "")
     assert any(source in s for s in answer.sources)
     assert "with ANTHROPIC_API_KEY a model" in answer.note
 
@@ -65,7 +67,7 @@ async def test_unrecognized_question_is_not_answered(question: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("state", "said", "proposal"),
+    ("state", "message", "proposal"),
     [
         ({"disarmed": "kill switch (by ann)"}, "disarmed, so injection is blocked: kill switch (by ann)", "arm"),
         ({"read_only": True, "read_only_reason": "It was started so."}, "read-only", ""),
@@ -77,9 +79,9 @@ async def test_unrecognized_question_is_not_answered(question: str) -> None:
     ],
     ids=["disarmed", "read-only", "journal", "limit", "free", "blind", "data plane"],
 )
-async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], said: str, proposal: str) -> None:
+async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], message: str, proposal: str) -> None:
     answer = await ask_advisor(replace(DIAGNOSED_VIEW, **state), "why does f do nothing?")
-    assert said in answer.text
+    assert message in answer.text
     assert [p.line.split()[0] for p in answer.proposals] == [proposal] * bool(proposal)
 
 
@@ -259,7 +261,7 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
 
 
 @pytest.mark.parametrize(
-    ("view", "question", "said"),
+    ("view", "question", "message"),
     [
         (fakes.build_view(), "can I take tikv2 down for maintenance?", "tikv2 can be taken down now"),
         (DIAGNOSED_VIEW, "would it be safe to restart tikv2 now", "Do not take tikv2 down now"),
@@ -272,8 +274,8 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
         (DIAGNOSED_VIEW, "is this us or a real outage?", "This console injected"),
     ],
 )
-async def test_specific_question_gets_direct_answer(view: View | None, question: str, said: str) -> None:
-    assert said in (await ask_advisor(view, question)).text
+async def test_specific_question_gets_direct_answer(view: View | None, question: str, message: str) -> None:
+    assert message in (await ask_advisor(view, question)).text
 
 
 async def test_proposal_uses_requested_fault_type_and_duration() -> None:

@@ -103,7 +103,7 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("words", "code", "said"),
+    ("words", "code", "message"),
     [
         ((), 2, "--topic"),
         (("--topic", "x", "--run", "nothing"), 2, "run 'nothing' not found"),
@@ -112,8 +112,8 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
         (("notarize", "--session", "never"), 6, "contradictions.json"),
     ],
 )
-def test_bad_input_is_a_one_line_error(out: Path, words: tuple[str, ...], code: int, said: str) -> None:
-    assert said in run_synth(out, *words, code=code)
+def test_bad_input_is_a_one_line_error(out: Path, words: tuple[str, ...], code: int, message: str) -> None:
+    assert message in run_synth(out, *words, code=code)
     assert not out.exists()
 
 

@@ -150,15 +150,17 @@ def test_command_writes_json_and_markdown(tmp_path: Path, capsys: pytest.Capture
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["--scenario", "nonsense"], "scenario 'nonsense' not found"),
         (["--scenario", "clock-skew"], "clock-skew is not checkable"),
         (["--record", "/nowhere.jsonl"], "/nowhere.jsonl"),
     ],
 )
-def test_bad_argument_is_a_one_line_error(arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_argument_is_a_one_line_error(
+    arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert run(["eval", *arguments]) == 2
     shown = capsys.readouterr().err
-    assert said in shown
+    assert message in shown
     assert shown.count("\n") == 1

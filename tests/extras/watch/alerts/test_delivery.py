@@ -101,7 +101,7 @@ def test_delivery_error_includes_reason(answer: LocalResponse, said: str) -> Non
 
 
 @pytest.mark.parametrize(
-    ("address", "said"),
+    ("address", "message"),
     [
         ("https://host/hook", "a webhook URL must start with jsons://, not https://"),
         ("http://host/hook", "a webhook URL must start with json://, not http://"),
@@ -118,8 +118,8 @@ def test_delivery_error_includes_reason(answer: LocalResponse, said: str) -> Non
     ],
     ids=range(12),
 )
-def test_address_is_validated_without_sending(address: str, said: str) -> None:
-    with pytest.raises(DeliveryError, match=said) if said else nullcontext():
+def test_address_is_validated_without_sending(address: str, message: str) -> None:
+    with pytest.raises(DeliveryError, match=message) if message else nullcontext():
         check_address(address)
 
 
