@@ -13,6 +13,9 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
+from console.util.own_process import build_own_command, build_own_environment
+from console.util.structs import replace
+
 from .common import list_platform_options
 from .option_groups import ClusterArgs
 
@@ -35,11 +38,17 @@ def install_launcher(session: Session, home: Path, args: ClusterArgs) -> None:
 
 def _list_cluster_options(args: ClusterArgs, session: Session) -> list[str]:
     """Return the options that select the session's cluster. They never swap a simulated and a real one."""
+    from console.faults.scratch.record import read_record
+
     words = []
     if session.is_embedded:
         words += ["--sim", *shlex.split(" ".join(session.simulator_options))]
-    elif args.sim is not None or not args.names_cluster:
-        words.append("--live")
+    elif not replace(args, sim=None).names_cluster:
+        # A discovered Compose project is named, because a scratch lab that starts later would take precedence.
+        is_compose = not session.settings.kube.namespace and read_record(session.project) is None
+        words += ["--project", session.project] if is_compose else ["--live"]
+    if args.blind:
+        words.append("--blind")
     values = {"--project": args.project, "--docker-host": args.docker_host, "--sql": args.sql, "--seed": args.seed}
     for flag, value in values.items():
         if value is not None:
@@ -57,4 +66,4 @@ def replace_process(arguments: Sequence[str]) -> NoReturn:
     A new process does not inherit the UI's signal handlers and threads.
     """
     click.echo(f"$ chaos-console {shlex.join(arguments)}", err=True)
-    os.execv(sys.executable, [sys.executable, "-P", "-m", "console", *arguments])  # noqa: S606 - there is no shell
+    os.execve(sys.executable, build_own_command("console", *arguments), build_own_environment())  # noqa: S606

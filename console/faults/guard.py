@@ -57,6 +57,7 @@ class GuardInput(Struct, frozen=True):
     domain: str = ""  # the host or zone that the selector resolved to, such as `zone:b`
     exceed_limit: bool = False  # the user confirmed that this fault may exceed the limit
     alongside: tuple[str, ...] = ()  # the faulted components that the confirmation covers
+    specs: Mapping[str, Fault] = field(default_factory=dict)  # the platform's fault types; by default, the catalog's
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -331,11 +332,10 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
             return _describe_domain_loss(situation, losses[0])
         return _describe_loss(situation.cluster, losses[0])
 
-    if situation.alongside:  # The active faults may be too recent for monitoring to show their effect.
-        removing = [each for each in situation.live if each.kind not in FAULTS or FAULTS[each.kind].removes_target]
-        removed = [target.service for target in _list_faulted_targets(removing)]
-        if losses := quorums.find_losses([*removed, *(target.service for target in targets)]):
-            return _describe_loss(situation.cluster, losses[0])
+    # The active faults may be too recent for monitoring to show their effect.
+    removed = [*_list_removed(situation), *(target.service for target in targets)]
+    if situation.alongside and (losses := quorums.find_losses(removed)):
+        return _describe_loss(situation.cluster, losses[0])
 
     stores = [target.service for target in targets if target.role is Role.STORE]
     if not stores:
@@ -344,6 +344,13 @@ def _check_simultaneous_loss(situation: GuardInput, quorums: Quorums, targets: S
     if doubt:
         return f"{doubt}: a region may lose quorum without {format_names(stores)}"
     return None
+
+
+def _list_removed(situation: GuardInput) -> list[str]:
+    """Return the servers that the active faults make unavailable."""
+    specs = situation.specs or FAULTS
+    removing = [each for each in situation.live if each.kind not in specs or specs[each.kind].removes_target]
+    return [target.service for target in _list_faulted_targets(removing)]
 
 
 def _build_quorums(situation: GuardInput) -> Quorums:
@@ -423,7 +430,7 @@ def describe_quorum_effect(situation: GuardInput) -> str:
     if situation.fault.one_by_one:
         return "one at a time; quorum holds"
     quorums = _build_quorums(situation)
-    target_names = [t.service for t in situation.targets]
+    target_names = [*_list_removed(situation), *(t.service for t in situation.targets)]
     parts = []
     for role in VOTING_ROLES:
         if any(t.role is role for t in situation.targets):

@@ -326,6 +326,7 @@ class InjectionPlanner:
             domain=domain,
             exceed_limit=request.exceed_limit and request.limit is None,
             alongside=request.alongside,
+            specs={name: each.spec for name, each in self._kinds.items()},
         )
 
     def _substitute_own_load(self, instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:

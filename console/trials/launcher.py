@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
@@ -14,7 +13,6 @@ from console.faults.guard import describe_disarmed
 from console.model.checklist import Checklist
 from console.model.checks import CheckStatus
 from console.model.exit_codes import ExitCode
-from console.model.own_load import LoadRequest
 from console.model.result_summary import build_unmeasured_summary
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted
@@ -31,8 +29,9 @@ from .app.series import ApplicationTest, refuse_api_v2
 from .checklist import apply_event, create_checklist, finish_checklist
 from .cluster.lifecycle import ClusterTest, add_report, prepare_test, save_page
 from .cluster.scenarios import SCENARIOS, get_selectable_name
-from .progress import ProgressEvent
-from .runner import TrialError
+from .progress import REPEATING_STEP, ProgressEvent
+from .runner import TrialError, defer_interrupt
+from .session_workload import SessionWorkload
 
 LOG = logging.getLogger(__name__)
 DISARM_POLL_S = 0.25
@@ -82,7 +81,7 @@ class TaskLauncher:
 
     async def _plan_cluster_test(self) -> TaskPlan:
         if self._session.application.settings is not None:
-            problem = "this console measures an app; for a cluster test, reopen it without one, or use the shell"
+            problem = "this console measures an app (--url, or [app] in the config); run `chaos-console cluster test`"
             raise TrialError(problem, ExitCode.USAGE)
         test = await prepare_test(self._harness, SCENARIOS)
         plan = task_plans.plan_cluster_test(test, self._cluster_options)
@@ -91,6 +90,8 @@ class TaskLauncher:
 
     def _find_obstacle(self) -> str:
         view = self._session.view()
+        if self._session.is_closing:
+            return "the console is closing"
         if view.read_only:
             return f"this console is read-only: {view.read_only_reason}"
         if view.is_testing:
@@ -122,9 +123,14 @@ class TaskLauncher:
         checklist = create_checklist(plan.task, session.project, session.mode, session.clock.speed)
         self._show(checklist)
         session.report_action(f"{plan.task} started")
-        self._work = asyncio.create_task(run(), name=plan.task)
-        supervise = self._supervise(self._work, had_workload=session.own_load.is_running)
-        session.start_task(f"test {checklist.id}", supervise)
+        workload = SessionWorkload(session)
+
+        async def run_alone() -> None:
+            await workload.stop()
+            await run()
+
+        self._work = asyncio.create_task(run_alone(), name=plan.task)
+        session.start_task(f"test {checklist.id}", self._supervise(self._work, workload))
 
     def _take_cluster_test(self, plan: TaskPlan, selection: Collection[str]) -> ClusterTest:
         """Return the test that the user has confirmed. Raises RefusedError if that plan was used or replaced."""
@@ -144,7 +150,7 @@ class TaskLauncher:
             self._work.cancel()
         self._show(replace(self.checklist, is_stopping=True))
 
-    async def _supervise(self, work: asyncio.Task[None], *, had_workload: bool) -> None:
+    async def _supervise(self, work: asyncio.Task[None], workload: SessionWorkload) -> None:
         """Run a test until it ends or the console is disarmed, which another process can do too."""
         try:
             with self._session.sql_monitor.pause():
@@ -153,22 +159,11 @@ class TaskLauncher:
                         self.stop("the kill switch was used")
                     await asyncio.wait({work}, timeout=DISARM_POLL_S)
             await self._session.consistency.stop()  # The test may have been stopped while it was starting a check.
-            await self._restore_workload(had_workload=had_workload)
+            await workload.restore()
         finally:
             work.cancel()  # If the session is closing, this skips the rest of the data check.
             await asyncio.wait({work})
-            await self._publish(None if work.cancelled() else work.exception())
-
-    async def _restore_workload(self, *, had_workload: bool) -> None:
-        """Stop the test's built-in workload, or replace it with the usual one, whose requests time out."""
-        own_load = self._session.own_load
-        if self._session.is_closing:
-            return
-        if not had_workload:
-            await own_load.stop()
-            return
-        with contextlib.suppress(RefusedError):  # While disarmed, it keeps running. A failure is in the timeline.
-            await own_load.start(LoadRequest())
+            await defer_interrupt(self._publish(None if work.cancelled() else work.exception()))
 
     async def _run_cluster_test(self, test: ClusterTest) -> None:
         await test.start(self._handle_event, confirmed_by="dashboard")
@@ -189,6 +184,7 @@ class TaskLauncher:
     async def _run_app_test(self, only: Collection[str] | None) -> None:
         faults = [fault for fault in APPLICATION_FAULTS if only is None or fault.name in only]
         test = ApplicationTest(self._harness, self._handle_event)
+        await self._session.application.require_valid_data()  # Earlier faults in this session may have damaged it.
         await test.prepare()
         try:
             await test.run_faults(faults, is_chosen=only is not None)
@@ -200,7 +196,7 @@ class TaskLauncher:
     def _handle_event(self, event: ProgressEvent) -> None:
         assert self.checklist is not None
         self._show(apply_event(self.checklist, event, self._session.now()))
-        if event.step and not event.trial:
+        if event.step == REPEATING_STEP or (event.step and not event.trial):
             self._note(f"{event.step}: {event.detail}", "info")
 
     async def _publish(self, error: BaseException | None) -> None:
@@ -209,18 +205,18 @@ class TaskLauncher:
         if error is not None:
             LOG.error("%s failed", self.checklist.task, exc_info=error)
             self._note(f"{self.checklist.task} failed: {error}", "bad")
-        if self._add_result is None:
-            summary = build_unmeasured_summary(f"NOT RUN: {error or self._stop_reason}", "Start the test again.")
-            checklist = finish_checklist(self.checklist, summary, ())
-        else:
-            checklist = await asyncio.to_thread(self._add_result, self.checklist)
-            try:
+        summary = build_unmeasured_summary(f"NO RESULT: {error or self._stop_reason}", "Start the test again.")
+        checklist = finish_checklist(self.checklist, summary, ())
+        try:
+            if self._add_result is not None:
+                checklist = await asyncio.to_thread(self._add_result, self.checklist)
                 await asyncio.to_thread(save_checklist, self._harness.home, checklist)
-            except OSError as save_error:
-                self._note(f"failed to save the test result: {save_error}", "bad")
+        except OSError as save_error:
+            self._note(f"failed to save the test result: {save_error}", "bad")
+        finally:
+            self._show(checklist)  # This ends the test, and enables the dashboard's keys again.
         assert checklist.summary is not None
         self._note(f"{checklist.task} {checklist.summary.verdict}", _TONE_BY_STATUS[checklist.summary.status])
-        self._show(checklist)
 
     def _show(self, checklist: Checklist) -> None:
         self.checklist = checklist

@@ -9,6 +9,8 @@ from msgspec import Struct
 from console.model.checklist import ChecklistRow
 from console.model.labeled_enum import LabeledEnum
 
+REPEATING_STEP = "repeating"  # A trial runs again, because it lacked evidence.
+
 
 class Phase(LabeledEnum):
     """The phases of a trial, in order. A trial with several faults repeats those from INJECT to RECOVER."""

@@ -38,7 +38,7 @@ def plan_cluster_test(test: ClusterTest, cluster_options: Sequence[str]) -> Task
         choice = TaskChoice(name, describe_step(planned), planned.estimate_s / session.clock.speed, not is_skipped)
         if planned.result is not None and is_skipped:
             choice = replace(choice, description=planned.result.explanation)
-        if name in choices:  # It cannot run on the widest location, and runs on another one too.
+        if name in choices:  # One selection covers both `zone-kill` and `zone-kill-other`.
             choice = replace(
                 choice, description=f"{choice.description}; {choices[name].description}", is_available=True
             )

@@ -82,7 +82,7 @@ class BaseApp(TerminalApp, inherit_bindings=False):
         return self._read_only or self.view.read_only or self.view.playback is not None
 
     @property
-    def read_only_message(self) -> str:
+    def disabled_key_message(self) -> str:
         """The message shown when the operator presses a disabled fault key."""
         return TEST_RUNNING if self.view.is_testing else explain_read_only(self.view)
 

@@ -22,7 +22,7 @@ async def run_command(app: ScreenApp, text: str) -> None:
     key = find_command_key(command.verb)
     assert key is not None  # The parser rejects unknown verbs.
     if not app.is_key_enabled(key):
-        app.show_notice(app.read_only_message, "warn")
+        app.show_notice(app.disabled_key_message, "warn")
         return
     handler = _COMMAND_HANDLERS.get(command.verb)
     if handler is None:  # Commands without arguments run their key's action.

@@ -58,7 +58,7 @@ class IntentRunner:
         if self.session is None:
             self._app.show_notice(NOT_CONNECTED, "warn")
         elif self.session.live is None:
-            self._app.show_notice(self._app.read_only_message, "warn")
+            self._app.show_notice(self._app.disabled_key_message, "warn")
         elif self._app.view.is_testing and not is_revert:
             self._app.show_notice(TEST_RUNNING, "warn")
         else:
@@ -216,7 +216,7 @@ class IntentRunner:
     def inject(self, request: InjectionRequest) -> None:
         """Inject a fault and show the result. The session checks, journals, applies and verifies it."""
         if self._app.read_only:
-            self._app.show_notice(self._app.read_only_message, "warn")
+            self._app.show_notice(self._app.disabled_key_message, "warn")
         elif (live := self._find_live()) is not None:
             self._start_worker(self._inject_fault(live, request), "inject")
 
@@ -238,7 +238,7 @@ class IntentRunner:
     def arm(self, reason: str) -> None:
         """Re-arm the console so that faults can be injected again."""
         if self._app.read_only:
-            self._app.show_notice(self._app.read_only_message, "warn")
+            self._app.show_notice(self._app.disabled_key_message, "warn")
         elif (live := self._find_live()) is not None:
             self._start_worker(self._arm_console(live, reason), "arm")
 

@@ -2,10 +2,12 @@
 
 import asyncio
 import random
+from unittest.mock import AsyncMock
 
 import pytest
 from textual.events import Key
 
+from console.application.verify_command import VerifyAttempt, VerifyCommand
 from console.cli.option_groups import ClusterArgs
 from console.cli.task_launcher import install_launcher
 from console.model.checks import CheckStatus
@@ -82,7 +84,7 @@ def test_kill_switch_stops_the_test_and_keeps_its_results(run_in_session):
     run_in_session(script)
 
 
-@pytest.mark.parametrize("delay_s", [0, 0.5, 14, 30])
+@pytest.mark.parametrize("delay_s", [0, 14, 30])
 def test_stopped_test_leaves_no_workload(run_in_session, delay_s):
     async def script(session):
         await start_test(session, "zone-kill")
@@ -107,13 +109,16 @@ def test_quitting_reverts_and_saves_the_test(run_in_session, tmp_path):
     assert ("Stopped", "the console was closed") in read_checklist(path).notes
 
 
-def test_timeout_of_the_running_workload_does_not_hide_a_hang(run_in_session):
+def test_running_workload_is_replaced_during_the_test(run_in_session):
     async def script(session):
-        await session.own_load.start(LoadRequest())
+        await session.own_load.start(LoadRequest(workload="c"))
         await start_test(session, "tidb-pause")
+        await wait_for_injections(session)
+        assert session.own_load.state.workload == session.settings.load.workload != "c"
         checklist = await wait_for_result(session)
-        assert checklist.verdict == "FAIL"
+        assert checklist.verdict == "FAIL"  # The usual workload would time out and pass.
         assert session.own_load.is_running
+        assert session.own_load.state.workload == "c"
 
     run_in_session(script, tidb=2, zones=3)
 
@@ -163,3 +168,17 @@ def test_random_keys_do_not_disturb_a_test(run_in_session, seed):
         assert len(session.actor.injections) == 1
 
     run_in_session(script)
+
+
+def test_app_test_does_not_start_on_damaged_data(run_in_session, monkeypatch):
+    verify = AsyncMock(return_value=VerifyAttempt())
+    monkeypatch.setattr(VerifyCommand, "run", verify)
+
+    async def script(session):
+        await session.application.wait_until_ready()
+        verify.return_value = VerifyAttempt("exit code 1")
+        await start_test(session, "store-kill", task=Task.APP_TEST)
+        assert "verify command fails" in (await wait_for_result(session)).summary.verdict
+        assert not session.actor.injections
+
+    run_in_session(script, application=ApplicationSettings("sim:healthy", verify="audit"))

@@ -15,7 +15,7 @@ from console.model.refusal_code import RefusalCode
 from console.session.application_controller import NotReadyError
 from console.tikv.key_encoding import ALL_KEYS
 from console.trials.checklist import capture_chart
-from console.trials.progress import Phase, Progress, ProgressListener
+from console.trials.progress import REPEATING_STEP, Phase, Progress, ProgressListener
 from console.trials.runner import InconclusiveError, TrialError, defer_interrupt
 from console.util.correlation import use_correlation_id
 from console.util.structs import replace
@@ -201,7 +201,7 @@ class ApplicationTest:
             result = self._results[fault.name]
             if not result.has_missed_app or result.verdict.is_failure or self._state.stop_reason:
                 break
-            self._progress.report("repeating", fault.name)
+            self._progress.report(REPEATING_STEP, fault.name)
             await self._run_trial(fault)
 
     async def _run_trial(self, fault: ApplicationFault) -> None:

@@ -175,6 +175,8 @@ class ApplicationTrial(Trial):
     async def _wait_for_failover(self) -> None:
         if not self._fault.fails_over:
             await self.harness.wait_until(self.has_fault_ended, DOWN_S)
+            if self._fault.stops_cluster and self.has_fault_ended():
+                raise InconclusiveError("the fault was reverted before the test finished")
             return
         has_failed_over = await self._watch.watch_recovery(self.has_fault_ended)
         if self.has_fault_ended():

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from console.experiments.runs.harness import RunHarness
 from console.model.refusal_code import RefusalCode
-from console.trials.progress import Phase, Progress, ProgressListener
+from console.trials.progress import REPEATING_STEP, Phase, Progress, ProgressListener
 from console.util.structs import replace
 
 from .checks import judge_run
@@ -58,7 +58,8 @@ async def run_scenarios(
         harness.session.stuck_client.is_measuring_rejoin = False
         _complete_report(report, plan)
         progress.update_rows(map(build_row, report.scenarios))
-        report.warnings = await list_warnings(harness)
+        if not harness.session.is_closing:
+            report.warnings = await list_warnings(harness)
 
 
 async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scenario, report: ClusterReport) -> None:
@@ -87,7 +88,7 @@ async def _run_scenario(harness: RunHarness, progress: Progress, scenario: Scena
         is_last = attempt == MAX_ATTEMPTS or scenario.command is not None
         if report.stop_reason or is_last or not (lacks_evidence and is_repeatable):
             break
-        progress.report("repeating", result.explanation)
+        progress.report(REPEATING_STEP, result.explanation)
         repeated_for += (result.explanation,)
     progress.report(result.verdict.value, result.explanation)
 

@@ -112,13 +112,18 @@ async def start_workload(harness: RunHarness, client_timeout_s: float | None) ->
     """Start the workload unless one is running, and describe it. Raises RefusedError."""
     session = harness.session
     if session.load_tool is not None:
-        await session.load_tool.stop()  # The dashboard may be running it with its time limit.
         # A restart during the test would leave a gap in the measurement, and release hung connections.
         session.load_tool.command = session.load_tool.command.without_time_limit()
         session.load_tool.repeats = True
         await session.load_tool.start()
     elif not find_running_workload(harness):
         min_threads = CONNECTIONS_PER_SQL_SERVER * len(list_components(session.cluster, Role.TIDB))
-        request = LoadRequest(sql_timeout_s=client_timeout_s or UNLIMITED_TIMEOUT_S, min_threads=min_threads)
+        defaults = harness.settings.load  # Not the values of an earlier `:load`.
+        request = LoadRequest(
+            defaults.workload,
+            defaults.rate,
+            sql_timeout_s=client_timeout_s or UNLIMITED_TIMEOUT_S,
+            min_threads=min_threads,
+        )
         return f"built-in {await session.own_load.start(request)}"
     return describe_workload(harness)

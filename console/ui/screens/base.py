@@ -361,7 +361,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         for key in self._iterate_keys(self.list_places()):
             if key.changes_cluster and event.key in key.keys.split(",") and not self.console.is_key_enabled(key):
                 event.stop()
-                self.console.show_notice(self.console.read_only_message, "warn")
+                self.console.show_notice(self.console.disabled_key_message, "warn")
                 return
 
     def on_screen_resume(self) -> None:

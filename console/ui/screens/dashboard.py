@@ -134,7 +134,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self._set_checklist_shown(is_shown=True)
         elif self._has_checklist and new.active and not new.is_testing:
             self._set_checklist_shown(is_shown=False)
-        elif old.is_testing and not new.is_testing and self.overlay is None and self.is_current:
+        if old.is_testing and not new.is_testing and self.overlay is None and self.is_current:
             self.console.show_results(new.checklist)
 
     def _set_checklist_shown(self, *, is_shown: bool) -> None:
@@ -290,7 +290,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
                 self.console.show_details(injection.targets[0].service if injection.targets else injection.component)
                 return
         if self.console.read_only:
-            self.console.show_notice(self.console.read_only_message, "warn")
+            self.console.show_notice(self.console.disabled_key_message, "warn")
         else:
             await self.action_inject()
 

@@ -218,7 +218,7 @@ class ExperimentsScreen(ConsoleScreen):
         if run is not None and run.running and run.name == entry.name:
             self._open_run()
         elif self.console.read_only:
-            self.console.show_notice(self.console.read_only_message, "warn")
+            self.console.show_notice(self.console.disabled_key_message, "warn")
         elif self._confirming != entry.name:
             self._confirming = entry.name
             approves = "approves data changes and " if entry.type == "Data" else ""

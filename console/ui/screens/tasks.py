@@ -15,11 +15,13 @@ from console.ui.result_lines import draw_facts
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, wrap_after
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
+from console.util.formatting import elide_middle
 
 from .base import ConsoleScreen
 
 LABEL_WIDTH = 10
 MIN_LIST_ROWS = 5
+MAX_FACT_LINES = 2  # A long load command must not push the warnings off the screen.
 _PURPOSE_BY_TASK = {
     Task.CLUSTER_TEST: "Does the cluster survive losing a server, a host or a zone?",
     Task.APP_TEST: "Does your app recover when the cluster fails over?",
@@ -92,8 +94,9 @@ class PlanText(Listing, can_focus=False):
         plan = self._scenarios.plan
         if plan is None:
             return [line(("Checking the cluster…", "dim"))]
+        facts = [(label, elide_middle(text, MAX_FACT_LINES * columns)) for label, text in plan.facts]
         lines = draw_facts([("Blocked", plan.problem)], columns, "warn", LABEL_WIDTH) if plan.problem else []
-        lines += draw_facts(plan.facts, columns, "t", LABEL_WIDTH)
+        lines += draw_facts(facts, columns, "t", LABEL_WIDTH)
         if plan.needs_own_session:
             note = "enter closes this session and runs the shell command"
             lines += draw_facts([("Start", note)], columns, "t", LABEL_WIDTH)
@@ -154,7 +157,7 @@ class TasksScreen(ConsoleScreen):
         if not self.console.connected:
             plan = TaskPlan(task=task, problem="not connected yet")
         elif live is None or self.console.read_only:
-            plan = TaskPlan(task=task, problem=self.console.read_only_message)
+            plan = TaskPlan(task=task, problem=self.console.disabled_key_message)
         else:
             plan = await live.tasks.plan(task)
         self._scenarios.plan = plan
@@ -162,7 +165,7 @@ class TasksScreen(ConsoleScreen):
         self._scenarios.rebuild()
         self._scenarios.select_row(next((name for name in plan.available_names if name in self._scenarios.checked), ""))
         self._redraw()
-        if self._is_confirmed and not plan.problem and self.is_current:
+        if self._is_confirmed and not plan.problem and self.is_current and self.overlay is None:
             self.action_start_task()
         self._is_confirmed = False
 
