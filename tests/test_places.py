@@ -28,7 +28,7 @@ from console.faults.platform import NOT_OFFERED
 from console.model.correct_diagnosis import find_answer_word, format_answer_word, is_correct_diagnosis
 from console.model.fault_catalogue import DIAGNOSIS_WORDS, SAME_AS
 from console.model.observation import LAB, Observation
-from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom, Trait, list_symptoms
+from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultType, Symptom, Trait, list_symptoms
 from console.observe.record import FlightRecord
 from console.session.replay.json_report import build_report
 from console.sim.evaluate.eval_case import EvalCase
@@ -42,12 +42,12 @@ VOCABULARY = "console/model/vocabulary.py"
 SYMPTOM_TABLE = "console/detect/symptoms.py"
 # Diagnoses of what cannot be injected.
 NO_KINDS = {
-    FaultWord.PLANNED,
-    FaultWord.UNKNOWN,
-    FaultWord.BUSY_HOST,
-    FaultWord.UNSTABLE_LEADER,
-    FaultWord.INCONSISTENCY,
-    FaultWord.CRASH,
+    FaultType.PLANNED,
+    FaultType.UNKNOWN,
+    FaultType.BUSY_HOST,
+    FaultType.UNSTABLE_LEADER,
+    FaultType.INCONSISTENCY,
+    FaultType.CRASH,
 }
 UNWEIGHED_CLUES = {
     *list_symptoms(Trait.SQL),  # read by `diagnose/sql`
@@ -80,8 +80,8 @@ def test_every_kind_is_in_the_registry() -> None:
 
 
 def test_every_kind_has_its_word() -> None:
-    assert set(ALL_KINDS) <= set(FaultWord), f"add {set(ALL_KINDS) - set(FaultWord)} to FaultWord in {VOCABULARY}"
-    orphans = set(FaultWord) - {kind for platform in PLATFORMS.values() for kind in platform.kinds} - NO_KINDS
+    assert set(ALL_KINDS) <= set(FaultType), f"add {set(ALL_KINDS) - set(FaultType)} to FaultType in {VOCABULARY}"
+    orphans = set(FaultType) - {kind for platform in PLATFORMS.values() for kind in platform.kinds} - NO_KINDS
     assert not orphans, f"{orphans}: no platform of console/platforms injects it; take it out of {VOCABULARY}"
 
 

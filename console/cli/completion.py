@@ -9,7 +9,7 @@ import click
 from click.shell_completion import CompletionItem, get_completion_class
 
 from console.model.exit_codes import ExitCode
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.tikv.names import ROLES_BY_SELECTOR
 
 from .main import cli
@@ -66,7 +66,7 @@ def _list_file_names(folder: str) -> list[str]:
 
 def list_kinds() -> list[str]:
     """List the fault types that can be injected."""
-    return [*(word for word in FaultWord if word not in ANSWER_ONLY_KINDS), "game-master"]
+    return [*(word for word in FaultType if word not in ANSWER_ONLY_KINDS), "game-master"]
 
 
 def list_targets() -> list[str]:

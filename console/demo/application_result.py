@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.application import Period
 from console.model.cluster import Cluster
 from console.model.fault_record import FaultRecord
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.trials.app.advice import list_advice
 from console.trials.app.faults import ApplicationFault
 from console.trials.app.recovery import evaluate_trial
@@ -16,7 +16,7 @@ def evaluate_application(cluster: Cluster, record: FaultRecord) -> FaultTrial | 
     """Return the verdict on the app, or None if there is no app or the fault was not reverted."""
     if cluster.application is None or record.reverted is None:
         return None
-    fault = ApplicationFault(record.title, record.title, FaultWord(record.kind), selector="")
+    fault = ApplicationFault(record.title, record.title, FaultType(record.kind), selector="")
     return evaluate_trial(fault, cluster, Period(record.began, record.reverted))
 
 

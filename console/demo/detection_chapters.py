@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from console.model.cluster import name_vantage
 from console.model.diagnosis import Diagnosis, DiagnosisRun, format_confidence
 from console.model.incident import Vantage
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 from . import captions
 
@@ -63,7 +63,7 @@ class DetectionChapters:
     def _choose_sources(self, chapter: ScriptChapter) -> list[Vantage]:
         """Return the chapter's detection sources, except those that cannot see the fault or were already waited for."""
         view = self._session.view()
-        is_partition = any(injection.kind == FaultWord.PARTITION for injection in view.active)
+        is_partition = any(injection.kind == FaultType.PARTITION for injection in view.active)
         is_hidden_from_platform = is_partition and not view.cluster.traits.shows_networks
         unavailable = set[Vantage]()
         if view.blind or is_hidden_from_platform:
@@ -133,7 +133,7 @@ class DetectionChapters:
         if not rule_diagnoses:
             return
         fault = rule_diagnoses[-1].fault
-        if fault in ("", FaultWord.UNKNOWN):
+        if fault in ("", FaultType.UNKNOWN):
             return
         if not self._diagnosed_faults or self._diagnosed_faults[-1] != fault:
             self._diagnosed_faults.append(fault)

@@ -11,7 +11,7 @@ from console.model.crash import CRASH_SIGNALS, Crash, CrashLog, EndReason
 from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.tikv.server_ends import list_wordless_ends
 
 from .symptoms import MOMENT_S, ORDERLY_ENDS
@@ -71,9 +71,9 @@ def list_crashes(
     for component, t, end in list_wordless_ends(cluster, incidents):
         if t < since or end.fault in ORDERLY_ENDS:
             continue
-        if allows_kills and end.fault is FaultWord.KILL:
+        if allows_kills and end.fault is FaultType.KILL:
             continue
-        windows = [window for window in exit_windows if window.allows_oom or end.fault is not FaultWord.MEMORY]
+        windows = [window for window in exit_windows if window.allows_oom or end.fault is not FaultType.MEMORY]
         if end.value in CRASH_SIGNALS or not _is_expected_exit(component, t, windows, cluster):
             crashes.append(Crash(component, t, CrashLog(_describe_exit_without_log(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
@@ -101,7 +101,7 @@ def _is_expected_exit(component: str, t: float, windows: Sequence[OrderedEnd], c
 
 
 def _describe_exit_without_log(end: Finding) -> str:
-    if end.fault is FaultWord.MEMORY:
+    if end.fault is FaultType.MEMORY:
         return "it was OOM-killed"
     return f"it {EndReason.find_label(end.other)}, not caused by an injected fault"
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from enum import IntEnum, auto
 
 from console.model.domains import find_failed_domain
-from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
+from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
 from .symptoms import (
@@ -89,7 +89,7 @@ def join_announced_exit(episode: Episode, cause: Cause, _t: float) -> Relation |
     if not finding.symptom.has(Trait.PROCESS_END):
         return None
     announcing_symptoms = [Symptom.STOPPING, *list_symptoms(Trait.PROCESS_END)]
-    if finding.fault is FaultWord.MEMORY:
+    if finding.fault is FaultType.MEMORY:
         announcing_symptoms.append(Symptom.MEMORY_LIMITED)
     for earlier in cause.own:
         is_concurrent = earlier.finding.component == finding.component and earlier.end >= finding.onset
@@ -114,8 +114,8 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Relation | Non
     last_exit = exits[-1]
     if last_exit.finding.fault in ORDERLY_ENDS or finding.onset - last_exit.end > MAX_CRASH_LOOP_GAP_S:
         return None
-    is_crash = finding.fault is FaultWord.CRASH
-    was_crash = last_exit.finding.fault is FaultWord.CRASH
+    is_crash = finding.fault is FaultType.CRASH
+    was_crash = last_exit.finding.fault is FaultType.CRASH
     if is_crash != was_crash:
         return None  # a kill and a crash are separate causes
     was_auto_restarted = last_exit.is_short or any(each.finding.symptom is Symptom.RESTARTING for each in exits)

@@ -8,7 +8,7 @@ from typing import ClassVar, Protocol
 
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.incident import Finding, Vantage
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.util.structs import replace
 
 from .baseline import Baseline
@@ -92,7 +92,7 @@ class Ledger:
         value: float | None = None,
         baseline: float | None = None,
         detail: str = "",
-        fault: FaultWord | None = None,
+        fault: FaultType | None = None,
         signal: Signal | None = None,
         is_strong: bool = True,
         is_extreme: bool = False,

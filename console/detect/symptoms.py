@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE, EndReason
 from console.model.incident import Finding, Vantage
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.util.structs import replace
 
 
@@ -372,7 +372,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CLIENT_PD_ERROR: _client_error("[gets|got] errors from {it}", EvidenceStrength.HINT),
 }
 # fmt: on
-ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART, FaultWord.PLANNED)
+ORDERLY_ENDS = (FaultType.STOP, FaultType.RESTART, FaultType.PLANNED)
 EXIT_CODE_OF_KILL = 137
 EXIT_CODES_OF_STOP = (0, 129, 130, 143)  # includes SIGHUP, SIGINT and SIGTERM before handlers are set up
 _EXIT_CODES_OF_SIGNALS = range(SIGNAL_BASE + 1, SIGNAL_BASE + 65)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
 from .signatures import load_signatures
 
-UNKNOWN_FAULT = FaultWord.UNKNOWN
+UNKNOWN_FAULT = FaultType.UNKNOWN
 MIN_RIVAL_CONFIDENCE = 0.1  # less likely alternatives are ignored
 
 
@@ -19,7 +19,7 @@ def find_ambiguity(hypotheses: Sequence[Hypothesis]) -> Ambiguity | None:
     if not hypotheses or hypotheses[0].fault == UNKNOWN_FAULT:
         return None
     best = hypotheses[0]
-    if best.fault == FaultWord.QUORUM_LOSS:
+    if best.fault == FaultType.QUORUM_LOSS:
         return None
     rival = _find_strongest_rival(best, hypotheses[1:])
     if rival is None:

@@ -18,12 +18,12 @@ from console.model.health.cluster_level import find_lost_majority
 from console.model.impact_periods import ImpactPeriod, ImpactType
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.tikv.names import find_role
 from console.util.formatting import format_duration
 
-_LEADER_LOSS_FAULTS = (FaultWord.KILL, FaultWord.CRASH, FaultWord.PAUSE, FaultWord.PARTITION, FaultWord.ISOLATE_PEERS)
-_HANG_FAULTS = (FaultWord.PAUSE, FaultWord.PARTITION)  # connections stay open, so clients get no error
+_LEADER_LOSS_FAULTS = (FaultType.KILL, FaultType.CRASH, FaultType.PAUSE, FaultType.PARTITION, FaultType.ISOLATE_PEERS)
+_HANG_FAULTS = (FaultType.PAUSE, FaultType.PARTITION)  # connections stay open, so clients get no error
 
 
 def describe_raft_wait(settings: RaftSettings) -> str:

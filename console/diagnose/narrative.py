@@ -19,7 +19,7 @@ from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis, fo
 from console.model.impact_periods import ImpactType
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
+from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 from console.util.formatting import format_duration, join_words
@@ -48,7 +48,7 @@ _DESCRIBED_SEPARATELY = (
     Symptom.READS_SLOW,
 )
 # These faults are intermittent, so a symptom seen at one moment may be gone the next.
-_RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
+_RECURRING_FAULTS = (FaultType.CRASH_LOOP, FaultType.FLAPPING)
 _CONNECTION_ERRORS = (Symptom.CLIENT_REFUSED, Symptom.CLIENT_RESET, Symptom.CLIENT_TIMED_OUT)
 _COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
@@ -107,22 +107,22 @@ def diagnose(
     best, *lower_ranked = hypotheses
     is_guess = best.confidence < MIN_CAUSE_CONFIDENCE
     # A quorum loss is observed. Its confidence is that of the underlying fault.
-    if is_guess and best.fault != FaultWord.QUORUM_LOSS:
-        best = Hypothesis(FaultWord.UNKNOWN, incident.component, best.confidence)
+    if is_guess and best.fault != FaultType.QUORUM_LOSS:
+        best = Hypothesis(FaultType.UNKNOWN, incident.component, best.confidence)
     affected_names = sorted(incident.components, key=natural_sort_key) or [best.component]
     # The text covers every affected component, but may quote the evidence of only one.
     quoted_names = _choose_explained(best, affected_names, incident, cluster)
     clues = read_findings(incident, cluster, quoted_names[0]).clues
     # A fault on an unknown component is shown as unknown, and the best hypothesis becomes one of the alternatives.
-    shown_fault = FaultWord.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
-    shown_alternatives = hypotheses if shown_fault == FaultWord.UNKNOWN else lower_ranked
+    shown_fault = FaultType.UNKNOWN if best.component == UNKNOWN_COMPONENT else best.fault
+    shown_alternatives = hypotheses if shown_fault == FaultType.UNKNOWN else lower_ranked
     signature = load_signatures()[shown_fault].adapt_to(clues, cluster.traits)
     if impact is None:
         measured = measure_impact(cluster, list_fault_times([incident]))
         impact = summarize_span(measured, incident.began, incident.ended)
 
     placeholders = _build_placeholders(affected_names, incident, cluster, known_start)
-    is_violation = shown_fault == FaultWord.INCONSISTENCY  # client performance is irrelevant to it
+    is_violation = shown_fault == FaultType.INCONSISTENCY  # client performance is irrelevant to it
     is_tso_measured = bool(impact.select(ImpactType.BLOCKED))
     title_placeholders = dict(placeholders)
     if was_pd_leader(placeholders["c"], incident):
@@ -140,7 +140,7 @@ def diagnose(
         alternatives=_describe_rivals(best, shown_alternatives),
     )
 
-    if shown_fault == FaultWord.QUORUM_LOSS:  # repair the underlying fault, which is ranked next
+    if shown_fault == FaultType.QUORUM_LOSS:  # repair the underlying fault, which is ranked next
         underlying_signature = load_signatures()[lower_ranked[0].fault].adapt_to((), cluster.traits)
         commands = _list_commands(underlying_signature, affected_names, cluster)
         domain = ""
@@ -183,12 +183,12 @@ def _write_headline(
 ) -> str:
     if incident.cause_ended is not None:
         headline = signature.after.format(**placeholders)
-    elif incident.domain is not None and shown_fault == FaultWord.KILL:
+    elif incident.domain is not None and shown_fault == FaultType.KILL:
         headline = f"{placeholders['c']} is down: its servers exited abruptly {placeholders['age']} ago."
     else:
         headline = signature.during.format(**placeholders)
 
-    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultWord.UNKNOWN:
+    if confidence >= MIN_CERTAIN_CONFIDENCE or shown_fault == FaultType.UNKNOWN:
         return headline
     if signature.during.startswith("{"):  # a name keeps its case
         return f"Most likely {headline}"
@@ -203,7 +203,7 @@ def _list_commands(signature: Signature, names: list[str], cluster: Cluster) -> 
 
 
 def _name_cause(signature: Signature, confidence: float) -> str:
-    if signature.fault == FaultWord.UNKNOWN:
+    if signature.fault == FaultType.UNKNOWN:
         return "Unknown."
     fault_name = signature.noun.removeprefix("a ").removeprefix("an ")
     return f"{fault_name[0].upper()}{fault_name[1:]} ({format_confidence(confidence)})."
@@ -217,7 +217,7 @@ def _choose_explained(best: Hypothesis, names: list[str], incident: Incident, cl
     if incident.domain is None:
         return names
     role = Role.STORE
-    if best.fault == FaultWord.QUORUM_LOSS:
+    if best.fault == FaultType.QUORUM_LOSS:
         role = ROLE_BY_FAMILY.get(best.component, Role.STORE)
     for name in names:
         if find_role(cluster, name) is role:
@@ -383,7 +383,7 @@ def _describe_finding(
 def _describe_clients(incident: Incident, impact: ImpactSummary, now: float) -> list[str]:
     """Describe the current and worst measured client impact."""
     for finding in incident.findings:
-        is_client_silent = finding.symptom is Symptom.NO_LINES or finding.fault is FaultWord.CLIENT_PAUSED
+        is_client_silent = finding.symptom is Symptom.NO_LINES or finding.fault is FaultType.CLIENT_PAUSED
         if is_client_silent:
             return ["Throughput at the time is unknown." if incident.cause_ended else "Throughput is unknown."]
 
@@ -408,7 +408,7 @@ def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) 
     """Describe the plausible alternative faults, or return an empty string."""
     # For components that failed together, `rules.py` reports a quorum loss or joins their names with commas. The other
     # hypotheses then explain the individual components, so they are not alternatives.
-    if best_hypothesis.fault == FaultWord.QUORUM_LOSS or "," in best_hypothesis.component:
+    if best_hypothesis.fault == FaultType.QUORUM_LOSS or "," in best_hypothesis.component:
         return ""
     fault_names = []
     for rival in filter(is_plausible, rivals):
@@ -419,6 +419,6 @@ def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) 
     if not fault_names:
         return ""
     alternatives = " or ".join(fault_names[:MAX_ALTERNATIVES])
-    if best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.component == UNKNOWN_COMPONENT:
+    if best_hypothesis.fault == FaultType.UNKNOWN or best_hypothesis.component == UNKNOWN_COMPONENT:
         return f"It may be {alternatives}."
     return f"It may also be {alternatives}."

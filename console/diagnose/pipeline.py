@@ -17,7 +17,7 @@ from console.model.impact_periods import ImpactPeriod
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.observation import Observation
-from console.model.vocabulary import FaultWord, Trait
+from console.model.vocabulary import FaultType, Trait
 
 from .narrative import diagnose
 from .rules import SURE_CONFIDENCE, rank_hypotheses
@@ -66,7 +66,7 @@ def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: Diagnose
     """
     if shown_incident is None or not _is_suspicion(diagnosed_incident) or _is_suspicion(shown_incident):
         return True
-    return shown_incident.incident.ended is not None and diagnosed_incident.diagnosis.fault != FaultWord.UNKNOWN
+    return shown_incident.incident.ended is not None and diagnosed_incident.diagnosis.fault != FaultType.UNKNOWN
 
 
 def _is_suspicion(diagnosed_incident: DiagnosedIncident) -> bool:
@@ -74,7 +74,7 @@ def _is_suspicion(diagnosed_incident: DiagnosedIncident) -> bool:
     if not diagnosed_incident.incident.sure:
         return True
     diagnosis = diagnosed_incident.diagnosis
-    return diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info"
+    return diagnosis.fault == FaultType.UNKNOWN and diagnosis.severity == "info"
 
 
 class DiagnosisPipeline:

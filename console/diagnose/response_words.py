@@ -12,7 +12,7 @@ from console.model.health.cluster_level import find_lost_majority
 from console.model.health.component_health import is_down
 from console.model.health.region_health import count_leaders
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.tikv.names import find_role
 from console.util.formatting import format_duration, join_words, pluralize
 
@@ -32,10 +32,10 @@ def describe_response(
     first_name = names[0]
     is_single = len(names) == 1
     is_active = incident.cause_ended is None
-    is_quorum_loss = best_hypothesis.fault == FaultWord.QUORUM_LOSS
+    is_quorum_loss = best_hypothesis.fault == FaultType.QUORUM_LOSS
     findings = _map_findings(incident, first_name)
 
-    if is_single and first_name in cluster.stores and best_hypothesis.fault != FaultWord.STORE_LIMIT:
+    if is_single and first_name in cluster.stores and best_hypothesis.fault != FaultType.STORE_LIMIT:
         yield from _describe_store_response(first_name, findings, cluster, is_active=is_active)
     elif is_single and first_name in cluster.members:
         yield _describe_pd_response(first_name, incident, cluster, is_tso_measured=is_tso_measured)

@@ -18,7 +18,7 @@ from console.model.component import VOTING_ROLES, Role, natural_sort_key
 from console.model.diagnosis import Hypothesis
 from console.model.health.membership import list_components
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.tikv.names import find_role
 from console.util.structs import replace
 
@@ -53,15 +53,15 @@ HOST_COMPONENT = "host"  # component name for the busy-host diagnosis
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
-_THIN_LINK_FAULTS = (FaultWord.LOSS, FaultWord.BANDWIDTH)  # both leave a low and nearly constant rate
+_THIN_LINK_FAULTS = (FaultType.LOSS, FaultType.BANDWIDTH)  # both leave a low and nearly constant rate
 _OUTAGE_FAULTS = (
-    FaultWord.KILL,
-    FaultWord.CRASH,
-    FaultWord.STOP,
-    FaultWord.PAUSE,
-    FaultWord.PARTITION,
-    FaultWord.MEMORY,
-    FaultWord.CRASH_LOOP,
+    FaultType.KILL,
+    FaultType.CRASH,
+    FaultType.STOP,
+    FaultType.PAUSE,
+    FaultType.PARTITION,
+    FaultType.MEMORY,
+    FaultType.CRASH_LOOP,
 )
 
 
@@ -163,9 +163,9 @@ def _find_quorum_loss(
         failed_count = sum(find_role(cluster, name) is role for name in failed_names)
         count = len(list_components(cluster, role))
         if failed_count and 2 * failed_count > count:
-            test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
+            test = load_signatures()[FaultType.QUORUM_LOSS].confirm
             supporting = (f"{failed_count} of {count} are down", *evidence)
-            return Hypothesis(FaultWord.QUORUM_LOSS, role.traits.family, confidence, supporting, test=test)
+            return Hypothesis(FaultType.QUORUM_LOSS, role.traits.family, confidence, supporting, test=test)
     return None
 
 
@@ -175,8 +175,8 @@ def _explain_components(
     # When several components fail together, the platform may report the cause for only some of them.
     if any(finding.is_fact for finding in list_findings(incident, names[0])):
         ranked = [_explain_by_facts(incident, read_findings(incident, cluster, names[0]))]
-        if ranked[0].signature.fault is FaultWord.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
-            ranked.append(replace(ranked[0], signature=load_signatures()[FaultWord.CRASH], score=SILENT_CRASH_SCORE))
+        if ranked[0].signature.fault is FaultType.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
+            ranked.append(replace(ranked[0], signature=load_signatures()[FaultType.CRASH], score=SILENT_CRASH_SCORE))
         is_open_to_change = is_stop_unsettled(incident, cluster.t)
     else:
         ranked = rank_signatures([gather_evidence(incident, cluster, name, blind=blind) for name in names])
@@ -202,7 +202,7 @@ def _build_hypothesis(scored: ScoredSignature, confidence: float, cluster: Clust
     fault = scored.signature.fault
     return Hypothesis(
         fault=fault,
-        component=HOST_COMPONENT if fault is FaultWord.BUSY_HOST else scored.evidence.component,
+        component=HOST_COMPONENT if fault is FaultType.BUSY_HOST else scored.evidence.component,
         confidence=confidence,
         supporting=scored.supporting,
         against=scored.against,
@@ -213,7 +213,7 @@ def _build_hypothesis(scored: ScoredSignature, confidence: float, cluster: Clust
 def is_stop_unsettled(incident: Incident, t: float) -> bool:
     """Return whether a stop may still turn out to be a restart, because the process is stopping or just exited."""
     last = incident.facts[-1] if incident.facts else None
-    if last is None or last.fault is not FaultWord.STOP or not last.active:
+    if last is None or last.fault is not FaultType.STOP or not last.active:
         return False
     return last.symptom is Symptom.STOPPING or t - last.onset <= RESTART_S
 
@@ -225,11 +225,11 @@ def _explain_by_facts(incident: Incident, evidence: Evidence) -> ScoredSignature
     # The last fact decides. An exit takes precedence over other facts, and a later fact over an earlier one.
     facts.sort(key=lambda fact: (fact.symptom is Symptom.EXITED, fact.seen))
     if any(fact.symptom is Symptom.EXITED and fact.times > 1 for fact in facts):
-        fault = FaultWord.CRASH_LOOP
+        fault = FaultType.CRASH_LOOP
     elif any(fact.symptom is Symptom.CRASHED for fact in facts):
-        fault = FaultWord.CRASH
+        fault = FaultType.CRASH
     else:
-        fault = facts[-1].fault or FaultWord.UNKNOWN
+        fault = facts[-1].fault or FaultType.UNKNOWN
 
     effects = [finding for finding in findings if finding.alone and not finding.is_fact]
     effects.sort(key=lambda finding: SYMPTOMS[finding.symptom].strength)
@@ -245,7 +245,7 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
         for signature in signatures.values():
             if signature.holds_for(evidence.role):
                 scored.append(score_signature(signature, evidence))
-    scored.append(_score_unknown(signatures[FaultWord.UNKNOWN], _find_main_evidence(evidences)))
+    scored.append(_score_unknown(signatures[FaultType.UNKNOWN], _find_main_evidence(evidences)))
     return sorted(_narrow_lookalike_gap(scored), key=lambda s: -s.score)
 
 

@@ -10,7 +10,7 @@ from console.model.health.cluster_level import is_host_busy
 from console.model.impact_periods import Source
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Trait
+from console.model.vocabulary import FaultType, Trait
 
 from .rules import is_stop_unsettled
 
@@ -27,7 +27,7 @@ def evaluate_severity(
     """
     if _is_harmless(best_hypothesis, incident, cluster):
         return "info"
-    if best_hypothesis.fault in (FaultWord.INCONSISTENCY, FaultWord.QUORUM_LOSS):
+    if best_hypothesis.fault in (FaultType.INCONSISTENCY, FaultType.QUORUM_LOSS):
         return "critical"
     if impact.stalled_s:
         has_stall_symptom = any(finding.symptom.has(Trait.STALL) for finding in incident.findings)
@@ -63,5 +63,5 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
         is_mere_slowness = SYMPTOMS[symptom].strength is EvidenceStrength.SHARED_EFFECT and not symptom.has(Trait.STALL)
         if not is_mere_slowness or symptom.has(Trait.SQL):
             return False
-    is_unexplained = best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
+    is_unexplained = best_hypothesis.fault == FaultType.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
     return is_unexplained and is_host_busy(cluster)

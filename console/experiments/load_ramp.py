@@ -16,10 +16,10 @@ from msgspec import Struct
 from console.model.cluster import Cluster, Interval, StoreMetrics
 from console.model.experiment import MeasuredLoad, Step
 from console.model.health.component_health import list_serving_stores
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
-OVERLOAD_KIND = FaultWord.OVERLOAD
+OVERLOAD_KIND = FaultType.OVERLOAD
 PERCENT_ARGUMENT = "percent_of_peak"
 MIN_RATE = 1.0  # In ops/s. A rate of 0 would mean unlimited.
 SETTLE_S = 2.0  # Time for the second client to connect.

@@ -14,7 +14,7 @@ from console.model.cluster import Cluster
 from console.model.fault import Effect, Fault
 from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.health.health_problems import SMALL_VOLUME_BYTES, find_reserve
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.formatting import format_quantity
 from console.util.quantity import format_size, parse_size
 from console.util.structs import replace
@@ -25,13 +25,13 @@ MIN_LOOPS_A_CORE = 2  # workers per core of the CPU limit; this uses up the quot
 HIDDEN_DISK = "One slow disk may have no client impact, because the other replicas commit without it"
 BYTES_PER_MIB = 1 << 20
 _SLOWING_FAULTS = (
-    FaultWord.CPU,
-    FaultWord.CPU_STRESS,
-    FaultWord.DISK_SLOW,
-    FaultWord.BANDWIDTH,
-    FaultWord.LATENCY,
-    FaultWord.LOSS,
-    FaultWord.ISOLATE_CLIENTS,
+    FaultType.CPU,
+    FaultType.CPU_STRESS,
+    FaultType.DISK_SLOW,
+    FaultType.BANDWIDTH,
+    FaultType.LATENCY,
+    FaultType.LOSS,
+    FaultType.ISOLATE_CLIENTS,
 )
 _DEFAULT_CPU_PERIOD_US = 100_000
 
@@ -89,10 +89,10 @@ def _read_cpu_limit(limits: Mapping[str, float]) -> float | None:
 
 def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
     """Predict whether the fault will have a noticeable effect. The text is empty if no prediction is possible."""
-    fails_every_write = fault.kind == FaultWord.DISK_FULL and fault.removes_target  # No size parameter.
+    fails_every_write = fault.kind == FaultType.DISK_FULL and fault.removes_target  # No size parameter.
     rule = None if fails_every_write else _RULE_BY_KIND.get(fault.kind)
     effect = rule(fault, params, use) if rule is not None else Effect()
-    if fault.kind == FaultWord.DISK_SLOW and effect.text and use.capacity_bytes:
+    if fault.kind == FaultType.DISK_SLOW and effect.text and use.capacity_bytes:
         effect = replace(effect, text=f"{effect.text}. {HIDDEN_DISK}")
     if use.leads_nothing and fault.kind in _SLOWING_FAULTS:
         idle = f"{use.name} has no region leaders, so expect little client impact"
@@ -105,7 +105,7 @@ def is_slowdown_expected(fault: Fault, effect: Effect) -> bool:
 
     A slow disk does not count, because the other replicas can commit without it.
     """
-    if fault.failure_type != "latency" and fault.kind not in (FaultWord.CPU, FaultWord.CPU_STRESS):
+    if fault.failure_type != "latency" and fault.kind not in (FaultType.CPU, FaultType.CPU_STRESS):
         return False
     depends_on_usage = fault.kind in _RULE_BY_KIND
     return effect.is_felt and (bool(effect.text) or not depends_on_usage)
@@ -113,7 +113,7 @@ def is_slowdown_expected(fault: Fault, effect: Effect) -> bool:
 
 def needs_rates(kind: str) -> bool:
     """Return whether the prediction for this fault type needs two samples of engine statistics."""
-    return kind in (FaultWord.CPU, FaultWord.MEMORY, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH)
+    return kind in (FaultType.CPU, FaultType.MEMORY, FaultType.DISK_SLOW, FaultType.BANDWIDTH)
 
 
 def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, usage: float | None) -> Effect:
@@ -186,10 +186,10 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
 
 
 _RULE_BY_KIND: Mapping[str, Callable[[Fault, Mapping[str, float], TargetUse], Effect]] = {
-    FaultWord.CPU: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.cpu_percent),
-    FaultWord.MEMORY: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.memory_mb),
-    FaultWord.DISK_SLOW: lambda f, p, use: _compare_limit(f, p, f"{use.name} writes", use.written_kb),
-    FaultWord.BANDWIDTH: lambda f, p, use: _compare_limit(f, p, f"{use.name} sends", use.sent_kbit),
-    FaultWord.CPU_STRESS: _predict_stress,
-    FaultWord.DISK_FULL: _predict_fill,
+    FaultType.CPU: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.cpu_percent),
+    FaultType.MEMORY: lambda f, p, use: _compare_limit(f, p, f"{use.name} uses", use.memory_mb),
+    FaultType.DISK_SLOW: lambda f, p, use: _compare_limit(f, p, f"{use.name} writes", use.written_kb),
+    FaultType.BANDWIDTH: lambda f, p, use: _compare_limit(f, p, f"{use.name} sends", use.sent_kbit),
+    FaultType.CPU_STRESS: _predict_stress,
+    FaultType.DISK_FULL: _predict_fill,
 }

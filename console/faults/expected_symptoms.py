@@ -7,19 +7,19 @@ from collections.abc import Sequence
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Fault
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.tikv.names import find_role
 
 # In the signatures of these faults, the first clause applies to any server, and the others only to a store.
 _OUTAGE_FAULTS = (
-    FaultWord.KILL,
-    FaultWord.STOP,
-    FaultWord.PAUSE,
-    FaultWord.RESTART,
-    FaultWord.CRASH_LOOP,
-    FaultWord.PARTITION,
-    FaultWord.ISOLATE_PEERS,
-    FaultWord.FLAPPING,
+    FaultType.KILL,
+    FaultType.STOP,
+    FaultType.PAUSE,
+    FaultType.RESTART,
+    FaultType.CRASH_LOOP,
+    FaultType.PARTITION,
+    FaultType.ISOLATE_PEERS,
+    FaultType.FLAPPING,
 )
 
 

@@ -35,7 +35,7 @@ from console.model.own_load import LOAD_COMPONENT
 from console.model.placement import RegionPeers
 from console.model.platform import PlatformError
 from console.model.refusal_code import RefusalCode
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
@@ -173,7 +173,7 @@ class InjectionPlanner:
         Raises PlatformError.
         """
         stores = sum(c.role is Role.STORE for c in guard_input.instances)
-        if guard_input.fault.kind == FaultWord.SHUFFLE_REGION and stores <= guard_input.placement.fewest_voters:
+        if guard_input.fault.kind == FaultType.SHUFFLE_REGION and stores <= guard_input.placement.fewest_voters:
             return Effect(f"No effect expected: each of the {stores} stores holds every region.", is_felt=False)
         cuts_one_link = len(guard_input.targets) == 1 and len(guard_input.far_side) == 1
         if cuts_one_link and stores > 2 and guard_input.targets[0].role is Role.STORE:
@@ -184,7 +184,7 @@ class InjectionPlanner:
         effects = []
         for target in guard_input.targets:
             cores = None
-            if guard_input.fault.kind == FaultWord.CPU_STRESS:
+            if guard_input.fault.kind == FaultType.CPU_STRESS:
                 cores = await self._lab.at_host(target.host).count_cores()
             use = read_use(guard_input.cluster, target.service, cores)
             effects.append(predict_effect(guard_input.fault, guard_input.params, use))
@@ -441,7 +441,7 @@ def _resolve_selector(
         region_holders=lookup.region_holders,
         hottest_store=lookup.hottest_store,
     )
-    if request.kind == FaultWord.CUT_BETWEEN:
+    if request.kind == FaultType.CUT_BETWEEN:
         targets, far_side = select_sides(request.selector, instances, select)
         return _Selection(targets, far_side)
     targets = select(request.selector)

@@ -16,7 +16,7 @@ from console.model.component import Role
 from console.model.fault import Availability, Fault, Injection
 from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 from console.util.structs import replace
@@ -34,8 +34,8 @@ NOT_IN_SCRATCH = Availability(
     remedy="chaos-console up --scratch",
 )
 _ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
-    FaultWord.ISOLATE_PD: (Role.PD,),
-    FaultWord.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB),
+    FaultType.ISOLATE_PD: (Role.PD,),
+    FaultType.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB),
 }
 
 

@@ -13,7 +13,7 @@ from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, is_load_run
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 
@@ -150,8 +150,8 @@ _SECOND_PROCESS = "a second built-in workload process (one core at most)"
 OWN_LOAD_KINDS: Mapping[str, FaultKind[Any, Any]] = {
     kind.spec.kind: kind
     for kind in (
-        SecondClientKind(FAULTS[FaultWord.OVERLOAD].with_mechanism(f"{_SECOND_PROCESS}, with many threads")),
-        SecondClientKind(FAULTS[FaultWord.HOT_KEYS].with_mechanism(f"{_SECOND_PROCESS}, on one record")),
-        OwnLoadKind(FAULTS[FaultWord.CLIENT_PAUSED].with_mechanism("pause the built-in workload and its reporting")),
+        SecondClientKind(FAULTS[FaultType.OVERLOAD].with_mechanism(f"{_SECOND_PROCESS}, with many threads")),
+        SecondClientKind(FAULTS[FaultType.HOT_KEYS].with_mechanism(f"{_SECOND_PROCESS}, on one record")),
+        OwnLoadKind(FAULTS[FaultType.CLIENT_PAUSED].with_mechanism("pause the built-in workload and its reporting")),
     )
 }

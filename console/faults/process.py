@@ -15,7 +15,7 @@ from console.model.component import Role
 from console.model.fault import Availability, Fault
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import Action, PlatformError, load_traits
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.tikv.cluster_identity import request_cluster_id
 
@@ -481,20 +481,20 @@ class _ThroughputTracker:
             self._stuck_since = read_loop_time()
 
 
-_CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {
-    FaultWord.KILL: Kill,
-    FaultWord.LONG_ABSENCE: Kill,
-    FaultWord.STOP: Stop,
-    FaultWord.PAUSE: Pause,
-    FaultWord.RESTART: Restart,
-    FaultWord.CRASH_LOOP: CrashLoop,
-    FaultWord.CLIENT_PAUSED: Pause,
-    FaultWord.QUORUM_LOSS: Pause,
-    FaultWord.ROLLING_RESTART: RollingRestart,
+_CLASS_BY_WORD: Mapping[FaultType, type[ProcessKind]] = {
+    FaultType.KILL: Kill,
+    FaultType.LONG_ABSENCE: Kill,
+    FaultType.STOP: Stop,
+    FaultType.PAUSE: Pause,
+    FaultType.RESTART: Restart,
+    FaultType.CRASH_LOOP: CrashLoop,
+    FaultType.CLIENT_PAUSED: Pause,
+    FaultType.QUORUM_LOSS: Pause,
+    FaultType.ROLLING_RESTART: RollingRestart,
 }
 
 
-def build_process_kinds(platform: str, mechanisms: Mapping[FaultWord, str]) -> list[ProcessKind]:
+def build_process_kinds(platform: str, mechanisms: Mapping[FaultType, str]) -> list[ProcessKind]:
     """Return the process faults for a platform.
 
     Args:

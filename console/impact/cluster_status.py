@@ -36,18 +36,18 @@ from console.model.impact_periods import ImpactType, Source
 from console.model.incident import Incident
 from console.model.traffic_source import has_tidb
 from console.model.view import View
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
 from .lag import describe_lag
 from .measurement import ClientImpact, list_fault_times, measure_impact
 
-_GRACEFUL_SHUTDOWNS = (FaultWord.STOP, FaultWord.RESTART)
+_GRACEFUL_SHUTDOWNS = (FaultType.STOP, FaultType.RESTART)
 _STATUS_BY_DIAGNOSIS = {
     **{kind: fault.status for kind, fault in FAULTS.items()},
-    FaultWord.CRASH: build_down_status("crashed"),
-    FaultWord.PLANNED: build_down_status("replaced"),
+    FaultType.CRASH: build_down_status("crashed"),
+    FaultType.PLANNED: build_down_status("replaced"),
 }
 
 
@@ -213,7 +213,7 @@ def _choose_status(cause: OpenCause, name: str, observed_status: ComponentStatus
     if cause.is_over:
         return UNSEEN if cause.is_in_force else RECOVERING
     fault = cause.diagnosis.fault
-    if fault == FaultWord.QUORUM_LOSS:  # the other hypotheses give each component's fault
+    if fault == FaultType.QUORUM_LOSS:  # the other hypotheses give each component's fault
         for hypothesis in cause.diagnosis.hypotheses:
             if hypothesis.component == name:
                 fault = hypothesis.fault
@@ -221,7 +221,7 @@ def _choose_status(cause: OpenCause, name: str, observed_status: ComponentStatus
     component_status = _STATUS_BY_DIAGNOSIS.get(fault, IMPAIRED)
     if observed_status is None:
         return component_status
-    if fault in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS):
+    if fault in (FaultType.UNKNOWN, FaultType.QUORUM_LOSS):
         return observed_status
     if observed_status is DEAD and not component_status.is_lost:
         return observed_status

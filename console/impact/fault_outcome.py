@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from console.model.fault_record import FaultRecord, RecordedIncident
-from console.model.vocabulary import FaultWord, Trait
+from console.model.vocabulary import FaultType, Trait
 
 from .words import summarize_impact
 
@@ -69,7 +69,7 @@ def _describe_diagnosis(record: FaultRecord) -> str:
         return ""
     if record.detected is None or record.before:
         return ""
-    is_wrong = record.diagnosis.fault != FaultWord.UNKNOWN and not record.incidents[0].incident.flicker
+    is_wrong = record.diagnosis.fault != FaultType.UNKNOWN and not record.incidents[0].incident.flicker
     return "misdiagnosed" if is_wrong else "undiagnosed"
 
 

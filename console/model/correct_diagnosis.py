@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .fault_catalogue import FAULTS, PD_WIDE_FAULTS, SAME_AS
-from .vocabulary import FaultWord
+from .vocabulary import FaultType
 
 
 def find_answer_word(injected_kind: str) -> str:
@@ -27,7 +27,7 @@ def is_usually_invisible(injected_kind: str) -> bool:
 def list_valid_components(injected_kind: str, component: str) -> set[str]:
     """Return the components that a correct diagnosis may name. `component` is the comma-separated target list."""
     components = set(component.split(","))
-    if injected_kind in (*PD_WIDE_FAULTS, FaultWord.QUORUM_LOSS):
+    if injected_kind in (*PD_WIDE_FAULTS, FaultType.QUORUM_LOSS):
         components.add("pd")
     return components
 

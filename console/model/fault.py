@@ -19,7 +19,7 @@ from .domains import normalize_selector
 from .health.component_status import IMPAIRED, ComponentStatus
 from .labeled_enum import LabeledEnum
 from .refusal_code import RefusalCode
-from .vocabulary import FaultWord
+from .vocabulary import FaultType
 
 # This key of `undo` may hold a secret, so the journal drops it after the revert.
 UNTIL_REVERTED: Final = "until_reverted"
@@ -51,7 +51,7 @@ class Param(Struct, frozen=True):
 class SameAs(Struct, frozen=True):
     """Marks a fault whose symptoms are indistinguishable from those of another fault."""
 
-    word: FaultWord  # the correct diagnosis
+    word: FaultType  # the correct diagnosis
     because: str  # why the symptoms are the same
     distinction: str  # how to distinguish them manually
     unseen: bool = False  # usually has no symptoms, so a missing diagnosis is also correct
@@ -82,7 +82,7 @@ class Fault(Struct, frozen=True):
     expected_crashes: tuple[str, ...] = ()  # substrings of crash messages that are expected under this fault
     status: ComponentStatus = IMPAIRED  # shown on the map for a component with this diagnosis
     same_as: SameAs | None = None  # if None, the fault has a signature in `diagnose/signatures`
-    also_diagnosed_as: FaultWord | None = None  # another diagnosis that also counts as correct
+    also_diagnosed_as: FaultType | None = None  # another diagnosis that also counts as correct
     mechanism: str = ""  # how the platform implements the fault
 
     @property
@@ -402,7 +402,7 @@ class Preview(Struct, frozen=True):
 
 def suggest_target_list(fault: Fault, targets: Sequence[str]) -> str:
     """Return a hint for targets that were given as separate arguments."""
-    if fault.kind == FaultWord.CUT_BETWEEN:
+    if fault.kind == FaultType.CUT_BETWEEN:
         return f"{fault.kind} takes both sides as one argument: {'~'.join(targets)}"
     return f"separate targets with commas: {','.join(targets)}"
 

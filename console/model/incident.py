@@ -10,7 +10,7 @@ from console.util.structs import replace
 
 from .domains import Domain
 from .labeled_enum import LabeledEnum
-from .vocabulary import FaultWord, Symptom, Trait
+from .vocabulary import FaultType, Symptom, Trait
 
 
 class Vantage(LabeledEnum):
@@ -44,7 +44,7 @@ class Finding(Struct, frozen=True):
     value: float | None = None  # the latest metric value, or an exit code
     baseline: float | None = None  # the metric's value before the symptom
     other: str = ""  # the detail for the message, such as other components or an exit status
-    fault: FaultWord | None = None  # for a fact, the diagnosis that it establishes
+    fault: FaultType | None = None  # for a fact, the diagnosis that it establishes
     times: int = 1  # number of occurrences within its incident
     again: float | None = None  # the time at which the latest occurrence was seen, if there was more than one
     is_aftermath: bool = False  # began after its cause had ended

@@ -168,7 +168,7 @@ SYMPTOM_BY_COMPLAINT: Mapping[ClientErrorKind, Symptom] = MappingProxyType(
 )
 
 
-class FaultWord(StrEnum):
+class FaultType(StrEnum):
     """The names of all injectable and diagnosable faults, in the same order as the JSON schema."""
 
     KILL = "kill"
@@ -229,10 +229,10 @@ class FaultWord(StrEnum):
 
 
 # PD's test schedulers, as (scheduler name, symptom), by the fault that adds each one.
-SHUFFLE_SCHEDULERS: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
+SHUFFLE_SCHEDULERS: Mapping[FaultType, tuple[str, Symptom]] = MappingProxyType(
     {
-        FaultWord.SHUFFLE_LEADER: ("shuffle-leader-scheduler", Symptom.LEADERS_SHUFFLED),
-        FaultWord.SHUFFLE_REGION: ("shuffle-region-scheduler", Symptom.REGIONS_SHUFFLED),
-        FaultWord.RANDOM_MERGE: ("random-merge-scheduler", Symptom.REGIONS_MERGED),
+        FaultType.SHUFFLE_LEADER: ("shuffle-leader-scheduler", Symptom.LEADERS_SHUFFLED),
+        FaultType.SHUFFLE_REGION: ("shuffle-region-scheduler", Symptom.REGIONS_SHUFFLED),
+        FaultType.RANDOM_MERGE: ("random-merge-scheduler", Symptom.REGIONS_MERGED),
     }
 )

@@ -9,23 +9,23 @@ from typing import Any
 from msgspec import Struct, field
 
 from console.model.observation import LAB, Observation
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.tikv.names import extract_service_name
 from console.util.structs import replace
 
 # Maps the raw shell commands that lab injectors record to fault types.
-_FAULT_PATTERNS: tuple[tuple[str, FaultWord], ...] = (
-    (r"docker kill\b", FaultWord.KILL),
-    (r"docker stop\b", FaultWord.STOP),
-    (r"docker pause\b", FaultWord.PAUSE),
-    (r"docker restart\b", FaultWord.RESTART),
-    (r"network disconnect\b", FaultWord.PARTITION),
-    (r"update\b.*--cpu", FaultWord.CPU),
-    (r"update\b.*--memory", FaultWord.MEMORY),
-    (r"netem.*loss|statistic.*probability", FaultWord.LOSS),
-    (r"netem.*delay|NFQUEUE", FaultWord.LATENCY),
-    (r"\btbf\b|\bhtb\b", FaultWord.BANDWIDTH),
-    (r"leader/(resign|transfer)", FaultWord.LEADER_TRANSFER),
+_FAULT_PATTERNS: tuple[tuple[str, FaultType], ...] = (
+    (r"docker kill\b", FaultType.KILL),
+    (r"docker stop\b", FaultType.STOP),
+    (r"docker pause\b", FaultType.PAUSE),
+    (r"docker restart\b", FaultType.RESTART),
+    (r"network disconnect\b", FaultType.PARTITION),
+    (r"update\b.*--cpu", FaultType.CPU),
+    (r"update\b.*--memory", FaultType.MEMORY),
+    (r"netem.*loss|statistic.*probability", FaultType.LOSS),
+    (r"netem.*delay|NFQUEUE", FaultType.LATENCY),
+    (r"\btbf\b|\bhtb\b", FaultType.BANDWIDTH),
+    (r"leader/(resign|transfer)", FaultType.LEADER_TRANSFER),
 )
 _INSTANCE_NAME = re.compile(r"(pd|tikv)\d+|ycsb")
 # The `RecordedInjection` time fields that each observation kind sets, unless they are already set.
@@ -82,12 +82,12 @@ def _parse_injection(obs: Observation) -> RecordedInjection:
     fault = _find_fault(command)
     services = [extract_service_name(word) for word in command.split() if _INSTANCE_NAME.search(word)]
     target = services[-1] if services else None
-    if fault is FaultWord.PAUSE and target is not None and "ycsb" in target:
-        fault = FaultWord.CLIENT_PAUSED
+    if fault is FaultType.PAUSE and target is not None and "ycsb" in target:
+        fault = FaultType.CLIENT_PAUSED
     return RecordedInjection(fault, target, began, command=command)
 
 
-def _find_fault(command: str) -> FaultWord | None:
+def _find_fault(command: str) -> FaultType | None:
     for pattern, fault in _FAULT_PATTERNS:
         if re.search(pattern, command):
             return fault

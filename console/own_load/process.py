@@ -16,7 +16,7 @@ from console.consistency.sql_client import SqlProfile
 from console.faults.lab import Lab, read_loop_time
 from console.model.own_load import LoadPhase, LoadTick, OwnLoadState
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.storage import Database, StorageError, audit
 from console.storage.leases import identify_this_process
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
@@ -157,7 +157,7 @@ class OwnLoadProcess:
             if fault is None:
                 continue
             try:
-                if fault.kind == FaultWord.CLIENT_PAUSED:
+                if fault.kind == FaultType.CLIENT_PAUSED:
                     await self._pause(fault)
                 else:
                     await self._add_client(fault)
@@ -176,7 +176,7 @@ class OwnLoadProcess:
 
         The client is killed before this returns, so it is never running when the workload's records are deleted.
         """
-        records = 1 if fault.kind == FaultWord.HOT_KEYS else self._config.records
+        records = 1 if fault.kind == FaultType.HOT_KEYS else self._config.records
         config = replace(self._config, is_second=True, threads=fault.threads, rate=fault.rate, records=records)
         second = self._start_second(config)
 

@@ -15,7 +15,7 @@ from console.model.fault import HIDDEN_NAME, Fault, Injection, InjectionRequest,
 from console.model.fault_catalogue import FAULTS, PD_WIDE_FAULTS
 from console.model.refusal_code import RefusalCode
 from console.model.view import FaultEntry, View
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
@@ -23,7 +23,7 @@ GAME_MASTER = "game-master"
 MAX_TRIES = 5
 RANDOM_SELECTOR = "random"
 # These faults show only in PD's configuration or after another event, so participants would see no symptoms.
-_SYMPTOMLESS_FAULTS = frozenset((*PD_WIDE_FAULTS, FaultWord.STORE_LIMIT, FaultWord.DNS))
+_SYMPTOMLESS_FAULTS = frozenset((*PD_WIDE_FAULTS, FaultType.STORE_LIMIT, FaultType.DNS))
 # These refusals are specific to the chosen fault or target, so another choice may succeed.
 _RETRYABLE_REFUSALS = (
     RefusalCode.NO_TARGET,

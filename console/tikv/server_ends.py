@@ -9,14 +9,14 @@ from console.model.component import SERVER_ROLES
 from console.model.crash import Crash, CrashLog, EndReason
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 
 from .names import find_role
 
 
 def is_silent_end(finding: Finding) -> bool:
     """Return whether a finding reports an exit with no exit code or log message, which could be a kill or a crash."""
-    return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == EndReason.SILENT
+    return finding.symptom is Symptom.EXITED and finding.fault is FaultType.KILL and finding.other == EndReason.SILENT
 
 
 def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[Crash]:
@@ -24,7 +24,7 @@ def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[C
     by_code = [
         Crash(component, t, CrashLog(f"it {end.other}"))
         for component, t, end in list_wordless_ends(cluster, incidents)
-        if end.fault is FaultWord.CRASH
+        if end.fault is FaultType.CRASH
     ]
     return sorted([*cluster.crashes, *by_code], key=lambda crash: crash.t)
 

@@ -10,15 +10,15 @@ from console.faults.kind import InjectionSpec
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.session.simulation.world_lab import WorldLab
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 
 FAULT_S = 25.0  # longer than an election
 TARGETS_BY_ACT: dict[str, tuple[str, ...]] = {
-    FaultWord.QUORUM_LOSS: ("tikv1", "tikv2"),
-    FaultWord.ROLLING_RESTART: ("tikv0", "tikv1", "tikv2"),
-    FaultWord.CLIENT_PAUSED: ("ycsb",),
+    FaultType.QUORUM_LOSS: ("tikv1", "tikv2"),
+    FaultType.ROLLING_RESTART: ("tikv0", "tikv1", "tikv2"),
+    FaultType.CLIENT_PAUSED: ("ycsb",),
 }
 PD_KINDS = {kind.spec.kind: kind for kind in (*CONTROL_PLANE_KINDS, *PLACEMENT_KINDS)}
 SIMULATED_FAULTS = (ACT_BY_NAME.keys() & FAULTS) | PD_KINDS.keys()
@@ -26,7 +26,7 @@ SIMULATED_FAULTS = (ACT_BY_NAME.keys() & FAULTS) | PD_KINDS.keys()
 
 def count_zones(word: str) -> int:
     """Return the zones that a fault needs: a store has a label only in a zone."""
-    return 3 if word == FaultWord.MISSING_LABEL else 0
+    return 3 if word == FaultType.MISSING_LABEL else 0
 
 
 async def keep_advancing(lab: WorldLab) -> None:
@@ -36,7 +36,7 @@ async def keep_advancing(lab: WorldLab) -> None:
 
 async def stage_fault(lab: WorldLab, word: str, names: tuple[str, ...]) -> Callable[[], Awaitable[None]]:
     """Apply the real kind of a fault of PD, or the act of any other fault. Return its revert."""
-    if word == FaultWord.LEADER_TRANSFER:
+    if word == FaultType.LEADER_TRANSFER:
         names = (lab.world.pd.elections.leader,)
     if kind := PD_KINDS.get(word):
         instances = await lab.list_instances()

@@ -13,7 +13,7 @@ from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtua
 from console.model.consistency import CheckPhase, CheckState, Verdict
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.session.simulation.world_clients import WorldRecorder
 from console.session.simulation.world_lab import WorldLab
 from console.settings import Settings
@@ -75,7 +75,7 @@ def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
 
 @pytest.mark.thorough
 def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> None:
-    result = check(FaultWord.KILL, "pd-leader").oracles[0]
+    result = check(FaultType.KILL, "pd-leader").oracles[0]
     assert result.violations == 0
     assert " and pd" in result.message
 
@@ -93,7 +93,7 @@ def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> 
 def test_a_planted_bug_is_found_by_its_oracle_alone(
     check: Check, bug: PlantedBug, target: str, oracle: Oracle, words: str
 ) -> None:
-    state = check(FaultWord.KILL, target, bug=bug, regions=36 if oracle is Oracle.SETTLED else 6)
+    state = check(FaultType.KILL, target, bug=bug, regions=36 if oracle is Oracle.SETTLED else 6)
     (found,) = (result for result in state.oracles if result.violations != 0)
     assert (found.oracle, bool(found.violations)) == (oracle, True)
     assert words in found.message
@@ -102,7 +102,7 @@ def test_a_planted_bug_is_found_by_its_oracle_alone(
 
 @pytest.mark.thorough
 def test_absent_store_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
-    results = {result.oracle: result for result in check(FaultWord.KILL, reverts=False).oracles}
+    results = {result.oracle: result for result in check(FaultType.KILL, reverts=False).oracles}
     assert "regions with a lagging replica" in results[Oracle.SETTLED].message
     assert results[Oracle.REPLICAS].violations is None
 

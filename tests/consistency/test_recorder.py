@@ -30,7 +30,7 @@ from console.model.consistency import (
 )
 from console.model.fault import InjectionRequest, Refusal
 from console.model.session_api import RefusedError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.session.live import Session
 from console.session.simulation.world_clients import WorldRawClient, WorldRecorder
 from console.session.simulation.world_lab import WorldLab
@@ -76,7 +76,7 @@ def check(tmp_path: Path) -> Check:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
+@pytest.mark.parametrize("act", [FaultType.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
 def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
     analysis = check(act, zones=count_zones(act))[0].analysis
     assert (analysis.verdict, analysis.reason) == (Verdict.VALID, "")
@@ -85,13 +85,13 @@ def test_faults_cause_no_false_positives(check: Check, act: str) -> None:
 
 @pytest.mark.thorough
 def test_disks_that_all_skip_fsync_lose_writes(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(TARGETS_BY_ACT, FaultWord.LYING_DISK, ("tikv0", "tikv1", "tikv2"))
-    assert check(FaultWord.LYING_DISK)[0].analysis.verdict is Verdict.VIOLATED
+    monkeypatch.setitem(TARGETS_BY_ACT, FaultType.LYING_DISK, ("tikv0", "tikv1", "tikv2"))
+    assert check(FaultType.LYING_DISK)[0].analysis.verdict is Verdict.VIOLATED
 
 
 @pytest.mark.thorough
 def test_partitioned_leader_leaves_writes_indeterminate_until_election(check: Check) -> None:
-    state, _ = check(FaultWord.ISOLATE_PEERS)
+    state, _ = check(FaultType.ISOLATE_PEERS)
     assert state.analysis.unknown > 0
     assert 8 < state.longest_gap_s < FAULT_S  # virtual seconds
 
@@ -108,9 +108,9 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
 @pytest.mark.parametrize(
     ("bug", "act", "message"),
     [
-        (PlantedBug.LOST_WRITE, FaultWord.ISOLATE_PEERS, "although"),
-        (PlantedBug.LOST_WRITE, FaultWord.KILL, "although"),
-        (PlantedBug.DEPOSED_READ, FaultWord.ISOLATE_PEERS, "from tikv1"),
+        (PlantedBug.LOST_WRITE, FaultType.ISOLATE_PEERS, "although"),
+        (PlantedBug.LOST_WRITE, FaultType.KILL, "although"),
+        (PlantedBug.DEPOSED_READ, FaultType.ISOLATE_PEERS, "from tikv1"),
         (PlantedBug.DOUBLE_SWAP, "nothing", "only this swap"),
     ],
 )
@@ -150,7 +150,7 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
 
 @pytest.mark.thorough
 def test_stale_reads_are_caught(check: Check) -> None:
-    state, _ = check(FaultWord.ISOLATE_PEERS, is_stale=True)
+    state, _ = check(FaultType.ISOLATE_PEERS, is_stale=True)
     assert state.analysis.verdict is Verdict.VIOLATED
     assert state.analysis.evidence[-1].function == "read"
     assert state.violated_at == max(operation.ended for operation in state.analysis.evidence)
@@ -173,7 +173,7 @@ def test_check_traffic_opens_no_incident_but_violation_does() -> None:
             assert session.consistency.set_stale_reads(on=True)
             assert await session.wait_until(lambda: bool(session.view().verdicts), 30)
             (verdict,) = session.view().verdicts.values()
-            assert (verdict.fault, verdict.component) == (FaultWord.INCONSISTENCY, "data")
+            assert (verdict.fault, verdict.component) == (FaultType.INCONSISTENCY, "data")
             assert (verdict.severity, "Clients" in verdict.narrative) == ("critical", False)
 
     run_in_virtual_time(play())

@@ -11,17 +11,17 @@ from console.diagnose.rules import rank_hypotheses
 from console.model.cluster import Cluster, Observer
 from console.model.domains import Domain, DomainType
 from console.model.incident import Finding, Incident
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.util.structs import replace
 
 FAULT_BY_FACT = {
-    Symptom.EXITED: FaultWord.KILL,
-    Symptom.PAUSED: FaultWord.PAUSE,
-    Symptom.NO_NETWORK: FaultWord.PARTITION,
-    Symptom.CPU_LIMITED: FaultWord.CPU,
-    Symptom.EVICTED: FaultWord.EVICTION,
-    Symptom.STORE_LIMITED: FaultWord.STORE_LIMIT,
-    Symptom.SCHEDULING_STOPPED: FaultWord.SCHEDULING_STOPPED,
+    Symptom.EXITED: FaultType.KILL,
+    Symptom.PAUSED: FaultType.PAUSE,
+    Symptom.NO_NETWORK: FaultType.PARTITION,
+    Symptom.CPU_LIMITED: FaultType.CPU,
+    Symptom.EVICTED: FaultType.EVICTION,
+    Symptom.STORE_LIMITED: FaultType.STORE_LIMIT,
+    Symptom.SCHEDULING_STOPPED: FaultType.SCHEDULING_STOPPED,
 }
 
 
@@ -33,7 +33,7 @@ def build(symptom: Symptom, component: str | None, began: float, ended: float, *
 
 
 def build_restart(component: str, began: float) -> Finding:
-    return build(Symptom.EXITED, component, began, began + 3, fault=FaultWord.RESTART, value=0)
+    return build(Symptom.EXITED, component, began, began + 3, fault=FaultType.RESTART, value=0)
 
 
 def fuse(*findings: Finding, domains: tuple[Domain, ...] = ()) -> tuple[Incident, ...]:

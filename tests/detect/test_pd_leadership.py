@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 from .builders import REFUSED_ANSWER, Stream
 
@@ -26,7 +26,7 @@ def test_unstable_leadership_is_one_incident_that_names_the_leaders(each_s: int,
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "0120102", each_s)
     lasting = [j for j in pipeline.diagnosed if j.incident.ended is None]
-    assert [(j.diagnosis.fault, j.diagnosis.component) for j in lasting] == [(FaultWord.UNSTABLE_LEADER, "pd")]
+    assert [(j.diagnosis.fault, j.diagnosis.component) for j in lasting] == [(FaultType.UNSTABLE_LEADER, "pd")]
     narrative = lasting[0].diagnosis.narrative
     assert "pd0, pd1" in narrative
     assert f"changed {changes} times" in narrative, "the explanation keeps up with the last five minutes"
@@ -40,7 +40,7 @@ def test_unstable_leadership_is_one_incident_that_names_the_leaders(each_s: int,
 def test_three_leader_changes_are_not_unstable_leadership() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     run_terms(stream, pipeline, "01200000", 30)
-    assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
+    assert FaultType.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
 
 
 def test_election_after_a_long_outage_is_not_a_transfer() -> None:
@@ -52,7 +52,7 @@ def test_election_after_a_long_outage_is_not_a_transfer() -> None:
     stream.broken.clear()
     run_terms(stream, pipeline, "1", 10, start=55)
     (outage,) = pipeline.diagnosed
-    assert outage.diagnosis.fault != FaultWord.LEADER_TRANSFER
+    assert outage.diagnosis.fault != FaultType.LEADER_TRANSFER
 
 
 @pytest.mark.thorough
@@ -67,7 +67,7 @@ def test_failovers_are_not_unstable_leadership() -> None:
         start = int(run_terms(stream, pipeline, f"{next_leader}", 8, start))
         stream.broken.clear()
         start = int(run_terms(stream, pipeline, f"{next_leader}", 14, start))
-    assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
+    assert FaultType.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
 
 
 @pytest.mark.thorough
@@ -76,7 +76,7 @@ def test_transfer_back_belongs_to_the_first_transfer(absence_s: int, transfers: 
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "1", absence_s, int(run_terms(stream, pipeline, "0", 20)))
     run_terms(stream, pipeline, "0", 20, int(end))
-    assert [j.diagnosis.fault for j in pipeline.diagnosed] == [FaultWord.LEADER_TRANSFER] * transfers
+    assert [j.diagnosis.fault for j in pipeline.diagnosed] == [FaultType.LEADER_TRANSFER] * transfers
     assert pipeline.diagnosed[0].diagnosis.component == "pd0"
 
 
@@ -88,4 +88,4 @@ def test_stale_response_with_old_leader_is_not_a_leader_change() -> None:
     stream.broken.clear()
     run_terms(stream, pipeline, "1", 20, 42)
     assert pipeline.cluster.leader_since == 40
-    assert [j.diagnosis.fault for j in pipeline.diagnosed] == [FaultWord.LEADER_TRANSFER]
+    assert [j.diagnosis.fault for j in pipeline.diagnosed] == [FaultType.LEADER_TRANSFER]

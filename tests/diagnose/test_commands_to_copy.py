@@ -7,10 +7,10 @@ import pytest
 from console.diagnose.commands import KnownComponent, fill_commands
 from console.diagnose.signatures import Signature, load_signatures
 from console.model.platform import Action, load_traits
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 COMMANDS = (Action.SHOW_LOG, Action.SHOW_USAGE, Action.UNPAUSE)
-SIGNATURE = Signature(FaultWord.PAUSE, "", "", "", "", commands=COMMANDS)
+SIGNATURE = Signature(FaultType.PAUSE, "", "", "", "", commands=COMMANDS)
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def test_command_names_the_container_and_its_host(container: str, platform: str,
 @pytest.mark.parametrize(("store_id", "commands"), [("4", ["pd-ctl scheduler add evict-leader-scheduler 4"]), ("", [])])
 def test_command_with_unfilled_placeholder_is_omitted(store_id: str, commands: list[str]) -> None:
     known = KnownComponent("tikv1", "tikv1", store_id=store_id)
-    assert list(fill_commands(load_signatures()[FaultWord.LATENCY], known)) == commands
+    assert list(fill_commands(load_signatures()[FaultType.LATENCY], known)) == commands
 
 
 @pytest.mark.parametrize("signature", load_signatures().values(), ids=lambda signature: signature.fault)

@@ -6,7 +6,7 @@ import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.correct_diagnosis import is_correct_diagnosis
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.sim.evaluate.flight import WARMUP_S
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
@@ -15,8 +15,8 @@ from console.sim.physics.world import World
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("kind", [FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE])
-def test_destructive_fault_is_diagnosed_at_its_store(kind: FaultWord) -> None:
+@pytest.mark.parametrize("kind", [FaultType.LYING_DISK, FaultType.SNAPSHOTS_FULL, FaultType.DAMAGED_FILE])
+def test_destructive_fault_is_diagnosed_at_its_store(kind: FaultType) -> None:
     world = World(ClusterSpec(seed=1, stores=3, regions=12))
     pipeline = DiagnosisPipeline()
     world.advance(WARMUP_S)
@@ -24,10 +24,10 @@ def test_destructive_fault_is_diagnosed_at_its_store(kind: FaultWord) -> None:
     world.advance(world.now + 10)
     target = world.find_container("tikv1")
     undo = ACT_BY_NAME[kind](world, [target], 1.0)
-    if kind is FaultWord.SNAPSHOTS_FULL:
+    if kind is FaultType.SNAPSHOTS_FULL:
         world.advance(world.now + 5)
         assert not pipeline.diagnosed
-        ACT_BY_NAME[FaultWord.RESTART](world, [world.find_container("tikv2")], 1.0)
+        ACT_BY_NAME[FaultType.RESTART](world, [world.find_container("tikv2")], 1.0)
     world.advance(world.now + 25)
     named = [diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed if diagnosed.diagnosis.component == "tikv1"]
     assert any(is_correct_diagnosis(word, kind) for word in named), named

@@ -11,7 +11,7 @@ from console.model.component import Role
 from console.model.crash import EndReason
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from tests.support.builders import build_pd_store, build_traffic
 
 INCIDENT_START, NOW = 100.0, 160.0
@@ -49,7 +49,7 @@ MADE: dict[Clue, Evidence] = {
     Clue.RUNNING: collect_evidence(cluster=build_running_cluster()),
     Clue.ALIVE_BUT_REFUSED: collect_evidence(build_finding(Symptom.REFUSED), cluster=build_running_cluster()),
     Clue.CAME_BACK: collect_evidence(build_finding(Symptom.REFUSED, cleared=INCIDENT_START + 3)),
-    Clue.SILENT_END: collect_evidence(build_finding(Symptom.EXITED, fault=FaultWord.KILL, other=EndReason.SILENT)),
+    Clue.SILENT_END: collect_evidence(build_finding(Symptom.EXITED, fault=FaultType.KILL, other=EndReason.SILENT)),
     Clue.LONG_SILENCE: collect_evidence(build_finding(Symptom.SILENT)),
     Clue.TWICE: collect_evidence(build_finding(Symptom.SILENT, times=2)),
     Clue.FLAPS: collect_evidence(build_finding(Symptom.SILENT, times=3)),

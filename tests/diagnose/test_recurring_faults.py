@@ -8,7 +8,7 @@ from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.diagnosis import Diagnosis
 from console.model.observation import Observation
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.sim.evaluate.flight import WARMUP_S
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
@@ -72,7 +72,7 @@ def test_member_stopped_long_after_transfer_is_described_as_follower() -> None:
 
 
 def test_crash_loop_is_diagnosed_by_its_exits_and_not_by_its_port() -> None:
-    reported = [d.narrative for d in Stage().play("crash-loop", "tikv1", 20) if d.fault == FaultWord.CRASH_LOOP]
+    reported = [d.narrative for d in Stage().play("crash-loop", "tikv1", 20) if d.fault == FaultType.CRASH_LOOP]
     assert "That happened 5 times." in reported[-1]
     assert not [text for text in reported if "refuse" in text]
 
@@ -80,8 +80,8 @@ def test_crash_loop_is_diagnosed_by_its_exits_and_not_by_its_port() -> None:
 @pytest.mark.parametrize(("seed", "severity"), [(2, 1.0), (1, 0.5)])
 def test_packet_loss_with_steady_rate_is_not_diagnosed_as_cap(seed: int, severity: float) -> None:
     reported = Stage(seed).play("loss", "tikv1", 30, severity)
-    assert reported[-1].fault == FaultWord.LOSS
-    assert FaultWord.BANDWIDTH not in {d.fault for d in reported}
+    assert reported[-1].fault == FaultType.LOSS
+    assert FaultType.BANDWIDTH not in {d.fault for d in reported}
 
 
 def test_ambiguous_packet_loss_mentions_bandwidth_cap() -> None:

@@ -17,7 +17,7 @@ from console.model.component import Role
 from console.model.diagnosis import Hypothesis
 from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Finding, Incident, Vantage
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from tests.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event
 
 SIGNATURES = list(load_signatures().values())
@@ -198,7 +198,7 @@ def test_leader_transfer_and_return_are_one_incident() -> None:
 
 def test_hypotheses_include_components_without_direct_evidence() -> None:
     """This happens when all of a lab's servers are replaced while one has an open incident."""
-    death = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv0", 1.0, 1.0, "exited", fault=FaultWord.KILL)
+    death = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv0", 1.0, 1.0, "exited", fault=FaultType.KILL)
     refusal = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 1.0, 1.0, "refused")
     incident = Incident("i1", 1.0, 1.0, (death, refusal), ("tikv0", "tikv1"))
     hypotheses = rank_hypotheses(incident, start_pipeline().cluster)
@@ -224,7 +224,7 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
     )
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
     best = rank_hypotheses(Incident("i1", 10.0, 11.0, findings, ("tikv1",)), cluster)[0]
-    assert best.fault is FaultWord.LOSS
+    assert best.fault is FaultType.LOSS
     assert (best.confidence <= 0.8) is is_capped
 
 

@@ -10,38 +10,38 @@ from console.diagnose.evidence import Evidence
 from console.diagnose.rules import rank_signatures
 from console.diagnose.signatures import CLUE_WORDS, load_signatures, load_tables, parse_signature
 from console.model.fault_catalogue import DIAGNOSIS_WORDS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.tikv.names import guess_role
 
 LATE_S = 120.0  # by then all expected clues have had time to appear
 WELL = "running answering heartbeats-fresh"
 # The component and the clues with which each fault is the answer, where no fact states it.
 WINS = {
-    FaultWord.KILL: ("tikv1", "refused closed client-refused"),
-    FaultWord.STOP: ("pd1", "refused closed closing"),
-    FaultWord.RESTART: ("tikv1", "refused closed came-back"),
-    FaultWord.CRASH_LOOP: ("tikv1", "refused closed flaps"),
-    FaultWord.PAUSE: ("tikv1", "running silent hangs stalled"),
-    FaultWord.PARTITION: ("tikv1", "running refused alive-but-refused heartbeat-late"),
-    FaultWord.ISOLATE_PD: ("tikv1", "running answering heartbeat-late pd-lost leaders-stayed clients-fine"),
-    FaultWord.ISOLATE_PEERS: ("tikv1", f"{WELL} peers-lost peers-pending leaders-left stalled"),
-    FaultWord.ISOLATE_CLIENTS: ("tikv1", f"{WELL} leaders-stayed stalled client-timed-out client-keepalive"),
-    FaultWord.DNS: ("tikv1", f"{WELL} client-no-such-host"),
-    FaultWord.LOSS: ("tikv1", f"{WELL} long-tail peers-slow fallen ragged"),
-    FaultWord.LATENCY: ("tikv1", f"{WELL} far delayed fallen even"),
-    FaultWord.BANDWIDTH: ("tikv1", f"{WELL} far queued fallen"),
-    FaultWord.FLAPPING: ("tikv1", "running silent flaps"),
-    FaultWord.CPU: ("tikv1", f"{WELL} throttled fewer-cores slow fallen part"),
-    FaultWord.DISK_SLOW: ("tikv1", f"{WELL} disk-waits slow-score fallen"),
-    FaultWord.DISK_HANG: ("tikv1", f"{WELL} disk-hangs slow-score leaders-left stalled"),
-    FaultWord.DISK_FULL: ("tikv1", f"{WELL} disk-full no-space stalled"),
-    FaultWord.LEADER_TRANSFER: ("pd0", "leader-moved"),
-    FaultWord.UNSTABLE_LEADER: ("pd", "leader-unstable"),
-    FaultWord.CLIENT_PAUSED: ("ycsb", "no-lines"),
-    FaultWord.OVERLOAD: ("ycsb", "foreign-load all-busy fallen"),
-    FaultWord.HOT_KEYS: ("ycsb", "foreign-load one-busy fallen"),
-    FaultWord.BUSY_HOST: ("cluster", "host-waits"),
-    FaultWord.UNKNOWN: ("tikv1", f"{WELL} client-busy"),
+    FaultType.KILL: ("tikv1", "refused closed client-refused"),
+    FaultType.STOP: ("pd1", "refused closed closing"),
+    FaultType.RESTART: ("tikv1", "refused closed came-back"),
+    FaultType.CRASH_LOOP: ("tikv1", "refused closed flaps"),
+    FaultType.PAUSE: ("tikv1", "running silent hangs stalled"),
+    FaultType.PARTITION: ("tikv1", "running refused alive-but-refused heartbeat-late"),
+    FaultType.ISOLATE_PD: ("tikv1", "running answering heartbeat-late pd-lost leaders-stayed clients-fine"),
+    FaultType.ISOLATE_PEERS: ("tikv1", f"{WELL} peers-lost peers-pending leaders-left stalled"),
+    FaultType.ISOLATE_CLIENTS: ("tikv1", f"{WELL} leaders-stayed stalled client-timed-out client-keepalive"),
+    FaultType.DNS: ("tikv1", f"{WELL} client-no-such-host"),
+    FaultType.LOSS: ("tikv1", f"{WELL} long-tail peers-slow fallen ragged"),
+    FaultType.LATENCY: ("tikv1", f"{WELL} far delayed fallen even"),
+    FaultType.BANDWIDTH: ("tikv1", f"{WELL} far queued fallen"),
+    FaultType.FLAPPING: ("tikv1", "running silent flaps"),
+    FaultType.CPU: ("tikv1", f"{WELL} throttled fewer-cores slow fallen part"),
+    FaultType.DISK_SLOW: ("tikv1", f"{WELL} disk-waits slow-score fallen"),
+    FaultType.DISK_HANG: ("tikv1", f"{WELL} disk-hangs slow-score leaders-left stalled"),
+    FaultType.DISK_FULL: ("tikv1", f"{WELL} disk-full no-space stalled"),
+    FaultType.LEADER_TRANSFER: ("pd0", "leader-moved"),
+    FaultType.UNSTABLE_LEADER: ("pd", "leader-unstable"),
+    FaultType.CLIENT_PAUSED: ("ycsb", "no-lines"),
+    FaultType.OVERLOAD: ("ycsb", "foreign-load all-busy fallen"),
+    FaultType.HOT_KEYS: ("ycsb", "foreign-load one-busy fallen"),
+    FaultType.BUSY_HOST: ("cluster", "host-waits"),
+    FaultType.UNKNOWN: ("tikv1", f"{WELL} client-busy"),
 }
 
 
@@ -51,7 +51,7 @@ def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[tuple[
     return [(scored.signature.fault, scored.score) for scored in rank_signatures([evidence])]
 
 
-@pytest.mark.parametrize("fault", [f for f, s in load_signatures().items() if s.weights and f != FaultWord.ONE_WAY])
+@pytest.mark.parametrize("fault", [f for f, s in load_signatures().items() if s.weights and f != FaultType.ONE_WAY])
 def test_every_signature_can_win(fault: str) -> None:
     assert fault in WINS, f"add the evidence for {fault} to WINS in this file"
     best, second = rank_faults(*WINS[fault], set(Signal) - {Signal.ENGINE})[:2]
@@ -61,12 +61,12 @@ def test_every_signature_can_win(fault: str) -> None:
 
 def test_one_way_partition_ranks_second_for_full_partition() -> None:
     """TCP needs both directions, so the two look the same."""
-    ranked = rank_faults(*WINS[FaultWord.ISOLATE_PEERS], set(Signal))
-    assert [fault for fault, _ in ranked[:2]] == [FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY]
+    ranked = rank_faults(*WINS[FaultType.ISOLATE_PEERS], set(Signal))
+    assert [fault for fault, _ in ranked[:2]] == [FaultType.ISOLATE_PEERS, FaultType.ONE_WAY]
 
 
 def test_evidence_without_a_signature_ranks_unknown_first() -> None:
-    assert rank_faults(*WINS[FaultWord.UNKNOWN], set(Signal))[0][0] == FaultWord.UNKNOWN
+    assert rank_faults(*WINS[FaultType.UNKNOWN], set(Signal))[0][0] == FaultType.UNKNOWN
 
 
 def test_every_diagnosis_has_a_signature() -> None:

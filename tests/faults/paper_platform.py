@@ -9,7 +9,7 @@ from console.faults.platform import Platform
 from console.faults.process import build_process_kinds
 from console.model.component import Role
 from console.model.platform import Action, Traits
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.settings import Settings
 from console.util.structs import replace
@@ -65,4 +65,4 @@ class PaperPlatform(Platform[PaperLab]):
 
 
 def build_platform() -> PaperPlatform:
-    return PaperPlatform(build_process_kinds("paper", {FaultWord.KILL: "a pencil", FaultWord.PAUSE: "a paper clip"}))
+    return PaperPlatform(build_process_kinds("paper", {FaultType.KILL: "a pencil", FaultType.PAUSE: "a paper clip"}))

@@ -36,8 +36,8 @@ def test_documented_example_fault_works_end_to_end(tmp_path: Path) -> None:
     insert_before(source / "model/fault_catalogue/process.py", "Fault(", row)
     insert_before(source / "platforms/docker/platform.py", "KINDS:", kind_class)
     insert_before(source / "platforms/docker/platform.py", "*build_process_kinds(", listed_kind)
-    insert_before(source / "platforms/kubernetes/platform.py", "FaultWord.PAUSE:", reason)
-    insert_before(source / "platforms/processes/platform.py", "FaultWord.DNS:", reason)
+    insert_before(source / "platforms/kubernetes/platform.py", "FaultType.PAUSE:", reason)
+    insert_before(source / "platforms/processes/platform.py", "FaultType.DNS:", reason)
     run_tests_in(
         tmp_path,
         "tests/faults/invented_fault.py",

@@ -17,7 +17,7 @@ from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import CONSOLE, Observation
 from console.model.session_events import FaultRemoved, Injected, RevertBegun
 from console.model.view import View
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.session.game_master import hide_injection
 from console.session.records.events import describe_result, list_record_events
 from console.session.records.rendering import apply_records
@@ -219,7 +219,7 @@ def test_catch_up_snapshots_get_no_separate_record() -> None:
     tracker = FaultTracker()
     absence = build_incident(10.1, over=25.0, docker=10.2)
     snapshots = Finding(
-        Vantage.PROBE, Symptom.SNAPSHOTS_NEEDED, "tikv1", 25.0, 27.0, "text", fault=FaultWord.LONG_ABSENCE
+        Vantage.PROBE, Symptom.SNAPSHOTS_NEEDED, "tikv1", 25.0, 27.0, "text", fault=FaultType.LONG_ABSENCE
     )
     tracker.take(FaultRemoved(20.0, build_injection()))
     reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
@@ -278,7 +278,7 @@ def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
 
 
 def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> None:
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.0, 40.1, "text", fault=FaultWord.KILL)
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 40.0, 40.1, "text", fault=FaultType.KILL)
     view = build_view(replace(build_injection(), kind="duplicate"), replace_findings(build_incident(40.0), exited))
     assert view.find_cause("i1") is None
     assert [record.title for record in view.fault_records] == ["duplicate tikv1", "kill tikv1"]
@@ -305,7 +305,7 @@ def test_record_merges_incidents_and_prefers_known_cause() -> None:
 def test_a_slow_store_eviction_is_a_side_effect_of_the_earlier_fault_on_that_store() -> None:
     tracker = FaultTracker()
     hang = replace(build_injection(), kind="disk-hang", state=InjectionState.REVERTED)
-    held = Finding(Vantage.PD, Symptom.HELD_AS_SLOW, "tikv1", 55.0, 55.0, "text", fault=FaultWord.EVICTION)
+    held = Finding(Vantage.PD, Symptom.HELD_AS_SLOW, "tikv1", 55.0, 55.0, "text", fault=FaultType.EVICTION)
     seen = [
         build_incident(10.1, over=35.0, probe=12.0),
         build_incident(50.0, "tikv2", id_="i2", docker=50.1),
@@ -384,7 +384,7 @@ def test_two_causes_have_a_record_each() -> None:
 
 def test_crash_during_injected_fault_gets_separate_record() -> None:
     tracker = FaultTracker()
-    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", 15.0, 15.1, "text", fault=FaultWord.CRASH)
+    exited = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv2", 15.0, 15.1, "text", fault=FaultType.CRASH)
     crashed = replace_findings(build_incident(15.0, "tikv2", id_="i2"), exited)
     update(tracker, [build_injection()], [build_incident(10.1, docker=10.2), crashed], None)
     assert [record.title for record in tracker.records] == ["kill tikv1", "kill tikv2"]

@@ -23,7 +23,7 @@ from console.model.incident import Finding, Incident, Vantage
 from console.model.session_events import DiagnosisDone, FaultRemoved, Injected, Noted, RunEnded, SessionEvent
 from console.model.ticket import Ticket, TicketState, identify_cause
 from console.model.view import Mode
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.reports.kpi import DOWN_SYMPTOMS
 from console.session import ticket_writer
 from console.session.records.impact import align_ended_incidents
@@ -103,13 +103,13 @@ def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIn
 @pytest.mark.parametrize(
     ("first", "second", "symptom"),
     [
-        (build_finding(Symptom.COMMIT_WAITS), build_finding(Symptom.EVICTED, fault=FaultWord.EVICTION), "evicted"),
+        (build_finding(Symptom.COMMIT_WAITS), build_finding(Symptom.EVICTED, fault=FaultType.EVICTION), "evicted"),
         (
-            build_finding(Symptom.STOPPING, fault=FaultWord.STOP),
-            build_finding(Symptom.EXITED, fault=FaultWord.STOP),
+            build_finding(Symptom.STOPPING, fault=FaultType.STOP),
+            build_finding(Symptom.EXITED, fault=FaultType.STOP),
             "exited",
         ),
-        (build_finding(Symptom.FALLEN), build_finding(Symptom.CPU_LIMITED, fault=FaultWord.CPU), "throttled"),
+        (build_finding(Symptom.FALLEN), build_finding(Symptom.CPU_LIMITED, fault=FaultType.CPU), "throttled"),
         (build_finding(Symptom.FALLEN), build_finding(Symptom.DELAYED), "slow"),
         (build_finding(Symptom.HEARTBEAT_LATE), build_finding(Symptom.PD_LOST, alone=False), "pd-lost"),
         (build_finding(Symptom.REFUSED, is_left_over=True), build_finding(Symptom.FAR), "far"),
@@ -121,7 +121,7 @@ def test_ticket_cause_uses_stored_symptom_names(first: Finding, second: Finding,
 
 @pytest.mark.parametrize("is_fatal", [True, False])
 async def test_a_memory_limit_counts_as_downtime_if_it_kills(world: TicketSession, is_fatal: bool) -> None:
-    limit, death = (build_finding(s, fault=FaultWord.MEMORY) for s in (Symptom.MEMORY_LIMITED, Symptom.EXITED))
+    limit, death = (build_finding(s, fault=FaultType.MEMORY) for s in (Symptom.MEMORY_LIMITED, Symptom.EXITED))
     world.seen = [replace_incident(build_diagnosed_incident(), findings=(limit,))]
     assert await world.update_tickets() == ()
     world.seen = [replace_incident(world.seen[0], findings=(limit, death) if is_fatal else (limit,), ended=109.0)]

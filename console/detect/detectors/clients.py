@@ -19,7 +19,7 @@ from console.model.cluster import Cluster, Instance, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.observation import name_engine_source
-from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
+from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultType, Symptom
 from console.tikv.names import find_role
 
 # Two fractions of the baseline define a stall. It spans consecutive intervals below `STALL_SHARE`, and at least one of
@@ -270,7 +270,7 @@ class ViolationDetector(Detector):
             message = check.analysis.reason.removesuffix(".")
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)
             ledger.report(
-                Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, detail=message, fault=FaultWord.INCONSISTENCY
+                Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, detail=message, fault=FaultType.INCONSISTENCY
             )
         elif check is None or not check.is_running or check.run != self._reported_check:
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)

@@ -15,7 +15,7 @@ from console.model.crash import CRASH_SIGNALS, Crash, EndReason
 from console.model.health.component_health import MAX_EVENT_DELAY_S
 from console.model.health.membership import is_leftover, is_stranger
 from console.model.incident import Finding
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 
 RESTART_S = 6.0  # without command events, a graceful exit followed by a start this soon is a restart
 MAX_STOPPING_S = 65.0  # from SIGTERM to exit; a store first transfers its leaders, for up to 25s
@@ -67,16 +67,16 @@ class InstanceDetector(Detector):
         has_failed = is_down and not self._is_exit_harmless(instance, cluster)
         self._evaluate_exit(instance, events, has_failed, cluster, ledger)
 
-        pause = FaultWord.CLIENT_PAUSED if instance.role is Role.LOAD else FaultWord.PAUSE
+        pause = FaultType.CLIENT_PAUSED if instance.role is Role.LOAD else FaultType.PAUSE
         is_restarting = instance.state == "restarting" and not instance.reason
         is_partitioned = instance.networks == () and instance.state in ("running", "paused")
         network_event_at = _find_latest(events, "connect", "disconnect")
         network_changed_at = network_event_at if cluster.t - network_event_at < MOMENT_S else cluster.t
         for symptom, fault, is_present, t in (
             (Symptom.PAUSED, pause, instance.state == "paused", instance.since),
-            (Symptom.RESTARTING, FaultWord.CRASH_LOOP, is_restarting, instance.since),
-            (Symptom.OOM, FaultWord.MEMORY, instance.oom and is_down, instance.since),
-            (Symptom.NO_NETWORK, FaultWord.PARTITION, is_partitioned, network_changed_at),
+            (Symptom.RESTARTING, FaultType.CRASH_LOOP, is_restarting, instance.since),
+            (Symptom.OOM, FaultType.MEMORY, instance.oom and is_down, instance.since),
+            (Symptom.NO_NETWORK, FaultType.PARTITION, is_partitioned, network_changed_at),
         ):
             if is_present:
                 ledger.report(symptom, name, t, fault=fault)
@@ -91,7 +91,7 @@ class InstanceDetector(Detector):
         has_exited = instance.died_at is not None and instance.died_at >= requested_at
         is_stopping = not is_down and not has_exited and t - requested_at < MAX_STOPPING_S
         if is_stopping and instance.role is not Role.LOAD:
-            ledger.report(Symptom.STOPPING, instance.service, requested_at, fault=FaultWord.STOP)
+            ledger.report(Symptom.STOPPING, instance.service, requested_at, fault=FaultType.STOP)
         else:
             ledger.clear(Symptom.STOPPING, instance.service, t)
 
@@ -124,7 +124,7 @@ class InstanceDetector(Detector):
         up_at = None if has_failed else max(instance.since, died_at)
 
         fault = _classify_exit(instance, events, code, died_at, up_at=up_at, ledger=ledger)
-        is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(instance, events, code, died_at, cluster.t)
+        is_log_awaited = fault is FaultType.CRASH and _may_be_interrupted_pd(instance, events, code, died_at, cluster.t)
         has_crash_log = _has_crash_log(name, cluster, since=died_at)
         fault = _revise_by_log(fault, reason, is_log_awaited=is_log_awaited, has_crash_log=has_crash_log)
 
@@ -156,14 +156,14 @@ def _clear_previous_exit(instance: Instance, ledger: Ledger) -> None:
         ledger.clear(Symptom.EXITED, instance.service, instance.started_at)
 
 
-def _revise_by_log(fault: FaultWord, reason: str, *, is_log_awaited: bool, has_crash_log: bool) -> FaultWord:
+def _revise_by_log(fault: FaultType, reason: str, *, is_log_awaited: bool, has_crash_log: bool) -> FaultType:
     """Revise the result of `_classify_exit` with what the server's log shows."""
-    if has_crash_log and fault is not FaultWord.MEMORY:
-        return FaultWord.CRASH
+    if has_crash_log and fault is not FaultType.MEMORY:
+        return FaultType.CRASH
     if is_log_awaited:
-        return FaultWord.STOP  # assume a shutdown until the log arrives
-    if fault is FaultWord.KILL and reason == EndReason.SHUT_DOWN:
-        return FaultWord.STOP  # the process exited before the session, so there is no event for it
+        return FaultType.STOP  # assume a shutdown until the log arrives
+    if fault is FaultType.KILL and reason == EndReason.SHUT_DOWN:
+        return FaultType.STOP  # the process exited before the session, so there is no event for it
     return fault
 
 
@@ -240,7 +240,7 @@ def _classify_exit(
     died_at: float,
     up_at: float | None,
     ledger: Ledger,
-) -> FaultWord:
+) -> FaultType:
     """Classify an exit by its exit code and the surrounding platform events."""
     started_at = _find_latest([event for event in events if event.t < died_at], "start")
     since = max(started_at, died_at - MAX_STOPPING_S)
@@ -253,23 +253,23 @@ def _classify_exit(
     was_signaled = any(event.action == "kill" for event in recent_events)
 
     if instance.oom or any(event.action == "oom" and abs(event.t - died_at) < MOMENT_S for event in recent_events):
-        return FaultWord.MEMORY
+        return FaultType.MEMORY
     if code == EXIT_CODE_OF_KILL and not was_signaled and ledger.find(Symptom.MEMORY_LIMITED, instance.service):
-        return FaultWord.MEMORY
+        return FaultType.MEMORY
     if code in CRASH_SIGNALS:
-        return FaultWord.CRASH
+        return FaultType.CRASH
 
     was_recreated = instance.recreated_at is not None and instance.recreated_at >= died_at
     was_killed = was_signaled and not was_stop_requested
     if was_recreated and not was_killed:
-        return FaultWord.PLANNED
+        return FaultType.PLANNED
     if _find_latest(recent_events, "restart") >= died_at:
-        return FaultWord.RESTART
+        return FaultType.RESTART
     if not was_stop_requested and code not in EXIT_CODES_OF_STOP:
-        return FaultWord.CRASH if is_failure_code(code) else FaultWord.KILL
+        return FaultType.CRASH if is_failure_code(code) else FaultType.KILL
 
     is_back_soon = up_at is not None and up_at - died_at <= RESTART_S
-    return FaultWord.RESTART if is_back_soon and not was_signaled else FaultWord.STOP
+    return FaultType.RESTART if is_back_soon and not was_signaled else FaultType.STOP
 
 
 class CrashDetector(Detector):
@@ -293,7 +293,7 @@ class CrashDetector(Detector):
         if _is_outside_cluster(crash.component, cluster):
             return
         self._open_crashes[crash.component] = crash
-        ledger.report(Symptom.CRASHED, crash.component, crash.t, detail=crash.log.summary, fault=FaultWord.CRASH)
+        ledger.report(Symptom.CRASHED, crash.component, crash.t, detail=crash.log.summary, fault=FaultType.CRASH)
 
     def _clear_restarted(self, cluster: Cluster, ledger: Ledger) -> None:
         for name, crash in list(self._open_crashes.items()):
@@ -365,8 +365,8 @@ class LimitDetector(Detector):
         memory_limit = mebibytes if mebibytes > 0 else math.inf
 
         for symptom, fault, limit in (
-            (Symptom.CPU_LIMITED, FaultWord.CPU, cpu_limit),
-            (Symptom.MEMORY_LIMITED, FaultWord.MEMORY, memory_limit),
+            (Symptom.CPU_LIMITED, FaultType.CPU, cpu_limit),
+            (Symptom.MEMORY_LIMITED, FaultType.MEMORY, memory_limit),
         ):
             key = (instance.service, instance.id, symptom)
             known_finding = ledger.find(symptom, instance.service)

@@ -9,7 +9,7 @@ from typing import Any
 from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
 from console.model.health.health_problems import may_be_held
-from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord, Symptom
+from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultType, Symptom
 from console.tikv.names import WHOLE_PD
 from console.util.finite_number import parse_int, read_finite
 
@@ -43,7 +43,7 @@ class PdConfigDetector(Detector):
         if is_halted or all(read_finite(schedule.get(name)) == 0 for name in SCHEDULE_LIMITS):
             detail = "halt-scheduling was set" if is_halted else "three schedule limits were set to zero"
             ledger.report(
-                Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t, detail=detail, fault=FaultWord.SCHEDULING_STOPPED
+                Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t, detail=detail, fault=FaultType.SCHEDULING_STOPPED
             )
         else:
             ledger.clear(Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t)
@@ -56,7 +56,7 @@ class PdConfigDetector(Detector):
         evicted_stores = self._list_evicted(cluster)
         for name, store in cluster.stores.items():
             if store.pd is not None and store.pd.id in evicted_stores:
-                ledger.report(Symptom.EVICTED, name, cluster.t, fault=FaultWord.EVICTION)
+                ledger.report(Symptom.EVICTED, name, cluster.t, fault=FaultType.EVICTION)
             else:
                 ledger.clear(Symptom.EVICTED, name, cluster.t)
             if store.pd is None:
@@ -77,7 +77,7 @@ class PdConfigDetector(Detector):
             self._highest_rates[store_id, kind] = baseline
             if rate < min(MAX_CRAWL_RATE, MAX_CRAWL_SHARE * baseline):
                 ledger.report(
-                    Symptom.STORE_LIMITED, name, t, value=rate, baseline=baseline, fault=FaultWord.STORE_LIMIT
+                    Symptom.STORE_LIMITED, name, t, value=rate, baseline=baseline, fault=FaultType.STORE_LIMIT
                 )
                 return
         ledger.clear(Symptom.STORE_LIMITED, name, t)
@@ -124,7 +124,7 @@ class PdConfigDetector(Detector):
             self._was_placeable = True
             ledger.clear(Symptom.UNPLACED, WHOLE_PD, cluster.t)
         elif self._was_placeable:
-            fault = FaultWord.PLACEMENT_CONFLICT
+            fault = FaultType.PLACEMENT_CONFLICT
             ledger.report(Symptom.UNPLACED, WHOLE_PD, cluster.t, value=replicas, baseline=stores, fault=fault)
 
 
@@ -159,7 +159,7 @@ class SlowHoldDetector(Detector):
             # The default lets a store that never had another symptom qualify from the start of the session.
             if cluster.t - self._other_symptom_at.get(name, -SETTLED_S) >= SETTLED_S:
                 detail = "evicted" if is_named else "has probably evicted"
-                ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, detail=detail, fault=FaultWord.EVICTION)
+                ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, detail=detail, fault=FaultType.EVICTION)
 
     def _infer_held(self, cluster: Cluster) -> Collection[Any]:
         """Infer the IDs of stores that PD evicted as slow. A store stays in the result until it has leaders again."""

@@ -6,7 +6,7 @@ import math
 
 from console.detect.ledger import Detector, Ledger, Samples
 from console.model.cluster import Cluster, StoreMetrics
-from console.model.vocabulary import FaultWord, Symptom, Trait, list_symptoms
+from console.model.vocabulary import FaultType, Symptom, Trait, list_symptoms
 
 from .metrics import FRESH_SCRAPE_S, find_middle
 
@@ -39,7 +39,7 @@ class SnapshotDetector(Detector):
                 self._applied_counts[name] = self._applied_counts.get(name, 0.0) + gain
                 onset = max(find_middle(metrics), self._unreachable_at[name])
                 count = self._applied_counts[name]
-                ledger.report(Symptom.SNAPSHOTS_NEEDED, name, onset, value=count, fault=FaultWord.LONG_ABSENCE)
+                ledger.report(Symptom.SNAPSHOTS_NEEDED, name, onset, value=count, fault=FaultType.LONG_ABSENCE)
             else:
                 self._end_finding(name, ledger, metrics.at - metrics.seconds)
         for name in [name for name in self._applied_counts if cluster.t - self._last_metrics[name].at > FRESH_SCRAPE_S]:

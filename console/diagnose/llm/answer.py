@@ -12,7 +12,7 @@ from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.platform import load_traits
 from console.model.sql_causes import Layer
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.safe_output import clean_block, clean_line
 
 from .bundle import COMPONENT_GROUPS, Bundle
@@ -126,7 +126,7 @@ def _join_components(names_text: str, bundle: Bundle) -> str:
 
 
 def _read_fault(word: str) -> str:
-    return word if word in ANSWER_WORDS else FaultWord.UNKNOWN.value
+    return word if word in ANSWER_WORDS else FaultType.UNKNOWN.value
 
 
 def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:

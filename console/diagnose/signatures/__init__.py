@@ -21,7 +21,7 @@ import msgspec
 
 from console.model.component import PLAIN_ROLES, Role
 from console.model.platform import Action, Traits, load_traits
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.util.structs import replace
 
 
@@ -70,7 +70,7 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         when: Field overrides that apply if a clue is present. The last match wins.
     """
 
-    fault: FaultWord
+    fault: FaultType
     noun: str
     during: str
     after: str

@@ -9,7 +9,7 @@ from console.model.diagnosis import Diagnosis, DiagnosisSections, Hypothesis
 from console.model.impact_summary import ImpactSummary
 from console.model.incident import Incident
 from console.model.sql_causes import LOCK_ERRORS, Layer, SqlCause, SqlExplanation
-from console.model.vocabulary import FaultWord, Symptom, Trait
+from console.model.vocabulary import FaultType, Symptom, Trait
 from console.util.formatting import format_duration
 from console.util.structs import replace
 
@@ -41,7 +41,7 @@ def choose_explanation(
     explanation = explain_sql_incident(incident, cluster)
     if previous is not None and _has_faded(previous, explanation):
         explanation = previous if explanation.commands == previous.commands else _drop_advice(previous)
-    is_fault_certain = best_fault.fault != FaultWord.UNKNOWN and best_fault.confidence >= MIN_CERTAIN_CONFIDENCE
+    is_fault_certain = best_fault.fault != FaultType.UNKNOWN and best_fault.confidence >= MIN_CERTAIN_CONFIDENCE
     if incident.components:  # A server's symptoms may only coincide with the outage.
         is_specific = explanation.blocker or explanation.cause not in (SqlCause.UNKNOWN, SqlCause.LOCK_WAIT)
         is_above_storage = is_specific and explanation.layer not in (None, Layer.STORES, Layer.PD)

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from console.boundary import caps, toml_text
 from console.model.view import View
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.safe_output import clean_line
 
 MAX_QUESTION_LENGTH = 2000  # characters
@@ -91,12 +91,12 @@ def _find_faults(words: list[str]) -> tuple[str, ...]:
     """Return the fault types that the words mention, with or without hyphens."""
     flat = f" {' '.join(words).replace('-', ' ')} "
     named_kinds = []
-    for kind in sorted((f.value for f in FaultWord), key=len, reverse=True):  # so `quorum-loss` does not match `loss`
+    for kind in sorted((f.value for f in FaultType), key=len, reverse=True):  # so `quorum-loss` does not match `loss`
         if (phrase := f" {kind.replace('-', ' ')} ") in flat:
             named_kinds.append(kind)
             flat = flat.replace(phrase, "  ")
     # The words of a compound name can appear in any order, as in "make the disk hang".
-    named_kinds += [kind.value for kind in FaultWord if "-" in kind and set(kind.split("-")) <= set(flat.split())]
+    named_kinds += [kind.value for kind in FaultType if "-" in kind and set(kind.split("-")) <= set(flat.split())]
     for kind, synonyms in _SYNONYMS_BY_KIND.items():
         if any(f" {synonym} " in flat for synonym in synonyms.split(", ")):
             named_kinds.append(kind)

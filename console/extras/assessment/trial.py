@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialOutcome
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.sim.evaluate import eval_case, harness
 from console.sim.evaluate.flight import FlightResult
 from console.sim.evaluate.score import FlightScore, score_flight
@@ -124,17 +124,17 @@ async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
 async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
     """Check that a client DNS failure raises no alarm until the client reconnects, and is then diagnosed."""
     client = stage.find_container("load")
-    ACT_BY_NAME[FaultWord.DNS](stage.world, [client], 1.0)
+    ACT_BY_NAME[FaultType.DNS](stage.world, [client], 1.0)
     await stage.wait(SETTLE_S)
     was_silent = not stage.alarms
 
     with stage.world.kernel.change():
         client.attached_at = stage.world.kernel.now  # simulate a network reattach, which closes all connections
     began = stage.session.now()
-    while not stage.is_diagnosed(FaultWord.DNS) and stage.session.now() - began < DNS_TIMEOUT_S:
+    while not stage.is_diagnosed(FaultType.DNS) and stage.session.now() - began < DNS_TIMEOUT_S:
         await stage.wait(1.0)
     elapsed_s = stage.session.now() - began
-    is_diagnosed = stage.is_diagnosed(FaultWord.DNS)
+    is_diagnosed = stage.is_diagnosed(FaultType.DNS)
 
     before_reconnect = "silent" if was_silent else "an alarm"
     if is_diagnosed:
@@ -154,7 +154,7 @@ async def _read_heartbeat_ages(stage: _Stage) -> list[float]:
 
 async def _check_clock_skew(stage: _Stage) -> SpecialCheckResult:
     """Check that heartbeat ages recover, without an alarm, after PD's clock jumps forward and back."""
-    undo = ACT_BY_NAME[FaultWord.CLOCK_SKEW](stage.world, [stage.find_container("pd-leader")], 0.0)
+    undo = ACT_BY_NAME[FaultType.CLOCK_SKEW](stage.world, [stage.find_container("pd-leader")], 0.0)
     skewed_ages = await _read_heartbeat_ages(stage)
     undo()
     restored_ages = await _read_heartbeat_ages(stage)

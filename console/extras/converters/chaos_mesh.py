@@ -11,7 +11,7 @@ from functools import partial
 from console.boundary.shapes import read_list
 from console.model.component import Role
 from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.quantity import parse_quantity
 from console.util.structs import replace
 
@@ -23,15 +23,15 @@ _SELECTOR_MODES = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
 DISK_FULL_ERROR = 28  # ENOSPC
 _DIRECTIONS = ("from", "to", "both")  # the index is the value of the console's `direction` parameter
 # The fault type for each (role that gets the fault, role that it is partitioned from).
-_PARTITION_BY_ROLES: dict[tuple[Role | None, Role | None], FaultWord] = {
-    (Role.STORE, Role.STORE): FaultWord.ISOLATE_PEERS,
-    (Role.PD, Role.PD): FaultWord.ISOLATE_PEERS,
-    (Role.STORE, Role.PD): FaultWord.ISOLATE_PD,
-    (Role.STORE, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
-    (Role.PD, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
-    (Role.TIDB, Role.LOAD): FaultWord.ISOLATE_CLIENTS,
-    (Role.STORE, Role.TIDB): FaultWord.ISOLATE_CLIENTS,
-    (Role.PD, Role.TIDB): FaultWord.ISOLATE_CLIENTS,
+_PARTITION_BY_ROLES: dict[tuple[Role | None, Role | None], FaultType] = {
+    (Role.STORE, Role.STORE): FaultType.ISOLATE_PEERS,
+    (Role.PD, Role.PD): FaultType.ISOLATE_PEERS,
+    (Role.STORE, Role.PD): FaultType.ISOLATE_PD,
+    (Role.STORE, Role.LOAD): FaultType.ISOLATE_CLIENTS,
+    (Role.PD, Role.LOAD): FaultType.ISOLATE_CLIENTS,
+    (Role.TIDB, Role.LOAD): FaultType.ISOLATE_CLIENTS,
+    (Role.STORE, Role.TIDB): FaultType.ISOLATE_CLIENTS,
+    (Role.PD, Role.TIDB): FaultType.ISOLATE_CLIENTS,
 }
 MAX_TEMPLATES = 100  # a template counts once per use
 _INTERVAL_PREFIX = "@every "
@@ -138,7 +138,7 @@ def _convert_pod_chaos(fault: ForeignFault) -> None:
     spec = fault.fields
     action = fault.fields.consume_text("action", "pod-kill")
     if action == "pod-failure":
-        fault.convert_to(FaultWord.KILL)
+        fault.convert_to(FaultType.KILL)
     elif action == "container-kill":
         fault.convert_kill(0)
     elif action == "pod-kill":
@@ -174,29 +174,29 @@ def _convert_delay(fault: ForeignFault, part: ForeignFields) -> None:
     reorder = part.open_fields("reorder")
     if reorder.data:
         percent = reorder.consume_number("reorder", "%", 25)
-        fault.convert_to(FaultWord.REORDER, part, percent=percent, delay=delay)
+        fault.convert_to(FaultType.REORDER, part, percent=percent, delay=delay)
     else:
-        fault.convert_to(FaultWord.LATENCY, part, delay=delay, jitter=part.consume_number("jitter", "ms", 0))
+        fault.convert_to(FaultType.LATENCY, part, delay=delay, jitter=part.consume_number("jitter", "ms", 0))
 
 
 def _convert_loss(fault: ForeignFault, part: ForeignFields) -> None:
     direction = _DIRECTIONS.index(fault.fields.consume_word("direction", _DIRECTIONS, "to"))
-    fault.convert_to(FaultWord.LOSS, part, percent=part.consume_number("loss", "%", 30), direction=direction)
+    fault.convert_to(FaultType.LOSS, part, percent=part.consume_number("loss", "%", 30), direction=direction)
 
 
-def _convert_share(kind: FaultWord, fault: ForeignFault, part: ForeignFields) -> None:
+def _convert_share(kind: FaultType, fault: ForeignFault, part: ForeignFields) -> None:
     fault.convert_to(kind, part, percent=part.consume_number(str(kind), "%", 20))
 
 
 def _convert_bandwidth(fault: ForeignFault, part: ForeignFields) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, part, rate=part.consume_rate("rate"))
+    fault.convert_to(FaultType.BANDWIDTH, part, rate=part.consume_rate("rate"))
 
 
 _NETWORK_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = {
     "delay": _convert_delay,
     "loss": _convert_loss,
-    "duplicate": partial(_convert_share, FaultWord.DUPLICATE),
-    "corrupt": partial(_convert_share, FaultWord.CORRUPT),
+    "duplicate": partial(_convert_share, FaultType.DUPLICATE),
+    "corrupt": partial(_convert_share, FaultType.CORRUPT),
     "bandwidth": _convert_bandwidth,
     "rate": _convert_bandwidth,
 }
@@ -226,12 +226,12 @@ def _convert_partition(fault: ForeignFault) -> None:
             message = "the target is partitioned from that entire role, regardless of `mode` and names"
             spec.report_value("target", message)
 
-    if kind is FaultWord.ISOLATE_PEERS and direction != "both":
-        fault.convert_to(FaultWord.ONE_WAY, direction=_DIRECTIONS.index(direction))
+    if kind is FaultType.ISOLATE_PEERS and direction != "both":
+        fault.convert_to(FaultType.ONE_WAY, direction=_DIRECTIONS.index(direction))
         return
     if direction != "both":
         spec.report("direction", f"{direction!r} is one-way; converted to a two-way partition")
-    fault.convert_to(kind or FaultWord.PARTITION)
+    fault.convert_to(kind or FaultType.PARTITION)
 
 
 def _is_partition_reversed(selector_choice: TargetChoice, target_choice: TargetChoice) -> bool:
@@ -254,9 +254,9 @@ def _convert_stress_chaos(fault: ForeignFault) -> None:
     if cpu.data and memory.data:
         stressors.report("", f"concurrent cpu and memory: {IN_TURN}")
     if cpu.data:
-        fault.convert_to(FaultWord.CPU_STRESS, cpu, workers=cpu.consume_number("workers", "", 1))
+        fault.convert_to(FaultType.CPU_STRESS, cpu, workers=cpu.consume_number("workers", "", 1))
     if memory.data:
-        fault.convert_to(FaultWord.MEMORY, memory)
+        fault.convert_to(FaultType.MEMORY, memory)
         memory.report("", "lowers the container memory limit instead of allocating memory")
 
 
@@ -265,13 +265,13 @@ def _convert_io_chaos(fault: ForeignFault) -> None:
     action = fault.fields.consume_text("action", "latency")
     if action == "latency":
         delay_ms = spec.consume_number("delay", "ms", 100)
-        fault.convert_to(FaultWord.DISK_SLOW, kilobytes=round(DISK_RATE_TIMES_DELAY / max(1.0, delay_ms)))
+        fault.convert_to(FaultType.DISK_SLOW, kilobytes=round(DISK_RATE_TIMES_DELAY / max(1.0, delay_ms)))
         spec.report("delay", f"throttles writes instead of delaying each call by {delay_ms:g}ms")
     elif action == "fault":
         errno = spec.consume_number("errno", "", DISK_FULL_ERROR)
         if errno != DISK_FULL_ERROR:
             spec.report("errno", f"fills the disk instead of failing calls with errno {errno:g}")
-        fault.convert_to(FaultWord.DISK_FULL)
+        fault.convert_to(FaultType.DISK_FULL)
     else:
         spec.leave_out(f"no equivalent fault for action {action}; see `disk-slow` and `disk-full`")
 
@@ -279,11 +279,11 @@ def _convert_io_chaos(fault: ForeignFault) -> None:
 def _convert_dns_chaos(fault: ForeignFault) -> None:
     if fault.fields.consume_word("action", ("error", "random"), "error") == "random":
         fault.fields.report("action", "DNS lookups fail instead of returning wrong addresses")
-    fault.convert_to(FaultWord.DNS)
+    fault.convert_to(FaultType.DNS)
 
 
 def _convert_time_chaos(fault: ForeignFault) -> None:
-    fault.convert_to(FaultWord.CLOCK_SKEW, offset=fault.fields.consume_number("timeOffset", "s", -600))
+    fault.convert_to(FaultType.CLOCK_SKEW, offset=fault.fields.consume_number("timeOffset", "s", -600))
 
 
 _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {

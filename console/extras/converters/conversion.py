@@ -11,7 +11,7 @@ from console.experiments.file_format import EXTENSION_NAME, build_action
 from console.model.component import Role
 from console.model.experiment import MAX_DURATION_S
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.formatting import pluralize
 from console.util.safe_output import clean_line
 from console.util.structs import replace
@@ -58,7 +58,7 @@ class Conversion(Struct):
         self.pause_s += seconds
 
     def add_fault(
-        self, fields: ForeignFields, kind: FaultWord, target: str, duration_s: float | None, params: Mapping[str, float]
+        self, fields: ForeignFields, kind: FaultType, target: str, duration_s: float | None, params: Mapping[str, float]
     ) -> None:
         """Append a fault. Out-of-range values are clamped and reported on `fields`.
 
@@ -137,7 +137,7 @@ class Conversion(Struct):
         }
 
 
-def _clamp_duration(fields: ForeignFields, kind: FaultWord, duration_s: float | None) -> float:
+def _clamp_duration(fields: ForeignFields, kind: FaultType, duration_s: float | None) -> float:
     """Return the nearest allowed duration, and report any change on `fields`."""
     if duration_s is None:
         duration_s = DEFAULT_DURATION_S
@@ -151,7 +151,7 @@ def _clamp_duration(fields: ForeignFields, kind: FaultWord, duration_s: float | 
     return max(1.0, min(MAX_DURATION_S, duration_s))
 
 
-def _clamp_params(fields: ForeignFields, kind: FaultWord, params: Mapping[str, float]) -> dict[str, float]:
+def _clamp_params(fields: ForeignFields, kind: FaultType, params: Mapping[str, float]) -> dict[str, float]:
     """Return the nearest allowed value of each parameter that the fault takes, and report any change on `fields`."""
     clamped_params = {}
     for parameter in FAULTS[kind].params:
@@ -178,7 +178,7 @@ class ForeignFault(Struct, frozen=True):
     every_s: float = 0.0
     times: int = 1
 
-    def convert_to(self, kind: FaultWord, fields: ForeignFields | None = None, **params: float) -> None:
+    def convert_to(self, kind: FaultType, fields: ForeignFields | None = None, **params: float) -> None:
         """Add the equivalent console fault to the conversion.
 
         Args:
@@ -201,18 +201,18 @@ class ForeignFault(Struct, frozen=True):
         if times <= 1:
             if self.every_s:
                 self.fields.report("", f"an interval of {self.every_s:g}s leaves time for one kill only")
-            self.convert_to(FaultWord.RESTART, grace=grace_s)
+            self.convert_to(FaultType.RESTART, grace=grace_s)
         elif not grace_s and can_repeat_kill(self.every_s):
             duration_s = max(self.duration_s or 0, times * self.every_s) + CRASH_LOOP_MARGIN_S
-            replace(self, duration_s=duration_s).convert_to(FaultWord.CRASH_LOOP, times=times, every=self.every_s)
+            replace(self, duration_s=duration_s).convert_to(FaultType.CRASH_LOOP, times=times, every=self.every_s)
         else:  # `crash-loop` has no grace period
             for _ in range(times):
-                replace(self, duration_s=self.every_s).convert_to(FaultWord.RESTART, grace=grace_s)
+                replace(self, duration_s=self.every_s).convert_to(FaultType.RESTART, grace=grace_s)
 
 
 def can_repeat_kill(every_s: float) -> bool:
     """Return whether `crash-loop` supports this interval between kills."""
-    parameters = {parameter.name: parameter for parameter in FAULTS[FaultWord.CRASH_LOOP].params}
+    parameters = {parameter.name: parameter for parameter in FAULTS[FaultType.CRASH_LOOP].params}
     return parameters["every"].check(every_s) is None
 
 

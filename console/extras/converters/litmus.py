@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from console.model.fault_catalogue.process import STOP_GRACE_S
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
 from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault
@@ -200,46 +200,46 @@ def _convert_container_kill(fault: ForeignFault) -> None:
 
 def _convert_latency(fault: ForeignFault) -> None:
     delay = fault.fields.consume_number("NETWORK_LATENCY", "ms", 2000)
-    fault.convert_to(FaultWord.LATENCY, delay=delay, jitter=fault.fields.consume_number("JITTER", "ms", 0))
+    fault.convert_to(FaultType.LATENCY, delay=delay, jitter=fault.fields.consume_number("JITTER", "ms", 0))
 
 
-def _convert_share(kind: FaultWord, variable: str, fault: ForeignFault) -> None:
+def _convert_share(kind: FaultType, variable: str, fault: ForeignFault) -> None:
     fault.convert_to(kind, percent=fault.fields.consume_number(variable, "%", 100), direction=_OUTBOUND)
 
 
 def _convert_rate_limit(fault: ForeignFault) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, rate=fault.fields.consume_rate("NETWORK_BANDWIDTH", "1mbit"))
+    fault.convert_to(FaultType.BANDWIDTH, rate=fault.fields.consume_rate("NETWORK_BANDWIDTH", "1mbit"))
 
 
 def _convert_cpu_hog(fault: ForeignFault) -> None:
     _report_assumed(fault.fields, "CPU_CORES", "1")
-    fault.convert_to(FaultWord.CPU_STRESS, workers=fault.fields.consume_number("CPU_CORES", "", 1))
+    fault.convert_to(FaultType.CPU_STRESS, workers=fault.fields.consume_number("CPU_CORES", "", 1))
 
 
 def _convert_memory_hog(fault: ForeignFault) -> None:
     fault.fields.report("", "lowers the container memory limit instead of allocating memory")
-    fault.convert_to(FaultWord.MEMORY)
+    fault.convert_to(FaultType.MEMORY)
 
 
 def _convert_io_stress(fault: ForeignFault) -> None:
     fault.fields.report("", "throttles writes instead of generating disk load")
-    fault.convert_to(FaultWord.DISK_SLOW)
+    fault.convert_to(FaultType.DISK_SLOW)
 
 
 def _convert_disk_fill(fault: ForeignFault) -> None:
     if fault.fields.has_value("EPHEMERAL_STORAGE_MEBIBYTES") and not fault.fields.has_value("FILL_PERCENTAGE"):
         fault.convert_to(
-            FaultWord.DISK_FULL, megabytes=fault.fields.consume_number("EPHEMERAL_STORAGE_MEBIBYTES", "MB", 0)
+            FaultType.DISK_FULL, megabytes=fault.fields.consume_number("EPHEMERAL_STORAGE_MEBIBYTES", "MB", 0)
         )
         return
     share = fault.fields.consume_text("FILL_PERCENTAGE", "80")
     fault.fields.report(
         "FILL_PERCENTAGE", f"writes a fixed-size file instead of filling {share}%; set the size with `megabytes`"
     )
-    fault.convert_to(FaultWord.DISK_FULL)
+    fault.convert_to(FaultType.DISK_FULL)
 
 
-def _convert_plainly(kind: FaultWord, fault: ForeignFault) -> None:
+def _convert_plainly(kind: FaultType, fault: ForeignFault) -> None:
     fault.convert_to(kind)
 
 
@@ -247,16 +247,16 @@ _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault], None]] = {
     "pod-delete": _convert_pod_delete,
     "container-kill": _convert_container_kill,
     "pod-network-latency": _convert_latency,
-    "pod-network-loss": partial(_convert_share, FaultWord.LOSS, "NETWORK_PACKET_LOSS_PERCENTAGE"),
-    "pod-network-duplication": partial(_convert_share, FaultWord.DUPLICATE, "NETWORK_PACKET_DUPLICATION_PERCENTAGE"),
-    "pod-network-corruption": partial(_convert_share, FaultWord.CORRUPT, "NETWORK_PACKET_CORRUPTION_PERCENTAGE"),
+    "pod-network-loss": partial(_convert_share, FaultType.LOSS, "NETWORK_PACKET_LOSS_PERCENTAGE"),
+    "pod-network-duplication": partial(_convert_share, FaultType.DUPLICATE, "NETWORK_PACKET_DUPLICATION_PERCENTAGE"),
+    "pod-network-corruption": partial(_convert_share, FaultType.CORRUPT, "NETWORK_PACKET_CORRUPTION_PERCENTAGE"),
     "pod-network-rate-limit": _convert_rate_limit,
-    "pod-network-partition": partial(_convert_plainly, FaultWord.PARTITION),
+    "pod-network-partition": partial(_convert_plainly, FaultType.PARTITION),
     "pod-cpu-hog": _convert_cpu_hog,
     "pod-cpu-hog-exec": _convert_cpu_hog,
     "pod-memory-hog": _convert_memory_hog,
     "pod-memory-hog-exec": _convert_memory_hog,
     "pod-io-stress": _convert_io_stress,
     "disk-fill": _convert_disk_fill,
-    "pod-dns-error": partial(_convert_plainly, FaultWord.DNS),
+    "pod-dns-error": partial(_convert_plainly, FaultType.DNS),
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from console.model.component import Role
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.tikv.address import split_address
 
 from .conversion import LIST_OF_FAULTS, Conversion, ForeignFault
@@ -30,7 +30,7 @@ def _add_proxy(conversion: Conversion, proxy: ForeignFields) -> None:
     choice = TargetChoice(role)
     if proxy.data.get("enabled") is False:
         proxy.report("enabled", "clients time out instead of getting connection refused")
-        ForeignFault(conversion, proxy, choice, None).convert_to(FaultWord.ISOLATE_CLIENTS)
+        ForeignFault(conversion, proxy, choice, None).convert_to(FaultType.ISOLATE_CLIENTS)
 
     for toxic in proxy.open_list("toxics"):
         kind = toxic.consume_text("type")
@@ -53,22 +53,22 @@ def _find_role_by_port(port: int | None) -> Role | None:
 def _convert_latency(fault: ForeignFault, attributes: ForeignFields) -> None:
     delay = attributes.consume_number("latency", "ms", 0)
     jitter = attributes.consume_number("jitter", "ms", 0)
-    fault.convert_to(FaultWord.LATENCY, delay=delay, jitter=jitter)
+    fault.convert_to(FaultType.LATENCY, delay=delay, jitter=jitter)
 
 
 def _convert_bandwidth(fault: ForeignFault, attributes: ForeignFields) -> None:
-    fault.convert_to(FaultWord.BANDWIDTH, rate=8 * attributes.consume_number("rate", "", 0))  # from kB/s
+    fault.convert_to(FaultType.BANDWIDTH, rate=8 * attributes.consume_number("rate", "", 0))  # from kB/s
 
 
 def _convert_timeout(fault: ForeignFault, attributes: ForeignFields) -> None:
     if attributes.consume_number("timeout", "", 0):
         attributes.report_value("timeout", "connections stay open until the fault is reverted")
-    fault.convert_to(FaultWord.ISOLATE_CLIENTS)
+    fault.convert_to(FaultType.ISOLATE_CLIENTS)
 
 
 def _convert_reset(fault: ForeignFault, _attributes: ForeignFields) -> None:
     fault.fields.report("type", "clients time out instead of getting a connection reset")
-    fault.convert_to(FaultWord.ISOLATE_CLIENTS)
+    fault.convert_to(FaultType.ISOLATE_CLIENTS)
 
 
 _CONVERTER_BY_NAME: dict[str, Callable[[ForeignFault, ForeignFields], None]] = {

@@ -9,7 +9,7 @@ from typing import Literal
 import msgspec
 
 from console.boundary import caps, toml_text
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
 DRILL_FOLDER = Path(__file__).parent / "files"
@@ -77,7 +77,7 @@ def read_drill(path: Path) -> Drill:
         drill = toml_text.read_as(path, caps.SETTINGS_FILE, Drill)
     except (OSError, ValueError) as error:
         raise DrillFileError(f"{path}: {error}") from error
-    known_faults = {*FaultWord, NO_FAULT}
+    known_faults = {*FaultType, NO_FAULT}
     for ok, reason in (
         (drill.level in LEVEL_NAMES, "level must be 1 to 4"),
         (set(drill.faults) <= known_faults, f"unknown fault {', '.join(set(drill.faults) - known_faults)}"),

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.correct_diagnosis import is_correct_diagnosis
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.storage.drill_attempts import PASSING_POINTS
 from console.util.formatting import find_nearest
 from console.util.safe_output import clean_line
@@ -83,8 +83,8 @@ def parse_answer(text: str, now: float) -> DrillAnswer:
     fault, _, component = first.partition(" ")
     if not fault:
         raise DrillAnswerError(MISSING_ANSWER)
-    if fault not in {*FaultWord, NO_FAULT}:
-        nearest = find_nearest(fault, FaultWord)
+    if fault not in {*FaultType, NO_FAULT}:
+        nearest = find_nearest(fault, FaultType)
         hint = f"; did you mean {nearest}?" if nearest else ""
         raise DrillAnswerError(f"unknown fault {fault}{hint}")
 

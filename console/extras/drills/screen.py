@@ -13,7 +13,7 @@ from textual.reactive import reactive
 
 from console.model.component import natural_sort_key
 from console.model.view import DrillEntry, View
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.ui.formatting import format_clock
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
@@ -285,7 +285,7 @@ class DrillScreen(ConsoleScreen):
 
     def _list_choices(self, field: str) -> tuple[str, ...]:
         if field == "kind":
-            return ("none", *(w.value for w in FaultWord if w != FaultWord.UNKNOWN))
+            return ("none", *(w.value for w in FaultType if w != FaultType.UNKNOWN))
         cluster = self.view.cluster
         known_components = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
         return tuple(known_components) if field == "component" else ()

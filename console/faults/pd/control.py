@@ -21,7 +21,7 @@ from console.model.component import Role
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
+from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
 
@@ -84,7 +84,7 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
 class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
     """Transfers PD leadership to another member. The revert transfers it back."""
 
-    spec = FAULTS[FaultWord.LEADER_TRANSFER].with_mechanism("POST /leader/transfer/{member}")
+    spec = FAULTS[FaultType.LEADER_TRANSFER].with_mechanism("POST /leader/transfer/{member}")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> TransferUndo:
         leader = await pd_admin.find_leader(lab)
@@ -129,7 +129,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 class Eviction(_ControlPlaneFault[StoreUndo]):
     """Evicts all region leaders from one store."""
 
-    spec = FAULTS[FaultWord.EVICTION].with_mechanism(f"POST /schedulers {EVICT_SCHEDULER}")
+    spec = FAULTS[FaultType.EVICTION].with_mechanism(f"POST /schedulers {EVICT_SCHEDULER}")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         store_id = await lab.pd_queries.find_store_id(target.service)
@@ -164,7 +164,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 class Shuffle(_ControlPlaneFault[InstanceUndo]):
     """Adds one of PD's test schedulers, which move or merge regions at random."""
 
-    def __init__(self, word: FaultWord) -> None:
+    def __init__(self, word: FaultType) -> None:
         self._scheduler, *_ = SHUFFLE_SCHEDULERS[word]
         super().__init__(FAULTS[word].with_mechanism(f"POST /schedulers {self._scheduler}"))
 
@@ -194,7 +194,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
         return [Check(is_removed, f"PD {state} {self._scheduler}", final=is_removed)]
 
     def describe_revert(self, undo: InstanceUndo) -> str:
-        merge_note = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
+        merge_note = "; merged regions stay merged" if self.spec.kind == FaultType.RANDOM_MERGE else ""
         return f"DELETE /schedulers/{self._scheduler}{merge_note}"
 
 
@@ -256,7 +256,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     """Stops all PD scheduling. The setting has a TTL, so PD removes it automatically."""
 
     ends_by_itself: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.SCHEDULING_STOPPED].with_mechanism("POST /config?ttlSecond=... with every schedule limit 0")
+    spec = FAULTS[FaultType.SCHEDULING_STOPPED].with_mechanism("POST /config?ttlSecond=... with every schedule limit 0")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ScheduleUndo:
         schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
@@ -292,7 +292,7 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
 class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     """Limits the rate of replica moves to and from a store to almost zero."""
 
-    spec = FAULTS[FaultWord.STORE_LIMIT].with_mechanism("POST /store/{id}/limit")
+    spec = FAULTS[FaultType.STORE_LIMIT].with_mechanism("POST /store/{id}/limit")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreLimitUndo:
         store_id = await lab.pd_queries.find_store_id(target.service)

@@ -23,7 +23,7 @@ from console.model.component import Role
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
 from console.tikv.pd_responses import reduce_rules
@@ -70,7 +70,7 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
 class PlacementConflict(_PlacementFault[RuleUndo]):
     """Adds a placement rule that requires more replicas than there are stores."""
 
-    spec = FAULTS[FaultWord.PLACEMENT_CONFLICT].with_mechanism(
+    spec = FAULTS[FaultType.PLACEMENT_CONFLICT].with_mechanism(
         f"POST /config/rule in a dedicated rule group ({RULE_GROUP}): one more replica than there are stores"
     )
 
@@ -112,7 +112,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
 class MissingLabel(_PlacementFault[LabelUndo]):
     """Removes a store's location label, so that PD no longer knows the store's location."""
 
-    spec = FAULTS[FaultWord.MISSING_LABEL].with_mechanism(
+    spec = FAULTS[FaultType.MISSING_LABEL].with_mechanism(
         "DELETE /store/{id}/label: the first location label the store has, else its first label"
     )
 

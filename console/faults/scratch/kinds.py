@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.util.formatting import join_words
 
@@ -148,7 +148,7 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
 class LyingDisk(DestructiveFault):
     """Simulates a power loss on a disk that acknowledged syncs without persisting the data."""
 
-    spec = FAULTS[FaultWord.LYING_DISK].with_mechanism(
+    spec = FAULTS[FaultType.LYING_DISK].with_mechanism(
         "copy the paused store's data directory; later SIGKILL, restore the copy, and restart"
     )
 
@@ -176,7 +176,7 @@ class LyingDisk(DestructiveFault):
 class FullSnapshots(DestructiveFault):
     """Moves a store's snapshot directory to a full file system. The rest of the store still has free space."""
 
-    spec = FAULTS[FaultWord.SNAPSHOTS_FULL].with_mechanism("symlink its `snap` directory to a full 4 kB tmpfs")
+    spec = FAULTS[FaultType.SNAPSHOTS_FULL].with_mechanism("symlink its `snap` directory to a full 4 kB tmpfs")
 
     async def check_availability(self, lab: Lab) -> Availability:
         record = await lab.find_scratch()
@@ -201,7 +201,7 @@ class FullSnapshots(DestructiveFault):
 class DamagedFile(DestructiveFault):
     """Corrupts bytes in a store's Raft log or SST file while the store is down."""
 
-    spec = FAULTS[FaultWord.DAMAGED_FILE].with_mechanism(
+    spec = FAULTS[FaultType.DAMAGED_FILE].with_mechanism(
         f"SIGKILL, write {DAMAGE_BYTES} random bytes to a file, restart"
     )
 

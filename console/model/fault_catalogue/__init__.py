@@ -8,7 +8,7 @@ from __future__ import annotations
 from itertools import chain
 
 from console.model.fault import Fault
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 from .control_plane import CONTROL_PLANE_FAULTS
 from .data import DATA_FAULTS
@@ -29,7 +29,7 @@ _FAMILIES = (
 FAULTS: dict[str, Fault] = {fault.kind: fault for fault in chain.from_iterable(_FAMILIES)}
 BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_background)
 PD_WIDE_FAULTS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_pd_wide)
-LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # these target the client, but symptoms can appear on any store
+LOAD_FAULTS = (FaultType.OVERLOAD, FaultType.HOT_KEYS)  # these target the client, but symptoms can appear on any store
 SAME_AS = {kind: fault.same_as for kind, fault in FAULTS.items() if fault.same_as is not None}
 # All fault names that a diagnosis can use (docs/reference/recording-format.md).
-DIAGNOSIS_WORDS = tuple(word for word in FaultWord if word not in SAME_AS)
+DIAGNOSIS_WORDS = tuple(word for word in FaultType if word not in SAME_AS)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from console.model.component import Role
 from console.model.fault import Fault, Param, SameAs
 from console.model.health.component_status import ComponentStatus
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 CONTROL_PLANE_FAULTS = (
     Fault(
-        kind=FaultWord.LEADER_TRANSFER,
+        kind=FaultType.LEADER_TRANSFER,
         family="control plane",
         title="PD leader transfer",
         signature="new leader within 1s; all stores briefly show Disconnected; no client impact",
@@ -20,7 +20,7 @@ CONTROL_PLANE_FAULTS = (
         status=ComponentStatus("resigned"),
     ),
     Fault(
-        kind=FaultWord.EVICTION,
+        kind=FaultType.EVICTION,
         family="control plane",
         title="Leader eviction",
         signature="new scheduler listed; the store's leader count drops to 0 in seconds; process healthy",
@@ -31,7 +31,7 @@ CONTROL_PLANE_FAULTS = (
         status=ComponentStatus("drained"),
     ),
     Fault(
-        kind=FaultWord.SCHEDULING_STOPPED,
+        kind=FaultType.SCHEDULING_STOPPED,
         family="control plane",
         title="Scheduling stopped",
         signature="no operators despite uneven scores; no other symptom until a replica needs repair",
@@ -45,7 +45,7 @@ CONTROL_PLANE_FAULTS = (
         is_pd_wide=True,
     ),
     Fault(
-        kind=FaultWord.STORE_LIMIT,
+        kind=FaultType.STORE_LIMIT,
         family="control plane",
         title="Store limit",
         signature="very slow replica movement on this store; no other symptom",
@@ -76,19 +76,19 @@ CONTROL_PLANE_FAULTS = (
         )
         for word, title, signs, about in (
             (
-                FaultWord.SHUFFLE_LEADER,
+                FaultType.SHUFFLE_LEADER,
                 "Shuffle leaders",
                 "constant leader transfers; clients are redirected with little impact",
                 "PD moves leaders at random.",
             ),
             (
-                FaultWord.SHUFFLE_REGION,
+                FaultType.SHUFFLE_REGION,
                 "Shuffle regions",
                 "replicas move to stores that hold no replica of the region",
                 "PD moves replicas at random.",
             ),
             (
-                FaultWord.RANDOM_MERGE,
+                FaultType.RANDOM_MERGE,
                 "Random merges",
                 "region count drops and stays lower after revert",
                 "PD merges adjacent regions at random. They stay merged until they are large enough to split.",
@@ -96,7 +96,7 @@ CONTROL_PLANE_FAULTS = (
         )
     ),
     Fault(
-        kind=FaultWord.PLACEMENT_CONFLICT,
+        kind=FaultType.PLACEMENT_CONFLICT,
         family="control plane",
         title="Placement conflict",
         signature="PD reports miss-peer regions while all stores are up; no client impact",
@@ -110,7 +110,7 @@ CONTROL_PLANE_FAULTS = (
         is_pd_wide=True,
     ),
     Fault(
-        kind=FaultWord.MISSING_LABEL,
+        kind=FaultType.MISSING_LABEL,
         family="control plane",
         title="Missing label",
         signature="label missing from the PD store list; no other symptom until a rule requires it",
@@ -122,14 +122,14 @@ CONTROL_PLANE_FAULTS = (
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.PLACEMENT_CONFLICT,
+            FaultType.PLACEMENT_CONFLICT,
             "PD uses the remaining labels; only placement rules that require this label are affected",
             "the store's labels in PD differ from its startup labels",
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.SCALE_OUT,
+        kind=FaultType.SCALE_OUT,
         family="control plane",
         title="Scale out and in",
         signature="PD lists a new store and copies replicas to it; on revert it is Offline until drained",
@@ -142,7 +142,7 @@ CONTROL_PLANE_FAULTS = (
         removes_target=False,
         default_duration_s=60,
         same_as=SameAs(
-            FaultWord.PLANNED,
+            FaultType.PLANNED,
             "a graceful scale-out or scale-in appears on the map but opens no incident",
             "PD lists a new store and later reports it as Offline while it drains",
             unseen=True,

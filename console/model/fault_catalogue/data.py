@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from console.model.component import Role
 from console.model.fault import Fault, Param, SameAs
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 _ONLY_IN_SCRATCH = "Scratch lab only; revert recreates the lab."
 
 DATA_FAULTS = (
     Fault(
-        kind=FaultWord.DUPLICATE_STORE,
+        kind=FaultType.DUPLICATE_STORE,
         family="data",
         title="Duplicate store",
         signature="PD rejects it and it exits; no impact on the original store or clients",
@@ -22,14 +22,14 @@ DATA_FAULTS = (
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.CRASH_LOOP,
+            FaultType.CRASH_LOOP,
             "PD rejects it and it exits, like any store that fails to start; the original store is healthy",
             'its last line says "duplicated store address"',
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.CORRUPT_RECORD,
+        kind=FaultType.CORRUPT_RECORD,
         family="data",
         title="Corrupt record",
         signature="checksum mismatch; not detected, because monitoring does not read stored data",
@@ -38,14 +38,14 @@ DATA_FAULTS = (
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.DISK_SLOW,
+            FaultType.DISK_SLOW,
             "only the writer knows a record's correct value; a corrupt record points to the store's disk",
             "the record does not match its stored checksum",
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.LYING_DISK,
+        kind=FaultType.LYING_DISK,
         family="data",
         title="Lying disk",
         signature=(
@@ -57,13 +57,13 @@ DATA_FAULTS = (
         destroys_data=True,
         needs_scratch=True,
         same_as=SameAs(
-            FaultWord.KILL,
+            FaultType.KILL,
             "the store restarts; only a client that tracks its writes can detect the loss",
             "the consistency check finds lost writes, or the store panics on an out-of-range commit index",
         ),
     ),
     Fault(
-        kind=FaultWord.SNAPSHOTS_FULL,
+        kind=FaultType.SNAPSHOTS_FULL,
         family="data",
         title="Snapshots full",
         signature="none until a replica needs a snapshot; then generating or receiving it fails, and TiKV may panic",
@@ -74,14 +74,14 @@ DATA_FAULTS = (
         destroys_data=True,
         needs_scratch=True,
         same_as=SameAs(
-            FaultWord.CRASH,
+            FaultType.CRASH,
             "no symptoms until a replica needs a snapshot; the store that fails to generate it panics",
             'its log says "No space left on device", although PD reports free space',
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.DAMAGED_FILE,
+        kind=FaultType.DAMAGED_FILE,
         family="data",
         title="Corrupt file",
         signature="the store restarts, then exits when it reads the corrupt data",
@@ -101,7 +101,7 @@ DATA_FAULTS = (
         destroys_data=True,
         needs_scratch=True,
         same_as=SameAs(
-            FaultWord.CRASH,
+            FaultType.CRASH,
             "the store exits when it reads the corrupt data or finds a truncated Raft log",
             "it logs a checksum or corruption error before exiting",
         ),

@@ -5,13 +5,13 @@ from __future__ import annotations
 from console.model.component import Role
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import CUT_OFF, ComponentStatus, Links, LinkState
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 _DIRECTION_PARAM = Param("direction", default=2, low=0, high=2, unit="", help="0 inbound, 1 outbound, 2 both")
 
 NETWORK_FAULTS = (
     Fault(
-        kind=FaultWord.PARTITION,
+        kind=FaultType.PARTITION,
         family="network",
         title="Partition (from all)",
         signature="running but unreachable; its name does not resolve; PD reports it after 10-20s",
@@ -21,7 +21,7 @@ NETWORK_FAULTS = (
         status=CUT_OFF,
     ),
     Fault(
-        kind=FaultWord.ISOLATE_PD,
+        kind=FaultType.ISOLATE_PD,
         family="network",
         title="Isolate from PD",
         signature="traffic and leaders unaffected; heartbeat age over 10.5s; Disconnected after 20s",
@@ -31,7 +31,7 @@ NETWORK_FAULTS = (
         status=ComponentStatus("isolated", "from PD", Links.PD, LinkState.CUT),
     ),
     Fault(
-        kind=FaultWord.ISOLATE_PEERS,
+        kind=FaultType.ISOLATE_PEERS,
         family="network",
         title="Isolate from peers",
         signature="it still passes health checks; its leaders step down after the election timeout",
@@ -51,7 +51,7 @@ NETWORK_FAULTS = (
         status=ComponentStatus("isolated", "from peers", Links.PEERS, LinkState.CUT),
     ),
     Fault(
-        kind=FaultWord.ISOLATE_CLIENTS,
+        kind=FaultType.ISOLATE_CLIENTS,
         family="network",
         title="Isolate from clients",
         signature="the cluster is healthy; only the client reports errors, for one address",
@@ -62,7 +62,7 @@ NETWORK_FAULTS = (
         status=ComponentStatus("no link", "to clients", Links.CLIENTS, LinkState.CUT),
     ),
     Fault(
-        kind=FaultWord.ONE_WAY,
+        kind=FaultType.ONE_WAY,
         family="network",
         title="One-way partition",
         signature="both sides report each other as unreachable; other links are healthy",
@@ -71,10 +71,10 @@ NETWORK_FAULTS = (
         params=(Param("direction", default=0, low=0, high=1, unit="", help="0 drop inbound, 1 drop outbound"),),
         failure_type="error",
         status=ComponentStatus("isolated", "one way", Links.PEERS, LinkState.CUT),
-        also_diagnosed_as=FaultWord.ISOLATE_PEERS,  # a connection needs both directions
+        also_diagnosed_as=FaultType.ISOLATE_PEERS,  # a connection needs both directions
     ),
     Fault(
-        kind=FaultWord.CUT_BETWEEN,
+        kind=FaultType.CUT_BETWEEN,
         family="network",
         title="Partial partition",
         signature="only the link between the two sides fails; regions keep quorum; clients keep working",
@@ -85,14 +85,14 @@ NETWORK_FAULTS = (
         targets=(Role.STORE,),
         failure_type="error",
         same_as=SameAs(
-            FaultWord.ISOLATE_PEERS,
+            FaultType.ISOLATE_PEERS,
             "both sides report an unreachable peer; regions keep quorum through a third store",
             "only the two sides report failed Raft messages to each other (tikv_server_report_failure_msg_total)",
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.LOSS,
+        kind=FaultType.LOSS,
         family="network",
         title="Packet loss",
         signature="connect times of 1s and 3s, retransmits; low, erratic throughput; nothing is down",
@@ -107,7 +107,7 @@ NETWORK_FAULTS = (
         status=ComponentStatus("lossy", "network", Links.ALL, LinkState.LOSSY),
     ),
     Fault(
-        kind=FaultWord.LATENCY,
+        kind=FaultType.LATENCY,
         family="network",
         title="Latency",
         signature="constant RTT increase; no loss; throughput falls with 1/RTT",
@@ -122,7 +122,7 @@ NETWORK_FAULTS = (
         status=ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),
     ),
     Fault(
-        kind=FaultWord.REORDER,
+        kind=FaultType.REORDER,
         family="network",
         title="Reordering",
         signature="spurious retransmits, high tail latency; no loss",
@@ -135,13 +135,13 @@ NETWORK_FAULTS = (
         failure_type="latency",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.LATENCY,
+            FaultType.LATENCY,
             "reordering requires delay, so most packets see constant latency and none are lost",
             "TCPSACKReorder in /proc/net/netstat rises",
         ),
     ),
     Fault(
-        kind=FaultWord.DUPLICATE,
+        kind=FaultType.DUPLICATE,
         family="network",
         title="Duplication",
         signature="duplicate ACKs; little throughput impact",
@@ -151,14 +151,14 @@ NETWORK_FAULTS = (
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.LOSS,
+            FaultType.LOSS,
             "duplicates are dropped; at most a few spurious retransmits are visible",
             "retransmissions continue, and TCPDSACKRecv in /proc/net/netstat rises",
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.CORRUPT,
+        kind=FaultType.CORRUPT,
         family="network",
         title="Corruption",
         signature="same as packet loss, because corrupt packets are dropped and retransmitted",
@@ -168,13 +168,13 @@ NETWORK_FAULTS = (
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.LOSS,
+            FaultType.LOSS,
             "TCP drops and retransmits packets with a bad checksum, so corruption looks like loss",
             "interface error counters rise, as does InCsumErrors in /proc/net/snmp on its peers",
         ),
     ),
     Fault(
-        kind=FaultWord.BANDWIDTH,
+        kind=FaultType.BANDWIDTH,
         family="network",
         title="Bandwidth cap",
         signature="egress traffic plateaus at the limit; lower but very steady throughput",
@@ -186,7 +186,7 @@ NETWORK_FAULTS = (
         status=ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),
     ),
     Fault(
-        kind=FaultWord.DNS,
+        kind=FaultType.DNS,
         family="network",
         title="DNS failure",
         signature="none until a reconnect, then 'no such host'",
@@ -197,7 +197,7 @@ NETWORK_FAULTS = (
         status=ComponentStatus("no address", "in DNS", Links.CLIENTS, LinkState.CUT),
     ),
     Fault(
-        kind=FaultWord.FLAPPING,
+        kind=FaultType.FLAPPING,
         family="network",
         title="Flapping",
         signature="a server repeatedly drops out and recovers; PD may never report Disconnected",

@@ -5,14 +5,14 @@ from __future__ import annotations
 from console.model.component import Role
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import DEAD, FROZEN, ComponentStatus, build_down_status
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 STOP_GRACE_S = 30.0  # TiKV takes up to 25s to shut down gracefully
 TIUP_GRACE_S = 90.0  # systemd's default stop timeout
 
 PROCESS_FAULTS = (
     Fault(
-        kind=FaultWord.KILL,
+        kind=FaultType.KILL,
         family="process",
         title="Kill",
         signature=(
@@ -25,7 +25,7 @@ PROCESS_FAULTS = (
         status=DEAD,
     ),
     Fault(
-        kind=FaultWord.STOP,
+        kind=FaultType.STOP,
         family="process",
         title="Stop",
         signature="exit code 0 or 143; since TiKV 8.5.5, leaders move first, with little client impact",
@@ -46,7 +46,7 @@ PROCESS_FAULTS = (
         status=build_down_status("stopped"),
     ),
     Fault(
-        kind=FaultWord.PAUSE,
+        kind=FaultType.PAUSE,
         family="process",
         title="Pause",
         signature="connections are accepted but get no response; on a store, throughput drops to zero within 1s",
@@ -55,7 +55,7 @@ PROCESS_FAULTS = (
         status=FROZEN,
     ),
     Fault(
-        kind=FaultWord.RESTART,
+        kind=FaultType.RESTART,
         family="process",
         title="Restart",
         signature="down for seconds, then a new start time; PD may never notice",
@@ -68,7 +68,7 @@ PROCESS_FAULTS = (
         status=build_down_status("restarting"),
     ),
     Fault(
-        kind=FaultWord.CRASH_LOOP,
+        kind=FaultType.CRASH_LOOP,
         family="process",
         title="Crash loop",
         signature="repeated exits with code 137 within a minute; PD state flaps or stays Disconnected",
@@ -83,7 +83,7 @@ PROCESS_FAULTS = (
         status=build_down_status("crash loop"),
     ),
     Fault(
-        kind=FaultWord.LONG_ABSENCE,
+        kind=FaultType.LONG_ABSENCE,
         family="process",
         title="Long absence",
         signature="same as kill; after restart it receives a snapshot of every region written while it was down",
@@ -98,13 +98,13 @@ PROCESS_FAULTS = (
         default_duration_s=60,
         ends_process=True,
         status=ComponentStatus("far behind"),
-        also_diagnosed_as=FaultWord.KILL,  # indistinguishable until the store restarts
+        also_diagnosed_as=FaultType.KILL,  # indistinguishable until the store restarts
     ),
 )
 
 COMPOSITE_FAULTS = (
     Fault(
-        kind=FaultWord.QUORUM_LOSS,
+        kind=FaultType.QUORUM_LOSS,
         family="composite",
         title="PD quorum loss",
         signature="PD requests that need a leader fail; reads and writes block on the next TSO request",
@@ -117,7 +117,7 @@ COMPOSITE_FAULTS = (
         default_duration_s=60,
     ),
     Fault(
-        kind=FaultWord.ROLLING_RESTART,
+        kind=FaultType.ROLLING_RESTART,
         family="composite",
         title="Rolling restart",
         signature="a series of brief outages; leaders move away and back; nothing stays down",
@@ -132,12 +132,12 @@ COMPOSITE_FAULTS = (
             Param("evict", default=0, low=0, high=1, unit="", help="1 moves leaders away first, as TiUP does"),
         ),
         one_by_one=True,
-        also_diagnosed_as=FaultWord.EVICTION,
+        also_diagnosed_as=FaultType.EVICTION,
         default_duration_s=600,
         momentary=True,
         ends_process=True,
         same_as=SameAs(
-            FaultWord.RESTART,
+            FaultType.RESTART,
             "each restart is a separate incident that lists the earlier ones",
             "other components of the same role restart in turn",
         ),

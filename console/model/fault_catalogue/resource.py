@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.component import Role
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.health.component_status import ComponentStatus
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 MIN_FREE_MB = 2048  # a disk fill must leave at least this much free
 # Converts between the `disk-slow` write rate (kB/s) and an equivalent per-call delay (ms). Their product is constant.
@@ -13,7 +13,7 @@ DISK_RATE_TIMES_DELAY = 40960.0
 
 RESOURCE_FAULTS = (
     Fault(
-        kind=FaultWord.CLOCK_SKEW,
+        kind=FaultType.CLOCK_SKEW,
         family="resource",
         title="Clock skew",
         signature=(
@@ -38,14 +38,14 @@ RESOURCE_FAULTS = (
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.ISOLATE_PD,
+            FaultType.ISOLATE_PD,
             "a PD leader whose clock jumps ahead sees all heartbeats as late until the next ones",
             "its Date response header differs from other components",
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.CPU,
+        kind=FaultType.CPU,
         family="resource",
         title="CPU quota",
         signature="throttling counters rise, CPU usage plateaus at the quota, low throughput; nothing is down",
@@ -57,7 +57,7 @@ RESOURCE_FAULTS = (
         status=ComponentStatus("low on CPU"),
     ),
     Fault(
-        kind=FaultWord.CPU_STRESS,
+        kind=FaultType.CPU_STRESS,
         family="resource",
         title="CPU stress",
         signature="node CPU saturated; high latency; throttling only if a quota is set",
@@ -67,14 +67,14 @@ RESOURCE_FAULTS = (
         failure_type="resource",
         removes_target=False,
         same_as=SameAs(
-            FaultWord.CPU,
+            FaultType.CPU,
             "CPU contention looks like a CPU quota; there is no effect while the host has idle cores",
             "no CPU quota is set, and an unrelated process is running in its container",
             unseen=True,
         ),
     ),
     Fault(
-        kind=FaultWord.MEMORY,
+        kind=FaultType.MEMORY,
         family="resource",
         title="Memory limit",
         signature="memory at the limit, then an out-of-memory kill: exit code 137 with OOMKilled",
@@ -86,7 +86,7 @@ RESOURCE_FAULTS = (
         status=ComponentStatus("low on RAM"),
     ),
     Fault(
-        kind=FaultWord.DISK_SLOW,
+        kind=FaultType.DISK_SLOW,
         family="resource",
         title="Disk throttle",
         signature=(
@@ -100,7 +100,7 @@ RESOURCE_FAULTS = (
         status=ComponentStatus("slow disk"),
     ),
     Fault(
-        kind=FaultWord.DISK_HANG,
+        kind=FaultType.DISK_HANG,
         family="resource",
         title="Hung disk",
         signature=(
@@ -112,10 +112,10 @@ RESOURCE_FAULTS = (
         # TiKV logs the first message, then panics with the second (docs/facts/tikv.md 3.5).
         expected_crashes=("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability"),
         status=ComponentStatus("hung disk"),
-        also_diagnosed_as=FaultWord.CRASH,  # the store exits
+        also_diagnosed_as=FaultType.CRASH,  # the store exits
     ),
     Fault(
-        kind=FaultWord.DISK_ERROR,
+        kind=FaultType.DISK_ERROR,
         family="resource",
         title="Disk error",
         signature="the store exits on its next fsync and logs the failed call; leaders move away",
@@ -125,13 +125,13 @@ RESOURCE_FAULTS = (
         needs_scratch=True,
         expected_crashes=("fdatasync", "fsync", "Input/output error"),  # Raft Engine logs only the syscall name
         same_as=SameAs(
-            FaultWord.CRASH,
+            FaultType.CRASH,
             "a store exits when a sync fails, because its on-disk state is unknown",
             "its last log line mentions fdatasync or fsync",
         ),
     ),
     Fault(
-        kind=FaultWord.DISK_FULL,
+        kind=FaultType.DISK_FULL,
         family="resource",
         title="Disk fill",
         signature="available space near zero; writes fail; reads succeed",

@@ -5,11 +5,11 @@ from __future__ import annotations
 from console.model.component import Role
 from console.model.fault import Fault, Param
 from console.model.health.component_status import FROZEN, ComponentStatus
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 WORKLOAD_FAULTS = (
     Fault(
-        kind=FaultWord.OVERLOAD,
+        kind=FaultType.OVERLOAD,
         family="workload",
         title="Overload",
         signature="load and latency rise; high CPU on all stores; no single store is at fault",
@@ -31,7 +31,7 @@ WORKLOAD_FAULTS = (
         status=ComponentStatus("overloaded"),
     ),
     Fault(
-        kind=FaultWord.HOT_KEYS,
+        kind=FaultType.HOT_KEYS,
         family="workload",
         title="Hot keys",
         signature="one store far busier than the rest; PD reports one hot region",
@@ -43,7 +43,7 @@ WORKLOAD_FAULTS = (
         status=ComponentStatus("hot region"),
     ),
     Fault(
-        kind=FaultWord.CLIENT_PAUSED,
+        kind=FaultType.CLIENT_PAUSED,
         family="workload",
         title="Client paused",
         signature="no client output while all stores and PD members are healthy",

@@ -15,7 +15,7 @@ from console.faults.process import build_process_kinds
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.version_check import check_versions
 from console.model.platform import NoClusterError, OpenError, PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.settings import Settings
 from console.tikv.tls import TlsError
 
@@ -35,18 +35,18 @@ from .scratch_host import DockerScratchHost
 
 _ENGINE_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
 _PROCESS_MECHANISMS = {
-    FaultWord.KILL: "docker kill (SIGKILL)",
-    FaultWord.STOP: "docker stop (SIGTERM, then SIGKILL after a timeout)",
-    FaultWord.PAUSE: "docker pause (freezer)",
-    FaultWord.RESTART: "docker restart (SIGTERM, then SIGKILL after a timeout)",
-    FaultWord.CRASH_LOOP: "repeated docker kill and docker start",
-    FaultWord.LONG_ABSENCE: "a low raft-log-gc-count-limit on the other stores, then docker kill",
-    FaultWord.CLIENT_PAUSED: "docker pause on the load generator",
-    FaultWord.QUORUM_LOSS: "docker pause on a majority of PD members",
-    FaultWord.ROLLING_RESTART: ("docker restart, one target at a time, waiting for leaders and clients to recover"),
+    FaultType.KILL: "docker kill (SIGKILL)",
+    FaultType.STOP: "docker stop (SIGTERM, then SIGKILL after a timeout)",
+    FaultType.PAUSE: "docker pause (freezer)",
+    FaultType.RESTART: "docker restart (SIGTERM, then SIGKILL after a timeout)",
+    FaultType.CRASH_LOOP: "repeated docker kill and docker start",
+    FaultType.LONG_ABSENCE: "a low raft-log-gc-count-limit on the other stores, then docker kill",
+    FaultType.CLIENT_PAUSED: "docker pause on the load generator",
+    FaultType.QUORUM_LOSS: "docker pause on a majority of PD members",
+    FaultType.ROLLING_RESTART: ("docker restart, one target at a time, waiting for leaders and clients to recover"),
 }
 MISSING_KINDS: Mapping[str, str] = {
-    FaultWord.CLOCK_SKEW: "containers share the host clock; use Chaos Mesh on Kubernetes"
+    FaultType.CLOCK_SKEW: "containers share the host clock; use Chaos Mesh on Kubernetes"
 }
 KINDS: tuple[FaultKind[Any, Any], ...] = (
     *build_process_kinds(DockerLab.platform, _PROCESS_MECHANISMS),

@@ -18,7 +18,7 @@ from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
@@ -58,20 +58,20 @@ _LIMITS = "Chaos Mesh cannot change container limits"
 
 _NO_SCRATCH = f"{NOT_IN_SCRATCH.reason}, which is unavailable on Kubernetes"
 MISSING_KINDS: Mapping[str, str] = {
-    FaultWord.PAUSE: "Chaos Mesh cannot pause a process; try partition",
-    FaultWord.CRASH_LOOP: "the kubelet controls restart timing; try kill",
-    FaultWord.FLAPPING: "Chaos Mesh partitions a pod only once per object; try partition",
-    FaultWord.CPU: f"{_LIMITS}; try cpu-stress",
-    FaultWord.MEMORY: _LIMITS,
-    FaultWord.OVERLOAD: NEEDS_OWN_LOAD,
-    FaultWord.HOT_KEYS: NEEDS_OWN_LOAD,
-    FaultWord.CLIENT_PAUSED: NEEDS_OWN_LOAD,
-    FaultWord.DUPLICATE_STORE: _OWN_CONTAINER,
-    FaultWord.CORRUPT_RECORD: _OWN_CONTAINER,
+    FaultType.PAUSE: "Chaos Mesh cannot pause a process; try partition",
+    FaultType.CRASH_LOOP: "the kubelet controls restart timing; try kill",
+    FaultType.FLAPPING: "Chaos Mesh partitions a pod only once per object; try partition",
+    FaultType.CPU: f"{_LIMITS}; try cpu-stress",
+    FaultType.MEMORY: _LIMITS,
+    FaultType.OVERLOAD: NEEDS_OWN_LOAD,
+    FaultType.HOT_KEYS: NEEDS_OWN_LOAD,
+    FaultType.CLIENT_PAUSED: NEEDS_OWN_LOAD,
+    FaultType.DUPLICATE_STORE: _OWN_CONTAINER,
+    FaultType.CORRUPT_RECORD: _OWN_CONTAINER,
     **{kind: _NO_SCRATCH for kind, fault in FAULTS.items() if fault.needs_scratch},
-    FaultWord.SCALE_OUT: "Chaos Mesh cannot add pods, and TiDB Operator manages the store count",
-    FaultWord.QUORUM_LOSS: "TiDB Operator replaces unhealthy PD members and their data",
-    FaultWord.ROLLING_RESTART: "not supported for pods; use restart on one pod at a time",
+    FaultType.SCALE_OUT: "Chaos Mesh cannot add pods, and TiDB Operator manages the store count",
+    FaultType.QUORUM_LOSS: "TiDB Operator replaces unhealthy PD members and their data",
+    FaultType.ROLLING_RESTART: "not supported for pods; use restart on one pod at a time",
 }
 
 

@@ -12,7 +12,7 @@ from console.faults.kind import InjectionSpec, require_instance
 from console.faults.process import RestartPlan
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.util.finite_number import parse_int
 
@@ -46,14 +46,14 @@ class _LimitText(NamedTuple):
 
 
 _LIMIT_FILES = {
-    FaultWord.CPU: _LimitFiles(_LimitFile("cpu", "cpu.cfs_quota_us"), _LimitFile("cpu", "cpu.max")),
-    FaultWord.MEMORY: _LimitFiles(_LimitFile("memory", "memory.limit_in_bytes"), _LimitFile("memory", "memory.max")),
-    FaultWord.DISK_SLOW: _LimitFiles(
+    FaultType.CPU: _LimitFiles(_LimitFile("cpu", "cpu.cfs_quota_us"), _LimitFile("cpu", "cpu.max")),
+    FaultType.MEMORY: _LimitFiles(_LimitFile("memory", "memory.limit_in_bytes"), _LimitFile("memory", "memory.max")),
+    FaultType.DISK_SLOW: _LimitFiles(
         _LimitFile("blkio", "blkio.throttle.write_bps_device"), _LimitFile("io", "io.max")
     ),
 }
 # The systemd properties that set the same limits.
-_UNIT_PROPERTIES = {FaultWord.CPU: "CPUQuota", FaultWord.DISK_SLOW: "IOWriteBandwidthMax"}
+_UNIT_PROPERTIES = {FaultType.CPU: "CPUQuota", FaultType.DISK_SLOW: "IOWriteBandwidthMax"}
 _LIMIT_PATTERN = re.compile(r"[\w:= -]*", re.ASCII)
 # Prints the NAME=VALUE lines that `_parse_cgroup` reads, omitting those that do not apply. This is a `str.format`
 # template: `{name}` is filled in by `_read_group`, and `{{ }}` are shell braces. shell.py defines $unified, the cgroup
@@ -158,7 +158,7 @@ class Limit(HostFault[LimitUndo]):
     slows_store: ClassVar[bool] = True
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> LimitUndo:
-        word = FaultWord(self.spec.kind)
+        word = FaultType(self.spec.kind)
         files = _LIMIT_FILES[word]
         cgroup = _parse_cgroup(await _read_group(lab, target, word))
         if not cgroup.process_count:
@@ -175,7 +175,7 @@ class Limit(HostFault[LimitUndo]):
             "limit": text.limit,
             "before": cgroup.current_limit or text.no_limit,
         }
-        if word is FaultWord.MEMORY:  # the limit may kill the process
+        if word is FaultType.MEMORY:  # the limit may kill the process
             plan = {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
 
         if cgroup.can_be_limited:
@@ -217,13 +217,13 @@ class Limit(HostFault[LimitUndo]):
         return f"grep -sw -- {quote(value)} {_quote_file(undo)} || :"
 
     async def check_effect(self, lab: ProcessLab, undo: LimitUndo) -> str:
-        if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
+        if self.spec.kind == FaultType.MEMORY and not (await require_instance(lab, undo)).running:
             return f"{undo['service']} was killed at the limit"
         return await super().check_effect(lab, undo)
 
     async def revert(self, lab: ProcessLab, undo: LimitUndo) -> None:
         await super().revert(lab, undo)
-        if self.spec.kind == FaultWord.MEMORY and not (await require_instance(lab, undo)).running:
+        if self.spec.kind == FaultType.MEMORY and not (await require_instance(lab, undo)).running:
             await self.restart_exited_target(lab, undo)
 
     def describe_revert(self, undo: LimitUndo) -> str:
@@ -234,11 +234,11 @@ class Limit(HostFault[LimitUndo]):
         return f"{revert_text}; a fallback timer on the host does this after {undo['seconds']}s"
 
 
-async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -> dict[str, str]:
+async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultType) -> dict[str, str]:
     files = _LIMIT_FILES[word]
     device = ""
     line_pattern = "."
-    if word is FaultWord.DISK_SLOW:
+    if word is FaultType.DISK_SLOW:
         device = await lab.find_data_device(lab.get_instance(target.id))
         line_pattern = '"^$disk "'  # the limit file has one line per disk
     script = _READ_GROUP.format(
@@ -254,17 +254,17 @@ async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -
     return blocks[0] if blocks else {}
 
 
-def _check_preconditions(target: InstanceFacts, word: FaultWord, cgroup: _Cgroup) -> None:
+def _check_preconditions(target: InstanceFacts, word: FaultType, cgroup: _Cgroup) -> None:
     """Raise PlatformError if the limit cannot be applied or reverted."""
-    if word is FaultWord.MEMORY and not cgroup.can_be_limited:
+    if word is FaultType.MEMORY and not cgroup.can_be_limited:
         raise PlatformError(f"{target.service} shares its cgroup, and allocated memory cannot be moved to another")
-    if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(cgroup.disk):
+    if word is FaultType.DISK_SLOW and not DEVICE_PATTERN.fullmatch(cgroup.disk):
         raise PlatformError(f"{target.service}'s data is not on a block device")
     if not _LIMIT_PATTERN.fullmatch(cgroup.current_limit or ""):
         raise PlatformError(f"failed to parse {target.service}'s current limit")
 
 
-def _choose_parent(target: InstanceFacts, word: FaultWord, cgroup: _Cgroup) -> str:
+def _choose_parent(target: InstanceFacts, word: FaultType, cgroup: _Cgroup) -> str:
     """Return the parent for a new v2 cgroup. Raises PlatformError if no ancestor enables the controller."""
     if cgroup.enabling_ancestor is not None:
         return check_group(cgroup.enabling_ancestor)
@@ -277,11 +277,11 @@ def _choose_parent(target: InstanceFacts, word: FaultWord, cgroup: _Cgroup) -> s
     )
 
 
-def _build_no_controller_error(target: InstanceFacts, word: FaultWord) -> PlatformError:
+def _build_no_controller_error(target: InstanceFacts, word: FaultType) -> PlatformError:
     return PlatformError(f"{target.service}'s host has no {_LIMIT_FILES[word].v2.controller} cgroup controller")
 
 
-def _plan_unit_limit(plan: LimitUndo, word: FaultWord, spec: InjectionSpec, cgroup: _Cgroup) -> LimitUndo | None:
+def _plan_unit_limit(plan: LimitUndo, word: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> LimitUndo | None:
     """Plan a limit through systemd if the process is alone in a system service on cgroup v2. Otherwise, return None."""
     if not cgroup.is_v2:
         return None
@@ -293,7 +293,7 @@ def _plan_unit_limit(plan: LimitUndo, word: FaultWord, spec: InjectionSpec, cgro
     if not can_systemd_limit or not is_alone_in_unit:
         return None
 
-    if word is FaultWord.CPU:
+    if word is FaultType.CPU:
         percent = max(1, round(spec.params["percent"]))  # older systemd versions only accept integers
         setting = f"{percent}%"
         limit = f"{percent * DEFAULT_PERIOD_US // 100} {DEFAULT_PERIOD_US}"
@@ -319,13 +319,13 @@ def _quote_file(undo: LimitUndo) -> str:
     return quote(f"{undo['group']}/{undo['file']}")
 
 
-def _format_limit(word: FaultWord, spec: InjectionSpec, cgroup: _Cgroup) -> _LimitText:
-    if word is FaultWord.CPU:
+def _format_limit(word: FaultType, spec: InjectionSpec, cgroup: _Cgroup) -> _LimitText:
+    if word is FaultType.CPU:
         own_period = cgroup.cpu_period_us if cgroup.can_be_limited else None  # a new cgroup has the default
         period = own_period or DEFAULT_PERIOD_US
         quota = int(period * spec.params["percent"] / 100)
         return _LimitText(f"{quota} {period}" if cgroup.is_v2 else str(quota))
-    if word is FaultWord.MEMORY:
+    if word is FaultType.MEMORY:
         return _LimitText(str(int(spec.params["megabytes"]) << 20))
     disk = cgroup.disk
     rate = int(spec.params["kilobytes"] * 1024)
@@ -335,15 +335,15 @@ def _format_limit(word: FaultWord, spec: InjectionSpec, cgroup: _Cgroup) -> _Lim
 
 
 LIMIT_KINDS = (
-    Limit(FAULTS[FaultWord.CPU].with_mechanism("cgroup CPU quota")),
+    Limit(FAULTS[FaultType.CPU].with_mechanism("cgroup CPU quota")),
     Limit(
-        FAULTS[FaultWord.MEMORY].with_mechanism(
+        FAULTS[FaultType.MEMORY].with_mechanism(
             "cgroup memory limit",
             about="Lowers the memory limit. The process must be alone in its cgroup.",
         )
     ),
     Limit(
-        FAULTS[FaultWord.DISK_SLOW].with_mechanism(
+        FAULTS[FaultType.DISK_SLOW].with_mechanism(
             "cgroup write bandwidth limit", about="Direct and synchronous writes are slowed."
         )
     ),

@@ -17,7 +17,7 @@ from typing import NotRequired, TypedDict
 from console.faults.kind import InjectionSpec, list_cut_off
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PLATFORM_PACKAGE, PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import split_address
 
@@ -42,7 +42,7 @@ from .shell import Shell
 
 MARK_BASE = 0x43480000  # marks packets to delay; the low 16 bits hold the queue number
 _GROUP_PREFIX = f"{NAME_PREFIX}net-"
-_CUT_FAULTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY, FaultWord.CUT_BETWEEN)
+_CUT_FAULTS = (FaultType.ISOLATE_PD, FaultType.ISOLATE_PEERS, FaultType.ONE_WAY, FaultType.CUT_BETWEEN)
 _SS_COLUMNS = 6  # state, two queues, local address, peer address and process
 _DELAYER_PATH = "docker/nettools/chx-delay"  # shared with the Docker helper image
 
@@ -136,9 +136,9 @@ class NetworkUndo(HostUndo):
 class NetworkFault(HostFault[NetworkUndo]):
     """A partition, flapping, packet loss or latency fault that affects only one process's connections."""
 
-    def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
+    def __init__(self, word: FaultType, mechanism: str, about: str = "") -> None:
         super().__init__(FAULTS[word].with_mechanism(mechanism, about=about))
-        self.needs = ("root", "nftables", "queue") if word is FaultWord.LATENCY else ("root", "nftables")
+        self.needs = ("root", "nftables", "queue") if word is FaultType.LATENCY else ("root", "nftables")
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> NetworkUndo:
         word = self.spec.kind
@@ -150,16 +150,16 @@ class NetworkFault(HostFault[NetworkUndo]):
             "senders": senders,
             "params": dict(spec.params),
         }
-        if word == FaultWord.PARTITION:
+        if word == FaultType.PARTITION:
             inside, _ = spec.split_by_domain()
             if len(inside) > 1:
                 plan["internal"] = _plan_internal_traffic(lab, target, spec)
-        if word == FaultWord.LATENCY:
+        if word == FaultType.LATENCY:
             plan["new_tables"] = (await lab.get_shell(target.host).run(_LIST_NEW_TABLES, as_root=True)).split()
         return plan
 
     async def apply_on(self, shell: Shell, undo: NetworkUndo) -> None:
-        default_direction = Direction.OUTBOUND if self.spec.kind == FaultWord.LATENCY else Direction.BOTH
+        default_direction = Direction.OUTBOUND if self.spec.kind == FaultType.LATENCY else Direction.BOTH
         direction = undo["params"].get("direction", default_direction)
         sent_rules: list[str] = []
         received_rules: list[str] = []
@@ -186,15 +186,15 @@ class NetworkFault(HostFault[NetworkUndo]):
         await shell.run(f"{queue_script}printf %s {quote(table)} | nft -f -", as_root=True)
 
     def _choose_action(self, undo: NetworkUndo) -> str:
-        if self.spec.kind == FaultWord.LOSS:
+        if self.spec.kind == FaultType.LOSS:
             return f"numgen random mod 1000 < {round(10 * undo['params']['percent'])} drop"
-        if self.spec.kind == FaultWord.LATENCY:
+        if self.spec.kind == FaultType.LATENCY:
             return f"meta mark set {MARK_BASE + _choose_queue(undo)}"
         return "drop"
 
     def _list_phases(self, undo: NetworkUndo) -> list[Phase]:
         total_s = undo["seconds"]
-        if self.spec.kind != FaultWord.FLAPPING:
+        if self.spec.kind != FaultType.FLAPPING:
             return [Phase(total_s, is_in_force=True)]
         on_s = int(undo["params"]["on"])
         off_s = int(undo["params"]["off"])
@@ -210,7 +210,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         Args:
             verb: `-I` to insert the rule, `-C` to check for it, or `-D` to delete it.
         """
-        if self.spec.kind != FaultWord.LATENCY:
+        if self.spec.kind != FaultType.LATENCY:
             return []
         queue = _choose_queue(undo)
         is_ipv6 = "[" in undo["container"]  # a server ID contains its address
@@ -219,7 +219,7 @@ class NetworkFault(HostFault[NetworkUndo]):
         return [f"{tool} -w -t mangle {verb} {rule}" for tool in tools]
 
     def build_helper(self, undo: NetworkUndo) -> str:
-        if self.spec.kind != FaultWord.LATENCY:
+        if self.spec.kind != FaultType.LATENCY:
             return ""
         program = (resources.files(PLATFORM_PACKAGE) / _DELAYER_PATH).read_text()
         params = undo["params"]
@@ -257,7 +257,7 @@ async def _plan_senders(lab: ProcessLab, word: str, target: InstanceFacts, spec:
     if not others:
         raise PlatformError(f"no server to partition {target.service} from")
 
-    if word == FaultWord.ONE_WAY:
+    if word == FaultType.ONE_WAY:
         matches_inbound = spec.params.get("direction") == Direction.INBOUND
         matches_outbound = not matches_inbound
     else:
@@ -439,18 +439,18 @@ def _parse_endpoint(text: str) -> Endpoint:
 _DROP_MECHANISM = "nftables drops {}, matched by cgroup and ports"
 NETWORK_KINDS = (
     NetworkFault(
-        FaultWord.PARTITION,
+        FaultType.PARTITION,
         _DROP_MECHANISM.format("all packets of the process"),
         "Partitions the process; others on its host are unaffected.",
     ),
-    NetworkFault(FaultWord.ISOLATE_PD, _DROP_MECHANISM.format("its traffic to PD")),
-    NetworkFault(FaultWord.ISOLATE_PEERS, _DROP_MECHANISM.format("its peer connections")),
-    NetworkFault(FaultWord.ONE_WAY, _DROP_MECHANISM.format("connections opened by one side")),
-    NetworkFault(FaultWord.CUT_BETWEEN, _DROP_MECHANISM.format("its connections with the far side")),
-    NetworkFault(FaultWord.LOSS, _DROP_MECHANISM.format("a percentage of its packets")),
-    NetworkFault(FaultWord.FLAPPING, _DROP_MECHANISM.format("all its packets intermittently")),
+    NetworkFault(FaultType.ISOLATE_PD, _DROP_MECHANISM.format("its traffic to PD")),
+    NetworkFault(FaultType.ISOLATE_PEERS, _DROP_MECHANISM.format("its peer connections")),
+    NetworkFault(FaultType.ONE_WAY, _DROP_MECHANISM.format("connections opened by one side")),
+    NetworkFault(FaultType.CUT_BETWEEN, _DROP_MECHANISM.format("its connections with the far side")),
+    NetworkFault(FaultType.LOSS, _DROP_MECHANISM.format("a percentage of its packets")),
+    NetworkFault(FaultType.FLAPPING, _DROP_MECHANISM.format("all its packets intermittently")),
     NetworkFault(
-        FaultWord.LATENCY,
+        FaultType.LATENCY,
         "nftables marks outbound packets and a helper delays them (up to about 2,000 packets/s)",
         "Adds egress latency and jitter.",
     ),

@@ -21,7 +21,7 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
@@ -84,7 +84,7 @@ def _as_process_lab(lab: Lab) -> ProcessLab:
 
 
 def _build_signal_kind(
-    word: FaultWord, base: type[process.ProcessKind], mechanism: str, **texts: str
+    word: FaultType, base: type[process.ProcessKind], mechanism: str, **texts: str
 ) -> process.ProcessKind:
     return base(FAULTS[word].with_mechanism(mechanism, **texts), ProcessLab.platform, _ProcessHooks())
 
@@ -92,7 +92,7 @@ def _build_signal_kind(
 _STOP_MECHANISM = "SIGTERM, then SIGKILL after a timeout"
 _SIGNAL_KINDS = (
     _build_signal_kind(
-        FaultWord.KILL,
+        FaultType.KILL,
         process.Kill,
         "SIGKILL, with supervisor restarts suspended",
         signs=(
@@ -100,21 +100,21 @@ _SIGNAL_KINDS = (
             "default; PD reports it after 10-20s"
         ),
     ),
-    _build_signal_kind(FaultWord.STOP, process.Stop, _STOP_MECHANISM),
-    _build_signal_kind(FaultWord.PAUSE, process.Pause, "SIGSTOP"),
-    _build_signal_kind(FaultWord.RESTART, process.Restart, f"{_STOP_MECHANISM}, then the same command again"),
+    _build_signal_kind(FaultType.STOP, process.Stop, _STOP_MECHANISM),
+    _build_signal_kind(FaultType.PAUSE, process.Pause, "SIGSTOP"),
+    _build_signal_kind(FaultType.RESTART, process.Restart, f"{_STOP_MECHANISM}, then the same command again"),
     _build_signal_kind(
-        FaultWord.CRASH_LOOP,
+        FaultType.CRASH_LOOP,
         process.CrashLoop,
         "repeated SIGKILL and restart",
         signs="several crashes in a minute; PD state flaps or stays Disconnected",
     ),
     _build_signal_kind(
-        FaultWord.LONG_ABSENCE, process.Kill, "a low raft-log-gc-count-limit on the other stores, then SIGKILL"
+        FaultType.LONG_ABSENCE, process.Kill, "a low raft-log-gc-count-limit on the other stores, then SIGKILL"
     ),
-    _build_signal_kind(FaultWord.QUORUM_LOSS, process.Pause, "SIGSTOP to a majority of PD members"),
+    _build_signal_kind(FaultType.QUORUM_LOSS, process.Pause, "SIGSTOP to a majority of PD members"),
     _build_signal_kind(
-        FaultWord.ROLLING_RESTART,
+        FaultType.ROLLING_RESTART,
         process.RollingRestart,
         "restart one target at a time, waiting for leaders to return",
     ),
@@ -122,14 +122,14 @@ _SIGNAL_KINDS = (
 _NO_CLIENT = "it requires clients that the console manages"
 _NO_QDISC = "it requires a qdisc, which would affect other processes on the host"
 MISSING_KINDS: Mapping[str, str] = {
-    **dict.fromkeys((FaultWord.OVERLOAD, FaultWord.HOT_KEYS, FaultWord.CLIENT_PAUSED), NEEDS_OWN_LOAD),
-    **dict.fromkeys((FaultWord.ISOLATE_CLIENTS, FaultWord.CORRUPT_RECORD), _NO_CLIENT),
-    **dict.fromkeys((FaultWord.REORDER, FaultWord.DUPLICATE, FaultWord.CORRUPT, FaultWord.BANDWIDTH), _NO_QDISC),
-    FaultWord.DNS: "the resolver is shared host-wide",
-    FaultWord.CLOCK_SKEW: "the clock is shared host-wide",
-    FaultWord.DISK_FULL: "the disk is shared host-wide",
-    FaultWord.CPU_STRESS: "CPU cores are shared host-wide; try cpu",
-    FaultWord.DUPLICATE_STORE: "it requires a helper container",
+    **dict.fromkeys((FaultType.OVERLOAD, FaultType.HOT_KEYS, FaultType.CLIENT_PAUSED), NEEDS_OWN_LOAD),
+    **dict.fromkeys((FaultType.ISOLATE_CLIENTS, FaultType.CORRUPT_RECORD), _NO_CLIENT),
+    **dict.fromkeys((FaultType.REORDER, FaultType.DUPLICATE, FaultType.CORRUPT, FaultType.BANDWIDTH), _NO_QDISC),
+    FaultType.DNS: "the resolver is shared host-wide",
+    FaultType.CLOCK_SKEW: "the clock is shared host-wide",
+    FaultType.DISK_FULL: "the disk is shared host-wide",
+    FaultType.CPU_STRESS: "CPU cores are shared host-wide; try cpu",
+    FaultType.DUPLICATE_STORE: "it requires a helper container",
 }
 _HOST_KINDS: tuple[HostFault[Any], ...] = (*NETWORK_KINDS, *LIMIT_KINDS, *SYNC_KINDS)
 KINDS: tuple[FaultKind[Any, Any], ...] = (

@@ -17,7 +17,7 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import join_address, split_address
 from console.tikv.crash_log import find_crash_log
@@ -44,7 +44,7 @@ class ProcessJoinUndo(JoinUndo):
 class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
     """Adds a store on free ports at the target's address. Its files are only accessed as the target's user."""
 
-    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("another tikv-server process with an empty data directory")
+    spec = FAULTS[FaultType.SCALE_OUT].with_mechanism("another tikv-server process with an empty data directory")
 
     async def check_availability(self, lab: ProcessLab) -> Availability:
         if isinstance(lab, LocalLab):

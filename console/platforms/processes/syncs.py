@@ -18,7 +18,7 @@ from console.faults.self_end import (
 )
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 
 from .host_fault import HostFault, HostUndo
@@ -89,7 +89,7 @@ class DiskHang(SyncFault):
     """Blocks every sync call."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism("strace blocks every fsync and fdatasync")
+    spec = FAULTS[FaultType.DISK_HANG].with_mechanism("strace blocks every fsync and fdatasync")
 
     def build_change(self, undo: HostSyncUndo) -> str:
         return f"delay_enter={undo['seconds']:d}000000"
@@ -101,7 +101,7 @@ class DiskHang(SyncFault):
 class DiskError(SyncFault):
     """Fails every sync call with EIO."""
 
-    spec = FAULTS[FaultWord.DISK_ERROR].with_mechanism("strace fails each fsync and fdatasync of the process with EIO")
+    spec = FAULTS[FaultType.DISK_ERROR].with_mechanism("strace fails each fsync and fdatasync of the process with EIO")
 
     def build_change(self, undo: HostSyncUndo) -> str:
         return "error=EIO"

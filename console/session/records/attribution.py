@@ -11,7 +11,7 @@ from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault import Injection
 from console.model.fault_record import FaultRecord
 from console.model.incident import Incident
-from console.model.vocabulary import FaultWord, Trait
+from console.model.vocabulary import FaultType, Trait
 
 from .injected_fault import InjectedFault, list_affected_components
 
@@ -118,7 +118,7 @@ def is_side_effect(diagnosed: DiagnosedIncident, fault: InjectedFault, own: Sequ
         return False
 
     diagnosis = diagnosed.diagnosis
-    is_vague = diagnosis.fault == FaultWord.UNKNOWN or diagnosis.confidence < SURE_CONFIDENCE
+    is_vague = diagnosis.fault == FaultType.UNKNOWN or diagnosis.confidence < SURE_CONFIDENCE
     return is_vague or is_on_target
 
 

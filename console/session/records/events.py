@@ -16,7 +16,7 @@ from console.model.fault_record import FaultRecord
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incident import Finding, Vantage
 from console.model.view import TimelineEvent
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.util.formatting import format_duration, join_words, pluralize
 
 from .attribution import find_latest_end, list_components
@@ -218,13 +218,13 @@ def describe_result(record: FaultRecord) -> tuple[str, str]:
     if record.detected is None or diagnosis is None:
         if is_usually_invisible(record.kind):
             return f"{record.title} was not detected: it usually has no visible effect", "info"
-        if record.kind == FaultWord.DNS:
+        if record.kind == FaultType.DNS:
             return f"{record.title} was not detected: it only affects new DNS lookups", "info"
         return f"missed: {record.title} was not detected by any source", "warn"
     began_before_session = record.before
     detection = "detected" if began_before_session else f"detected in {record.detected - record.began:.1f}s"
     if not record.is_misdiagnosed:
         return f"{detection}, correctly diagnosed", "good"
-    if diagnosis.fault == FaultWord.UNKNOWN:
+    if diagnosis.fault == FaultType.UNKNOWN:
         return f"{detection}, but not diagnosed", "warn"
     return f"{detection}, but diagnosed as {diagnosis.fault} on {diagnosis.place}", "warn"

@@ -14,7 +14,7 @@ from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun, Diagn
 from console.model.fault import HIDDEN_NAME
 from console.model.fault_record import FaultRecord, RecordedIncident
 from console.model.incident import Vantage
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.session.diagnosis_policy import SETTLE_S
 from console.tikv.names import find_role
 from console.util.structs import replace
@@ -49,7 +49,7 @@ def build_observed_record(diagnosed: DiagnosedIncident) -> FaultRecord:
     """Return the record of an incident that no injection explains."""
     incident = diagnosed.incident
     title = f"{diagnosed.diagnosis.fault} {diagnosed.diagnosis.place}"
-    if diagnosed.diagnosis.fault == FaultWord.UNKNOWN:
+    if diagnosed.diagnosis.fault == FaultType.UNKNOWN:
         title = f"incident on {diagnosed.diagnosis.component if diagnosed.diagnosis.sql else incident.component}"
     record = FaultRecord(title, incident.began, ended=incident.cause_ended, before=incident.opened <= STARTUP_S)
     return _add_incidents(record, [diagnosed])
@@ -118,14 +118,14 @@ def _rank_incident(diagnosed: DiagnosedIncident, kind: str) -> tuple[bool, bool,
     """Return a sort key that ranks confirmed and correctly diagnosed incidents highest."""
     incident = diagnosed.incident
     diagnosis = diagnosed.diagnosis
-    has_cause = diagnosis.fault != FaultWord.UNKNOWN
+    has_cause = diagnosis.fault != FaultType.UNKNOWN
     return not incident.flicker, is_named(diagnosis, kind), has_cause, incident.ended is None, diagnosis.confidence
 
 
 def is_named(diagnosis: Diagnosis, kind: str) -> bool:
     """Return whether a diagnosis names the injected fault, or any cause if the fault type is not known."""
     if kind in ("", HIDDEN_NAME):
-        return diagnosis.fault != FaultWord.UNKNOWN
+        return diagnosis.fault != FaultType.UNKNOWN
     return is_correct_diagnosis(diagnosis.fault, kind)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from console.model.diagnosis import RULES_AUTHOR, DiagnosisRun
 from console.model.fault_record import FaultRecord
 from console.model.view import ChartMark, View
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
 MAX_MARKS = 60
@@ -44,7 +44,7 @@ def _choose_incident(run: DiagnosisRun, view: View) -> str:
     shown = view.verdicts[run.incident]
     for record in reversed(view.fault_records):
         best = record.diagnosis
-        if best is None or best.fault == FaultWord.UNKNOWN or record.incident not in view.verdicts:
+        if best is None or best.fault == FaultType.UNKNOWN or record.incident not in view.verdicts:
             continue
         if record.has_incident(run.incident) and shown.fault != best.fault:
             return record.incident

@@ -11,7 +11,7 @@ from console.model.cluster import Workload
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.incident import Vantage
 from console.model.observation import LAB, Observation
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
 from console.reports.incident_report import evaluate_record
@@ -121,7 +121,7 @@ def _score_incidents(injected: dict[str, Any] | None, incidents: list[dict[str, 
     detected_at = min(closest["detected_s"].values(), default=None)
     is_fault_correct = is_correct_diagnosis(closest["fault"], str(injected["fault"]))
     is_component_correct = closest["component"] == injected["target"]
-    if injected["fault"] == FaultWord.CUT_BETWEEN:  # the target is one side, but the diagnosis names both
+    if injected["fault"] == FaultType.CUT_BETWEEN:  # the target is one side, but the diagnosis names both
         is_component_correct = injected["target"] in closest["component"].split(",")
     return {
         "detected": True,

@@ -20,7 +20,7 @@ from console.faults.platform import Platform, load_platform
 from console.model.component import natural_sort_key
 from console.model.fault import Availability, Fault
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.clock import Clock
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
@@ -185,7 +185,7 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
     async def apply(self, lab: WorldLab, undo: _StagedUndo) -> None:
         world = lab.advance_world()
         word = self.spec.kind
-        act = throttle_disk(undo["params"]["kilobytes"]) if word == FaultWord.DISK_SLOW else ACT_BY_NAME[word]
+        act = throttle_disk(undo["params"]["kilobytes"]) if word == FaultType.DISK_SLOW else ACT_BY_NAME[word]
         try:
             lab.reverts[undo["id"]] = act(world, [world.engine.containers[undo["container"]]], 1.0)
         except UnstageableError as error:

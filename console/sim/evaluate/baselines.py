@@ -13,13 +13,13 @@ from msgspec import Struct
 from console.model.cluster import Cluster
 from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.observation import HttpResponse, Observation, Reach
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 _FAULT_BY_REACH = {
-    Reach.REFUSED: FaultWord.KILL,
-    Reach.RESET: FaultWord.KILL,
-    Reach.SILENT: FaultWord.PAUSE,
-    Reach.UNREACHABLE: FaultWord.PARTITION,
+    Reach.REFUSED: FaultType.KILL,
+    Reach.RESET: FaultType.KILL,
+    Reach.SILENT: FaultType.PAUSE,
+    Reach.UNREACHABLE: FaultType.PARTITION,
 }
 ALARM_Z_SCORE = 8.0
 PAST_SAMPLES = 60
@@ -90,7 +90,7 @@ class FirstFailedProbe(_FirstAlarm):
         if obs.kind in ("status", "ping"):
             reach = HttpResponse.parse(obs.data).reach
             if reach not in (Reach.OK, Reach.UNKNOWN):
-                self.raise_alarm(obs.t, _FAULT_BY_REACH.get(reach, FaultWord.UNKNOWN), obs.src)
+                self.raise_alarm(obs.t, _FAULT_BY_REACH.get(reach, FaultType.UNKNOWN), obs.src)
 
 
 class PdOnly(_FirstAlarm):
@@ -110,7 +110,7 @@ class PdOnly(_FirstAlarm):
             unhealthy.update(name for name, is_healthy in member.health.items() if not is_healthy)
 
         for name in sorted(unhealthy - self._reported_components):
-            self.raise_alarm(obs.t, FaultWord.KILL, name)
+            self.raise_alarm(obs.t, FaultType.KILL, name)
         self._reported_components = unhealthy
 
 
@@ -141,7 +141,7 @@ class LargestZ(_FirstAlarm):
 
         if max_z > ALARM_Z_SCORE:
             component = worst_series.split("/")[0]
-            self.raise_alarm(obs.t, FaultWord.UNKNOWN, component)
+            self.raise_alarm(obs.t, FaultType.UNKNOWN, component)
 
 
 def _calculate_z_score(value: float, past: deque[float]) -> float:

@@ -11,7 +11,7 @@ from msgspec import Struct
 from console.diagnose.llm.bundle import BaselineHistory, Bundle, build_bundle
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.observation import Observation
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.world import World
 
@@ -177,7 +177,7 @@ def is_pd_slow_store_eviction(diagnosed_incident: DiagnosedIncident, world: Worl
     if evicted_store is None:
         return False
     diagnosis = diagnosed_incident.diagnosis
-    return diagnosis.fault == FaultWord.EVICTION and diagnosis.component == evicted_store.name
+    return diagnosis.fault == FaultType.EVICTION and diagnosis.component == evicted_store.name
 
 
 def _find_first_incident(pipeline: DiagnosisPipeline, fault_t: float) -> DiagnosedIncident | None:

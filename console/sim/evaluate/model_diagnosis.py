@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.model.fault import Fault
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.structs import replace
 
 from .flight import FlightResult, ModeResult, Ranking
@@ -58,7 +58,7 @@ async def _diagnose_flight(
     if flight.bundle is None or not result.incidents:
         return replace(flight, results_by_mode={MODEL_MODE: result})
     usage.requests += 1
-    ranked: Ranking = ((FaultWord.UNKNOWN, "", 0.0),)
+    ranked: Ranking = ((FaultType.UNKNOWN, "", 0.0),)
     try:
         async for chunk in diagnostician.stream_diagnosis(flight.bundle, faults):
             if isinstance(chunk, TokenUsage):

@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from console.boundary import caps, text_file, toml_text
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.record_truth import RecordedInjection
 from console.util.structs import replace
 
@@ -45,15 +45,15 @@ CONFIDENT_FROM = 0.7  # a false incident costs 1 point above this confidence, an
 # Hard failures stop, freeze or fully disconnect a process. All other faults count as gray failures.
 HARD_FAULTS = frozenset(
     (
-        FaultWord.KILL,
-        FaultWord.STOP,
-        FaultWord.PAUSE,
-        FaultWord.RESTART,
-        FaultWord.CRASH_LOOP,
-        FaultWord.MEMORY,
-        FaultWord.PARTITION,
-        FaultWord.QUORUM_LOSS,
-        FaultWord.CLIENT_PAUSED,
+        FaultType.KILL,
+        FaultType.STOP,
+        FaultType.PAUSE,
+        FaultType.RESTART,
+        FaultType.CRASH_LOOP,
+        FaultType.MEMORY,
+        FaultType.PARTITION,
+        FaultType.QUORUM_LOSS,
+        FaultType.CLIENT_PAUSED,
     )
 )
 
@@ -336,9 +336,9 @@ def _is_correct_fault(expected_fault: ExpectedFault, fault: str) -> bool:
     accepted = expected_fault.faults
     if not accepted:
         return True
-    is_rolling_restart = FaultWord.PLANNED in accepted and "," in expected_fault.component
+    is_rolling_restart = FaultType.PLANNED in accepted and "," in expected_fault.component
     if is_rolling_restart:
-        accepted = (*accepted, FaultWord.ROLLING_RESTART)
+        accepted = (*accepted, FaultType.ROLLING_RESTART)
     return any(is_correct_diagnosis(fault, accepted_fault) for accepted_fault in accepted)
 
 

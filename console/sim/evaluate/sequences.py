@@ -23,7 +23,7 @@ from console.model.cluster import Interval
 from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.observation import Observation
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.tikv.names import WHOLE_PD
@@ -48,12 +48,12 @@ MAX_MATCH_ERROR_S = 12.0  # an incident with a larger onset error is not matched
 IMPACT_THROUGHPUT = 0.8  # client impact threshold, as a fraction of baseline throughput
 IMPACT_SLOWDOWN = 2.0  # client impact threshold, as a multiple of baseline latency
 
-_EXIT_ACTS = ("crash", FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART)
-_OUTAGE_ACTS = (*_EXIT_ACTS, FaultWord.PAUSE, FaultWord.PARTITION)
-_SETTING_ACTS = (FaultWord.EVICTION, FaultWord.STORE_LIMIT)
-_EXPLICIT_ACTS = (*_OUTAGE_ACTS, FaultWord.CPU, *_SETTING_ACTS)
-_ISOLATION_ACTS = (FaultWord.ISOLATE_PD, FaultWord.ISOLATE_PEERS, FaultWord.ISOLATE_CLIENTS, FaultWord.FLAPPING)
-_SLOWDOWN_ACTS = (FaultWord.LATENCY, FaultWord.LOSS, FaultWord.BANDWIDTH, FaultWord.DISK_SLOW)
+_EXIT_ACTS = ("crash", FaultType.KILL, FaultType.STOP, FaultType.RESTART)
+_OUTAGE_ACTS = (*_EXIT_ACTS, FaultType.PAUSE, FaultType.PARTITION)
+_SETTING_ACTS = (FaultType.EVICTION, FaultType.STORE_LIMIT)
+_EXPLICIT_ACTS = (*_OUTAGE_ACTS, FaultType.CPU, *_SETTING_ACTS)
+_ISOLATION_ACTS = (FaultType.ISOLATE_PD, FaultType.ISOLATE_PEERS, FaultType.ISOLATE_CLIENTS, FaultType.FLAPPING)
+_SLOWDOWN_ACTS = (FaultType.LATENCY, FaultType.LOSS, FaultType.BANDWIDTH, FaultType.DISK_SLOW)
 _ALL_ACTS = (*_EXPLICIT_ACTS, *_ISOLATION_ACTS, *_SLOWDOWN_ACTS, *LOAD_FAULTS)
 
 
@@ -76,7 +76,7 @@ class SequenceStep(Struct, frozen=True):
     @property
     def fault(self) -> str:
         """The fault type that a correct diagnosis must name."""
-        return FaultWord.KILL if self.act == "crash" else self.act
+        return FaultType.KILL if self.act == "crash" else self.act
 
     def __str__(self) -> str:
         return f"{self.act} {self.component} from {self.began:.0f} to {self.until:.0f}s"
@@ -134,9 +134,9 @@ def _list_partners(
     if first_step.component in members:
         yield from product((*_OUTAGE_ACTS, *_SLOWDOWN_ACTS), stores)
         return
-    yield from product((FaultWord.KILL, FaultWord.PAUSE), members)
-    if first_step.act in (FaultWord.CPU, FaultWord.LATENCY, FaultWord.DISK_SLOW, *_SETTING_ACTS):
-        other_acts = [act for act in (FaultWord.PAUSE, FaultWord.CPU) if act != first_step.act]
+    yield from product((FaultType.KILL, FaultType.PAUSE), members)
+    if first_step.act in (FaultType.CPU, FaultType.LATENCY, FaultType.DISK_SLOW, *_SETTING_ACTS):
+        other_acts = [act for act in (FaultType.PAUSE, FaultType.CPU) if act != first_step.act]
         yield from product(other_acts, stores)
 
 

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from console.boundary import caps, text_file, toml_text
 from console.model.incident import Vantage
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 SCENARIO_FOLDER = Path(__file__).parent
 STAGING_PLACES = ("live", "simulated", "neither")
@@ -189,9 +189,9 @@ def _build_scenario(file: _Table) -> Scenario:
         action=file.read_text("action"),
         stage=_build_stage(stage),
         answer=CorrectDiagnosis(
-            faults=answer.read_words("faults", choices=(*FaultWord, "none")),
+            faults=answer.read_words("faults", choices=(*FaultType, "none")),
             component=answer.read_text("component", choices=ANSWER_COMPONENTS),
-            data_plane=answer.read_words("data_plane", (), choices=tuple(FaultWord)),
+            data_plane=answer.read_words("data_plane", (), choices=tuple(FaultType)),
             elsewhere=answer.read_words("elsewhere", ()),
             not_checkable=answer.read_text("not_checkable", ""),
         ),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from console.faults.api_version import USES_API_V2
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 BUSIEST_STORE = ""  # Placeholder for the store with the most requests, which leads the app's regions.
 APP_SQL_SERVER = "app-sql-server"  # Placeholder for the TiDB server with the app's active connections.
@@ -24,7 +24,7 @@ class ApplicationFault(Struct, frozen=True):
 
     name: str
     title: str  # Identifies stored runs. model/experiment_titles.py maps former titles.
-    kind: FaultWord
+    kind: FaultType
     selector: str
     fails_over: bool = True  # The cluster resumes serving while the fault is still active.
     stops_cluster: bool = False  # The fault stops every server, so it requires a scratch lab.
@@ -40,7 +40,7 @@ class ApplicationFault(Struct, frozen=True):
     @property
     def hangs_connections(self) -> bool:
         """Whether the app's connections to the target stay open without a response, which no app can fail to notice."""
-        return self.needs_sql and self.kind in (FaultWord.PAUSE, FaultWord.PARTITION)
+        return self.needs_sql and self.kind in (FaultType.PAUSE, FaultType.PARTITION)
 
     @property
     def targets_storage(self) -> bool:
@@ -53,21 +53,21 @@ APPLICATION_FAULTS = (
     ApplicationFault(
         "cluster-restart",
         title="cluster restart",
-        kind=FaultWord.STOP,
+        kind=FaultType.STOP,
         selector="all",
         fails_over=False,
         stops_cluster=True,
     ),
-    ApplicationFault("tidb-kill", "TiDB kill", FaultWord.KILL, APP_SQL_SERVER),
-    ApplicationFault("tidb-pause", "TiDB pause", FaultWord.PAUSE, APP_SQL_SERVER),
-    ApplicationFault("tidb-partition", "TiDB partition", FaultWord.PARTITION, APP_SQL_SERVER),
-    ApplicationFault("tidb-restart", "TiDB restart", FaultWord.RESTART, APP_SQL_SERVER, fails_over=False),
-    ApplicationFault("store-kill", "store kill", FaultWord.KILL, BUSIEST_STORE),
-    ApplicationFault("store-pause", "store pause", FaultWord.PAUSE, BUSIEST_STORE),
-    ApplicationFault("store-partition", "store partition", FaultWord.PARTITION, BUSIEST_STORE),
-    ApplicationFault("pd-leader-kill", "PD leader kill", FaultWord.KILL, "pd-leader"),
-    ApplicationFault("pd-leader-pause", "PD leader pause", FaultWord.PAUSE, "pd-leader"),
-    ApplicationFault("pd-leader-partition", "PD leader partition", FaultWord.PARTITION, "pd-leader"),
-    ApplicationFault("pd-leader-transfer", "PD leader transfer", FaultWord.LEADER_TRANSFER, "pd-leader"),
-    ApplicationFault("rolling-restart", "rolling restart", FaultWord.ROLLING_RESTART, "all", fails_over=False),
+    ApplicationFault("tidb-kill", "TiDB kill", FaultType.KILL, APP_SQL_SERVER),
+    ApplicationFault("tidb-pause", "TiDB pause", FaultType.PAUSE, APP_SQL_SERVER),
+    ApplicationFault("tidb-partition", "TiDB partition", FaultType.PARTITION, APP_SQL_SERVER),
+    ApplicationFault("tidb-restart", "TiDB restart", FaultType.RESTART, APP_SQL_SERVER, fails_over=False),
+    ApplicationFault("store-kill", "store kill", FaultType.KILL, BUSIEST_STORE),
+    ApplicationFault("store-pause", "store pause", FaultType.PAUSE, BUSIEST_STORE),
+    ApplicationFault("store-partition", "store partition", FaultType.PARTITION, BUSIEST_STORE),
+    ApplicationFault("pd-leader-kill", "PD leader kill", FaultType.KILL, "pd-leader"),
+    ApplicationFault("pd-leader-pause", "PD leader pause", FaultType.PAUSE, "pd-leader"),
+    ApplicationFault("pd-leader-partition", "PD leader partition", FaultType.PARTITION, "pd-leader"),
+    ApplicationFault("pd-leader-transfer", "PD leader transfer", FaultType.LEADER_TRANSFER, "pd-leader"),
+    ApplicationFault("rolling-restart", "rolling restart", FaultType.ROLLING_RESTART, "all", fails_over=False),
 )

@@ -13,7 +13,7 @@ from console.model.fault import Injection, InjectionRequest, Outcome
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.run_values import RunEvent
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import UNREADY_LOGS_FOLDER, NotReadyError
 from console.trials.progress import Progress
@@ -77,7 +77,7 @@ class ApplicationTrial(Trial):
         await self._observers.enter_async_context(run_meanwhile("samples", self.record.keep_sampling()))
         if fault.needs_sql:
             await self._observers.enter_async_context(self.session.application.watch_hangs())
-        if fault.kind is FaultWord.ROLLING_RESTART:
+        if fault.kind is FaultType.ROLLING_RESTART:
             await self._observers.enter_async_context(run_meanwhile("restarts", self._report_restarts()))
         request = InjectionRequest(
             fault.kind,
@@ -162,7 +162,7 @@ class ApplicationTrial(Trial):
         """Report each server of a rolling restart, until canceled."""
         began = self.session.now()
         restarted: list[str] = []
-        roles = FAULTS[FaultWord.ROLLING_RESTART].targets
+        roles = FAULTS[FaultType.ROLLING_RESTART].targets
         while True:
             await self.harness.clock.sleep(POLL_S)
             servers = [each for each in self.session.cluster.instances.values() if each.role in roles]

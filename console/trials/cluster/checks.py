@@ -8,7 +8,7 @@ from console.faults.process import PROBABLY_KILLED, STILL_LEADER
 from console.impact.thresholds import MIN_CLIENT_OPS
 from console.model.checks import CheckResult, CheckStatus, merge_results
 from console.model.component import format_names
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.trials.checks import check_lifecycle
 from console.util.formatting import format_duration, join_words, pluralize
 from console.util.structs import replace
@@ -96,7 +96,7 @@ def _check_setup(evidence: ScenarioEvidence) -> list[CheckResult]:
 
 
 def _can_hang_connections(evidence: ScenarioEvidence) -> bool:
-    leaves_connections_open = bool(evidence.sql_targets) and evidence.scenario.kind is not FaultWord.KILL
+    leaves_connections_open = bool(evidence.sql_targets) and evidence.scenario.kind is not FaultType.KILL
     leaves_connections_open |= evidence.has_tidb and evidence.command is not None
     return leaves_connections_open and not evidence.has_timely_timeout
 

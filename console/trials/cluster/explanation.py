@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.diagnose.election_words import describe_pd_wait, describe_raft_wait
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.util.formatting import format_duration, join_words, pluralize
 
 from .evidence import ScenarioEvidence
@@ -27,7 +27,7 @@ def diagnose_delay(evidence: ScenarioEvidence) -> tuple[str, str]:
         servers = join_words(evidence.sql_targets)
         cause = f": storage was available, but clients did not move from {servers} to a healthy TiDB server"
         return cause, _recommend_proxy_setting(evidence)
-    if evidence.scenario.kind is FaultWord.DISK_HANG and raft is not None:
+    if evidence.scenario.kind is FaultType.DISK_HANG and raft is not None:
         return "", "Check that PD runs evict-slow-store-scheduler (`pd-ctl scheduler show`)."
     return "", REPLAY_STEP
 
@@ -45,7 +45,7 @@ def _recommend_proxy_setting(evidence: ScenarioEvidence) -> str:
             "TiProxy cannot migrate the sessions of a server that fails abruptly. Make your applications reconnect, "
             "give them a read timeout, and pass it as `--client-timeout`."
         )
-    if evidence.scenario.kind is FaultWord.KILL:
+    if evidence.scenario.kind is FaultType.KILL:
         return "Use a proxy with health checks. In HAProxy, add `check inter 2000 rise 2 fall 3` to each server."
     advice = (
         "Make the proxy check TiDB's status port and close the sessions of a failed server. In HAProxy, add "

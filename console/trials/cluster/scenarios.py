@@ -16,7 +16,7 @@ from console.model.fault import InjectionRequest
 from console.model.health.membership import list_components
 from console.model.locations import list_domains
 from console.model.traffic_source import has_tidb
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 
 RESTART_ORDER = (Role.PD, Role.STORE, Role.TIDB)  # The same order as TiUP.
 RESTART_TIMEOUT_S = 600.0  # Per server.
@@ -41,7 +41,7 @@ class Scenario(Struct, frozen=True):
 
     name: str
     title: str
-    kind: FaultWord
+    kind: FaultType
     scope: Scope
     domains: tuple[Domain, ...] = ()  # The hosts or sites of one level. By default, all hosts or zones.
     excluded: frozenset[str] = frozenset()  # The titles of those that must not be the target.
@@ -49,23 +49,23 @@ class Scenario(Struct, frozen=True):
 
 
 SCENARIOS = (
-    Scenario("store-kill", "Store crash", FaultWord.KILL, Scope.STORE),
-    Scenario("store-pause", "Store hang", FaultWord.PAUSE, Scope.STORE),
-    Scenario("store-partition", "Store network partition", FaultWord.PARTITION, Scope.STORE),
-    Scenario("store-disk-hang", "Hung disk on a store", FaultWord.DISK_HANG, Scope.STORE),
-    Scenario("pd-leader-kill", "PD leader crash", FaultWord.KILL, Scope.PD_LEADER),
-    Scenario("pd-leader-pause", "PD leader hang", FaultWord.PAUSE, Scope.PD_LEADER),
-    Scenario("pd-leader-partition", "PD leader network partition", FaultWord.PARTITION, Scope.PD_LEADER),
-    Scenario("pd-leader-disk-hang", "Hung disk on the PD leader", FaultWord.DISK_HANG, Scope.PD_LEADER),
-    Scenario("tidb-kill", "TiDB crash", FaultWord.KILL, Scope.TIDB),
-    Scenario("tidb-pause", "TiDB hang", FaultWord.PAUSE, Scope.TIDB),
-    Scenario("tidb-partition", "TiDB network partition", FaultWord.PARTITION, Scope.TIDB),
-    Scenario("host-kill", "Host loss", FaultWord.KILL, Scope.HOST),
-    Scenario("zone-kill", "Zone loss", FaultWord.KILL, Scope.ZONE),
-    Scenario("zone-partition", "Zone network partition", FaultWord.PARTITION, Scope.ZONE),
-    Scenario("rolling-restart", "Rolling restart", FaultWord.ROLLING_RESTART, Scope.EVERY_SERVER),
+    Scenario("store-kill", "Store crash", FaultType.KILL, Scope.STORE),
+    Scenario("store-pause", "Store hang", FaultType.PAUSE, Scope.STORE),
+    Scenario("store-partition", "Store network partition", FaultType.PARTITION, Scope.STORE),
+    Scenario("store-disk-hang", "Hung disk on a store", FaultType.DISK_HANG, Scope.STORE),
+    Scenario("pd-leader-kill", "PD leader crash", FaultType.KILL, Scope.PD_LEADER),
+    Scenario("pd-leader-pause", "PD leader hang", FaultType.PAUSE, Scope.PD_LEADER),
+    Scenario("pd-leader-partition", "PD leader network partition", FaultType.PARTITION, Scope.PD_LEADER),
+    Scenario("pd-leader-disk-hang", "Hung disk on the PD leader", FaultType.DISK_HANG, Scope.PD_LEADER),
+    Scenario("tidb-kill", "TiDB crash", FaultType.KILL, Scope.TIDB),
+    Scenario("tidb-pause", "TiDB hang", FaultType.PAUSE, Scope.TIDB),
+    Scenario("tidb-partition", "TiDB network partition", FaultType.PARTITION, Scope.TIDB),
+    Scenario("host-kill", "Host loss", FaultType.KILL, Scope.HOST),
+    Scenario("zone-kill", "Zone loss", FaultType.KILL, Scope.ZONE),
+    Scenario("zone-partition", "Zone network partition", FaultType.PARTITION, Scope.ZONE),
+    Scenario("rolling-restart", "Rolling restart", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER),
 )
-MAINTENANCE = Scenario("maintenance", "Maintenance command", FaultWord.ROLLING_RESTART, Scope.EVERY_SERVER)
+MAINTENANCE = Scenario("maintenance", "Maintenance command", FaultType.ROLLING_RESTART, Scope.EVERY_SERVER)
 _ROLE_BY_SCOPE = {Scope.STORE: Role.STORE, Scope.PD_LEADER: Role.PD, Scope.TIDB: Role.TIDB}
 DOMAIN_TYPE_BY_SCOPE = {Scope.HOST: DomainType.HOST, Scope.ZONE: DomainType.ZONE}
 # Load and leadership move between scenarios, so the plan names the target by its role.

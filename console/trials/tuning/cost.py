@@ -12,7 +12,7 @@ from console.model.component import Role
 from console.model.election_advice import ElectionSettings
 from console.model.fault import Injection, InjectionRequest
 from console.model.health.cluster_level import Level
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.trials.progress import Progress
 from console.trials.runner import InconclusiveError, Trial
 
@@ -90,7 +90,7 @@ class PauseTrial(Trial):
         if target is None:
             raise InconclusiveError("PD has no leader")
         self._target = target
-        return [InjectionRequest(FaultWord.PAUSE, target, duration_s=MAX_PAUSE_S)]
+        return [InjectionRequest(FaultType.PAUSE, target, duration_s=MAX_PAUSE_S)]
 
     async def hold(self, injections: Sequence[Injection]) -> None:  # noqa: ARG002 - required by `Trial`
         await self.harness.clock.sleep(self._seconds)

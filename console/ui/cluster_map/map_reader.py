@@ -18,7 +18,7 @@ from console.model.health.region_health import FRESH_CHANGE_S, PeerState, Region
 from console.model.impact_periods import ImpactType, Source
 from console.model.locations import map_zones
 from console.model.view import View
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.status_words import IMPACT_TONES, LoadState, find_load_state
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, join_parts, line
@@ -83,7 +83,7 @@ class MapReader:
         self._regions = evaluate_shown_regions(view) if has_list else None
         self._leader_counts = Counter(health.leader for health in self._regions or ())
         ongoing_causes = [cause for cause in self._status.causes if not cause.is_over]
-        self._shows_hot_regions = any(cause.diagnosis.fault == FaultWord.HOT_KEYS for cause in ongoing_causes)
+        self._shows_hot_regions = any(cause.diagnosis.fault == FaultType.HOT_KEYS for cause in ongoing_causes)
 
     def read_content(self, max_nodes: int) -> MapContent:
         """Return the map content with at most `max_nodes` nodes."""

@@ -6,7 +6,7 @@ from console.impact.fault_outcome import FaultOutcome, build_outcome
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
 from console.model.fault_record import FaultRecord
 from console.model.view import FaultEntry, View
-from console.model.vocabulary import FaultWord, Symptom
+from console.model.vocabulary import FaultType, Symptom
 from console.ui.keys import Where, build_bindings
 from console.ui.status_words import measure_time_left
 from console.ui.styled_text import (
@@ -82,7 +82,7 @@ def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
     shown_injections = list[tuple[Injection, str]]()
     for request in group_by_request(view.injections):
         active = [injection for injection in request if injection.state.live]
-        if active and active[0].kind == FaultWord.ROLLING_RESTART and active[0].state in _SERIES_WORDS:
+        if active and active[0].kind == FaultType.ROLLING_RESTART and active[0].state in _SERIES_WORDS:
             step = f"{len(request) - len(active) + 1} of {len(request)}"
             shown_injections.append((active[0], f"{step}: {_SERIES_WORDS[active[0].state]}"))
         else:
@@ -107,7 +107,7 @@ def _collapse_domain(active: list[Injection]) -> list[Injection]:
 
 def _describe_progress(injection: Injection, view: View) -> str:
     times = injection.params.get("times")
-    if injection.kind == FaultWord.CRASH_LOOP and injection.state is InjectionState.APPLYING and times:
+    if injection.kind == FaultType.CRASH_LOOP and injection.state is InjectionState.APPLYING and times:
         return f"killed {min(_count_exits(injection, view), times):.0f} of {times:.0f} times"
     return _STATE_WORDS.get(injection.state, injection.state.label)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.model.fault_catalogue import SAME_AS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightResult, run_flight
 from console.sim.evaluate.score import score_flight
@@ -13,15 +13,15 @@ from console.sim.evaluate.score import score_flight
 MODES = ("host-aware", "data-plane")
 
 
-def fly_fault(fault: FaultWord, target: str = "store", lasts_s: float = 40.0) -> FlightResult:
+def fly_fault(fault: FaultType, target: str = "store", lasts_s: float = 40.0) -> FlightResult:
     return run_flight(
         EvalCase(fault, fault, target, "full", "target", 77, lasts_s, component="target", faults=(fault,))
     )
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("fault", [FaultWord.CORRUPT, FaultWord.REORDER, FaultWord.STORE_LIMIT])
-def test_look_alike_gets_expected_diagnosis(fault: FaultWord) -> None:
+@pytest.mark.parametrize("fault", [FaultType.CORRUPT, FaultType.REORDER, FaultType.STORE_LIMIT])
+def test_look_alike_gets_expected_diagnosis(fault: FaultType) -> None:
     flight = fly_fault(fault)
     for mode in MODES:
         scored = score_flight(flight, mode)
@@ -30,8 +30,8 @@ def test_look_alike_gets_expected_diagnosis(fault: FaultWord) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("fault", [FaultWord.DUPLICATE, FaultWord.CPU_STRESS])
-def test_invisible_fault_raises_no_incident(fault: FaultWord) -> None:
+@pytest.mark.parametrize("fault", [FaultType.DUPLICATE, FaultType.CPU_STRESS])
+def test_invisible_fault_raises_no_incident(fault: FaultType) -> None:
     flight = fly_fault(fault)
     assert all(view.incidents == () for view in flight.results_by_mode.values())
     assert not any(score_flight(flight, mode).has_fault for mode in MODES)
@@ -39,12 +39,12 @@ def test_invisible_fault_raises_no_incident(fault: FaultWord) -> None:
 
 @pytest.mark.thorough
 def test_rolling_restart_is_a_planned_operation_in_every_mode() -> None:
-    flight = fly_fault(FaultWord.ROLLING_RESTART, "all-stores", 90.0)
+    flight = fly_fault(FaultType.ROLLING_RESTART, "all-stores", 90.0)
     assert all(score_flight(flight, mode).right for mode in MODES)
 
 
 @pytest.mark.thorough
 def test_restored_store_limit_ends_the_incident() -> None:
-    (seen,) = fly_fault(FaultWord.STORE_LIMIT, lasts_s=20.0).results_by_mode["data-plane"].incidents
+    (seen,) = fly_fault(FaultType.STORE_LIMIT, lasts_s=20.0).results_by_mode["data-plane"].incidents
     assert seen.ended is not None
     assert seen.ended < 30.0

@@ -13,7 +13,7 @@ from console.faults.canary_access import LabCanaryAccess
 from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, NoEffectError, build_undo
 from console.faults.pd import admin as pd_admin
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.canary import Canary, CanaryError
@@ -41,7 +41,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DUPLICATE_STORE].with_mechanism(
+    spec = FAULTS[FaultType.DUPLICATE_STORE].with_mechanism(
         "a second container with the store's image, command and address, and no data"
     )
 
@@ -112,7 +112,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CORRUPT_RECORD].with_mechanism(
+    spec = FAULTS[FaultType.CORRUPT_RECORD].with_mechanism(
         "eight canary records through `go-ycsb shell`, one of them overwritten without updating its checksum"
     )
 

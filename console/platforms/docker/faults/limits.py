@@ -18,7 +18,7 @@ from console.faults.kind import (
 )
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
@@ -65,7 +65,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
     """Limits the container to a fraction of one core."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CPU].with_mechanism("docker update: CPU quota of the container")
+    spec = FAULTS[FaultType.CPU].with_mechanism("docker update: CPU quota of the container")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> CpuUndo:
         core_fraction = spec.params["percent"] / 100
@@ -140,7 +140,7 @@ def _format_cpu_limit(limits: dict[str, int], target: InstanceFacts) -> str:
 class MemoryLimit(_LimitFault[MemoryUndo]):
     """Lowers the container's memory limit. If the process is OOM-killed, the revert restarts it."""
 
-    spec = FAULTS[FaultWord.MEMORY].with_mechanism("docker update: memory limit of the container")
+    spec = FAULTS[FaultType.MEMORY].with_mechanism("docker update: memory limit of the container")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> MemoryUndo:
         before = target.limits.get("Memory", 0)

@@ -18,7 +18,7 @@ from console.faults.kind import (
     require_instance,
 )
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
@@ -45,7 +45,7 @@ class PartitionUndo(InstanceUndo):
 class Partition(FaultKind[DockerLab, PartitionUndo]):
     """Disconnects the container from all its networks. The revert restores its aliases and addresses."""
 
-    spec = FAULTS[FaultWord.PARTITION].with_mechanism("docker network disconnect from all its networks")
+    spec = FAULTS[FaultType.PARTITION].with_mechanism("docker network disconnect from all its networks")
 
     def get_domain_variant(self) -> DomainPartition:
         return DomainPartition()

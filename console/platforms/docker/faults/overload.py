@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, find_lost_effect
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
@@ -81,7 +81,7 @@ def add_properties(entry: Sequence[str], command: Sequence[str], properties: Seq
 class Overload(_SecondClient):
     """A second client with many more threads, unthrottled or at a given rate."""
 
-    spec = FAULTS[FaultWord.OVERLOAD].with_mechanism(
+    spec = FAULTS[FaultType.OVERLOAD].with_mechanism(
         "a second go-ycsb (same image) with many threads, unthrottled unless a rate is set"
     )
 
@@ -92,7 +92,7 @@ class Overload(_SecondClient):
 class HotKeys(_SecondClient):
     """A second client whose requests all go to one record, and so to one region and one store."""
 
-    spec = FAULTS[FaultWord.HOT_KEYS].with_mechanism("a second go-ycsb whose requests all go to one record")
+    spec = FAULTS[FaultType.HOT_KEYS].with_mechanism("a second go-ycsb whose requests all go to one record")
 
     def build_properties(self, spec: InjectionSpec) -> list[str]:
         # go-ycsb's hotspot distribution picks a fraction of the hashed keys, which would spread over all regions.

@@ -21,7 +21,7 @@ from console.faults.kind import (
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_catalogue.resource import MIN_FREE_MB
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
@@ -142,7 +142,7 @@ class CpuStress(_HelperFault[StressUndo]):
     """
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CPU_STRESS].with_mechanism("a helper runs busy loops in the target's cgroup")
+    spec = FAULTS[FaultType.CPU_STRESS].with_mechanism("a helper runs busy loops in the target's cgroup")
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await _check_control_groups(lab)
@@ -200,7 +200,7 @@ class CpuStress(_HelperFault[StressUndo]):
 class DiskFill(_HelperFault[FillUndo]):
     """Fills the target's volume with a single file."""
 
-    spec = FAULTS[FaultWord.DISK_FULL].with_mechanism(
+    spec = FAULTS[FaultType.DISK_FULL].with_mechanism(
         "one file on the target's data volume, written by a helper that mounts it"
     )
 
@@ -268,7 +268,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
     """Limits the target's write rate to its data device, using its cgroup."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(
+    spec = FAULTS[FaultType.DISK_SLOW].with_mechanism(
         "write bandwidth limit in the target's block I/O cgroup, set through a helper"
     )
 

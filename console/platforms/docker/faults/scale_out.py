@@ -13,7 +13,7 @@ from console.faults.kind import InjectionSpec
 from console.faults.scale_out import JoinUndo, ScaleOut, StoreIdentity, has_label, plan_join, take_out_store
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import STORE_PORT, get_host
@@ -46,7 +46,7 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
     can reach it.
     """
 
-    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("a new container with the store's image and no data")
+    spec = FAULTS[FaultType.SCALE_OUT].with_mechanism("a new container with the store's image and no data")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerJoinUndo:
         if lab.pd.tls.scheme != "http":

@@ -30,7 +30,7 @@ from console.faults.kind import (
 from console.model.cluster import Cluster
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.engine.facts import read_ipv4_address
@@ -174,7 +174,7 @@ class Cut(NamespaceFault):
     """Partitions the target from one group of containers by dropping traffic for their addresses."""
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
-        direction = _get_direction(spec) if self.spec.kind == FaultWord.ONE_WAY else "both"
+        direction = _get_direction(spec) if self.spec.kind == FaultType.ONE_WAY else "both"
         far_side = list_cut_off(self.spec.kind, target, spec)
         return ["drop", direction, ",".join(list_addresses(target, far_side, spec))]
 
@@ -182,7 +182,7 @@ class Cut(NamespaceFault):
 class DomainPartition(NamespaceFault):
     """Partitions a whole host or zone with iptables rules, so that its containers can still reach each other."""
 
-    spec = FAULTS[FaultWord.PARTITION].with_mechanism(
+    spec = FAULTS[FaultType.PARTITION].with_mechanism(
         "iptables DROP of all traffic except between the targets",
         signs="running but unreachable from outside; PD reports it after 10-20s",
     )
@@ -219,7 +219,7 @@ class PacketLoss(NamespaceFault):
     """Drops a percentage of packets at random."""
 
     needs: ClassVar[_Needs] = (any_of("iptables"), any_of("statistic"))
-    spec = FAULTS[FaultWord.LOSS].with_mechanism("iptables statistic match, random DROP")
+    spec = FAULTS[FaultType.LOSS].with_mechanism("iptables statistic match, random DROP")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["loss", _get_direction(spec), f"{spec.params['percent']:g}"]
@@ -230,7 +230,7 @@ class Latency(NamespaceFault):
 
     # Without netem, the fallback needs both NFQUEUE and Python.
     needs: ClassVar[_Needs] = (any_of("netem", "nfqueue"), any_of("netem", "python"))
-    spec = FAULTS[FaultWord.LATENCY].with_mechanism(
+    spec = FAULTS[FaultType.LATENCY].with_mechanism(
         "netem if available, otherwise an NFQUEUE delay helper (up to about 2,000 packets/s)"
     )
 
@@ -246,7 +246,7 @@ class Reorder(NamespaceFault):
     """Reorders packets by delaying most of them."""
 
     needs: ClassVar[_Needs] = Latency.needs
-    spec = FAULTS[FaultWord.REORDER].with_mechanism(
+    spec = FAULTS[FaultType.REORDER].with_mechanism(
         "netem reorder if available, otherwise NFQUEUE delay of only some packets"
     )
 
@@ -271,7 +271,7 @@ class Bandwidth(NamespaceFault):
     """Limits the target's outbound bandwidth."""
 
     needs: ClassVar[_Needs] = (any_of("tbf"),)
-    spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism("tc tbf on the target's egress")
+    spec = FAULTS[FaultType.BANDWIDTH].with_mechanism("tc tbf on the target's egress")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["rate", f"{int(spec.params['rate'])}"]
@@ -293,7 +293,7 @@ class Bandwidth(NamespaceFault):
 class DnsFailure(NamespaceFault):
     """Blocks name resolution. Established connections are not affected."""
 
-    spec = FAULTS[FaultWord.DNS].with_mechanism("iptables DROP to the engine's resolver and to port 53")
+    spec = FAULTS[FaultType.DNS].with_mechanism("iptables DROP to the engine's resolver and to port 53")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["dns"]
@@ -302,7 +302,7 @@ class DnsFailure(NamespaceFault):
 class Flapping(NamespaceFault):
     """Toggles a partition faster than PD can report the store as Disconnected."""
 
-    spec = FAULTS[FaultWord.FLAPPING].with_mechanism("iptables DROP of all traffic, toggled by the helper")
+    spec = FAULTS[FaultType.FLAPPING].with_mechanism("iptables DROP of all traffic, toggled by the helper")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["flap", f"{int(spec.params['on'])}", f"{int(spec.params['off'])}"]
@@ -319,20 +319,20 @@ async def _has_netem(lab: DockerLab) -> bool:
 
 
 SHAPING_KINDS: tuple[NamespaceFault, ...] = (
-    Cut(FAULTS[FaultWord.ISOLATE_PD].with_mechanism(_DROP_MECHANISM.format("every PD address"))),
-    Cut(FAULTS[FaultWord.ISOLATE_PEERS].with_mechanism(_DROP_MECHANISM.format("the other stores (or PD members)"))),
-    Cut(FAULTS[FaultWord.ISOLATE_CLIENTS].with_mechanism(_DROP_MECHANISM.format("the load generator"))),
-    Cut(FAULTS[FaultWord.ONE_WAY].with_mechanism("iptables DROP of one direction between the target and its peers")),
+    Cut(FAULTS[FaultType.ISOLATE_PD].with_mechanism(_DROP_MECHANISM.format("every PD address"))),
+    Cut(FAULTS[FaultType.ISOLATE_PEERS].with_mechanism(_DROP_MECHANISM.format("the other stores (or PD members)"))),
+    Cut(FAULTS[FaultType.ISOLATE_CLIENTS].with_mechanism(_DROP_MECHANISM.format("the load generator"))),
+    Cut(FAULTS[FaultType.ONE_WAY].with_mechanism("iptables DROP of one direction between the target and its peers")),
     Cut(
-        FAULTS[FaultWord.CUT_BETWEEN].with_mechanism(
+        FAULTS[FaultType.CUT_BETWEEN].with_mechanism(
             "iptables DROP in the target's namespace, to and from the far side"
         )
     ),
     PacketLoss(),
     Latency(),
     Reorder(),
-    NetemOnly(FAULTS[FaultWord.DUPLICATE].with_mechanism("tc netem duplicate")),
-    NetemOnly(FAULTS[FaultWord.CORRUPT].with_mechanism("tc netem corrupt")),
+    NetemOnly(FAULTS[FaultType.DUPLICATE].with_mechanism("tc netem duplicate")),
+    NetemOnly(FAULTS[FaultType.CORRUPT].with_mechanism("tc netem corrupt")),
     Bandwidth(),
     DnsFailure(),
     Flapping(),

@@ -18,7 +18,7 @@ from console.faults.self_end import (
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 
 from ..lab import DockerLab
@@ -93,7 +93,7 @@ class DiskHang(SyncFault):
 
     slows_store: ClassVar[bool] = True
     ability: ClassVar[str] = "strace"
-    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism("strace in a helper blocks every fsync and fdatasync")
+    spec = FAULTS[FaultType.DISK_HANG].with_mechanism("strace in a helper blocks every fsync and fdatasync")
 
     def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
         return ("hang", str(undo["seconds"]))
@@ -106,7 +106,7 @@ class DiskError(SyncFault):
     """Fails every sync call with EIO. The target may exit immediately, which also stops the helper."""
 
     ability: ClassVar[str] = "eio"
-    spec = FAULTS[FaultWord.DISK_ERROR].with_mechanism("strace in a helper fails each fsync and fdatasync with EIO")
+    spec = FAULTS[FaultType.DISK_ERROR].with_mechanism("strace in a helper fails each fsync and fdatasync with EIO")
 
     def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
         return ("eio",)

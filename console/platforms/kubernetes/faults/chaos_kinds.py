@@ -23,7 +23,7 @@ from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
 from console.util.structs import replace
@@ -189,7 +189,7 @@ class _PodFault(ChaosFault):
 class PodFailure(_PodFault):
     """Takes a pod down by replacing its container image with a pause image."""
 
-    spec = FAULTS[FaultWord.KILL].with_mechanism(
+    spec = FAULTS[FaultType.KILL].with_mechanism(
         "Chaos Mesh pod-failure: swaps in a pause image",
         signs="pod not ready, restart count rises; connections refused; PD reports it after 10-20s",
         about="The kubelet sends SIGTERM, then SIGKILL; the revert restores the original image.",
@@ -241,7 +241,7 @@ def _get_kill_name(undo: ChaosUndo) -> str:
 class ContainerKill(_PodFault):
     """Kills the process. The kubelet restarts it in the same pod."""
 
-    spec = FAULTS[FaultWord.RESTART].with_mechanism(
+    spec = FAULTS[FaultType.RESTART].with_mechanism(
         "Chaos Mesh container-kill (SIGKILL)",
         about="The process is killed once and the kubelet restarts it; there is nothing to revert.",
     )
@@ -264,7 +264,7 @@ class PodCut(ChaosFault):
 
     def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
         direction = "both"
-        if self.spec.kind == FaultWord.ONE_WAY:
+        if self.spec.kind == FaultType.ONE_WAY:
             direction = _ONE_WAY_DIRECTIONS[int(injection.params["direction"])]
         partition = {"action": "partition", "direction": direction}
         peers = self._list_blocked_peers(target, injection)
@@ -274,7 +274,7 @@ class PodCut(ChaosFault):
 
     def _list_blocked_peers(self, target: InstanceFacts, injection: InjectionSpec) -> list[InstanceFacts] | None:
         """Return the pods to partition the target from, or None for all traffic."""
-        if self.spec.kind == FaultWord.PARTITION:
+        if self.spec.kind == FaultType.PARTITION:
             inside, outside = injection.split_by_domain()
             # The pods of a host or zone must still reach each other. Chaos Mesh cannot exempt pods, so only the
             # cluster's other pods are blocked.
@@ -293,9 +293,9 @@ class PodNetem(ChaosFault):
         kind = str(self.spec.kind)
         params = {name: f"{value:g}" for name, value in injection.params.items()}
         settings: dict[str, Any]
-        if kind == FaultWord.LATENCY:
+        if kind == FaultType.LATENCY:
             settings = {"delay": {"latency": f"{params['delay']}ms", "jitter": f"{params['jitter']}ms"}}
-        elif kind == FaultWord.REORDER:
+        elif kind == FaultType.REORDER:
             reorder = {"reorder": params["percent"], "gap": _REORDER_GAP}
             settings = {"delay": {"latency": f"{params['delay']}ms", "reorder": reorder}}
         else:
@@ -306,7 +306,7 @@ class PodNetem(ChaosFault):
 class PodBandwidth(ChaosFault):
     """Limits the pod's outbound bandwidth."""
 
-    spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism(
+    spec = FAULTS[FaultType.BANDWIDTH].with_mechanism(
         "Chaos Mesh bandwidth: egress token bucket", about="Limits the pod's egress bandwidth."
     )
 
@@ -325,7 +325,7 @@ class PodCpuStress(ChaosFault):
     object_kind: ClassVar[str] = "StressChaos"
     ends_with_process: ClassVar[bool] = True
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CPU_STRESS].with_mechanism(
+    spec = FAULTS[FaultType.CPU_STRESS].with_mechanism(
         "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
     )
 
@@ -362,7 +362,7 @@ class PodDiskSlow(_DiskFault):
     """Delays every I/O call on the data volume. The delay is inversely proportional to the requested write rate."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(
+    spec = FAULTS[FaultType.DISK_SLOW].with_mechanism(
         "Chaos Mesh I/O latency on the data volume",
         about="Delays data volume I/O; a lower rate means a longer delay. " + _DATA_WARNING,
     )
@@ -376,7 +376,7 @@ class PodDiskHang(_DiskFault):
     """Blocks every sync on the data volume for the duration of the fault."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism(
+    spec = FAULTS[FaultType.DISK_HANG].with_mechanism(
         "Chaos Mesh I/O latency on each fsync of the data volume",
         about=(
             "Blocks writes to the data volume. If the store exits, the kubelet restarts it, which ends the "
@@ -393,7 +393,7 @@ class PodDiskFull(_DiskFault):
     """Fails writes with ENOSPC. TiKV and PD exit when a log write fails, so this crashes the target."""
 
     spec = replace(
-        FAULTS[FaultWord.DISK_FULL].with_mechanism(
+        FAULTS[FaultType.DISK_FULL].with_mechanism(
             "Chaos Mesh I/O fault: writes fail with ENOSPC",
             signs="the process crashes at its first write; the kubelet restarts it, and that ends the fault",
             about="A failed write crashes it; no fill file is used. " + _DATA_WARNING,
@@ -430,7 +430,7 @@ class PodDnsFailure(ChaosFault):
     """Makes all DNS lookups fail."""
 
     object_kind: ClassVar[str] = "DNSChaos"
-    spec = FAULTS[FaultWord.DNS].with_mechanism("Chaos Mesh DNS: all lookups fail")
+    spec = FAULTS[FaultType.DNS].with_mechanism("Chaos Mesh DNS: all lookups fail")
 
     def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
         return {"action": "error", "containerNames": [get_container_name(lab.pods.get_manifest(target.id))]}
@@ -439,34 +439,34 @@ class PodDnsFailure(ChaosFault):
 CHAOS_KINDS: tuple[ChaosFault, ...] = (
     PodFailure(),
     PodFailure(
-        FAULTS[FaultWord.LONG_ABSENCE].with_mechanism(
+        FAULTS[FaultType.LONG_ABSENCE].with_mechanism(
             "a low raft-log-gc-count-limit on the other stores, then Chaos Mesh pod-failure"
         )
     ),
     ContainerKill(),
     PodCut(
-        FAULTS[FaultWord.PARTITION].with_mechanism(
+        FAULTS[FaultType.PARTITION].with_mechanism(
             "Chaos Mesh partition, all traffic",
             signs="the pod is running and keeps its IP, but is unreachable; PD reports it after 10-20s",
             about="The pod's packets are dropped; the rules are removed on revert.",
         )
     ),
-    PodCut(FAULTS[FaultWord.ISOLATE_PD].with_mechanism("Chaos Mesh partition, from the PD members")),
-    PodCut(FAULTS[FaultWord.ISOLATE_PEERS].with_mechanism("Chaos Mesh partition, from its peers")),
-    PodCut(FAULTS[FaultWord.ISOLATE_CLIENTS].with_mechanism("Chaos Mesh partition, from the load generators")),
-    PodCut(FAULTS[FaultWord.ONE_WAY].with_mechanism("Chaos Mesh partition in one direction")),
-    PodCut(FAULTS[FaultWord.CUT_BETWEEN].with_mechanism("Chaos Mesh partition, from the far side")),
-    PodNetem(FAULTS[FaultWord.LOSS].with_mechanism("Chaos Mesh netem: egress loss")),
+    PodCut(FAULTS[FaultType.ISOLATE_PD].with_mechanism("Chaos Mesh partition, from the PD members")),
+    PodCut(FAULTS[FaultType.ISOLATE_PEERS].with_mechanism("Chaos Mesh partition, from its peers")),
+    PodCut(FAULTS[FaultType.ISOLATE_CLIENTS].with_mechanism("Chaos Mesh partition, from the load generators")),
+    PodCut(FAULTS[FaultType.ONE_WAY].with_mechanism("Chaos Mesh partition in one direction")),
+    PodCut(FAULTS[FaultType.CUT_BETWEEN].with_mechanism("Chaos Mesh partition, from the far side")),
+    PodNetem(FAULTS[FaultType.LOSS].with_mechanism("Chaos Mesh netem: egress loss")),
     PodNetem(
-        FAULTS[FaultWord.LATENCY].with_mechanism(
+        FAULTS[FaultType.LATENCY].with_mechanism(
             "Chaos Mesh netem: delay",
-            signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
+            signs=f"{FAULTS[FaultType.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
             about="Adds egress latency and jitter.",
         )
     ),
-    PodNetem(FAULTS[FaultWord.REORDER].with_mechanism("Chaos Mesh netem: delay with reordering")),
-    PodNetem(FAULTS[FaultWord.DUPLICATE].with_mechanism("Chaos Mesh netem: duplicate")),
-    PodNetem(FAULTS[FaultWord.CORRUPT].with_mechanism("Chaos Mesh netem: corrupt")),
+    PodNetem(FAULTS[FaultType.REORDER].with_mechanism("Chaos Mesh netem: delay with reordering")),
+    PodNetem(FAULTS[FaultType.DUPLICATE].with_mechanism("Chaos Mesh netem: duplicate")),
+    PodNetem(FAULTS[FaultType.CORRUPT].with_mechanism("Chaos Mesh netem: corrupt")),
     PodBandwidth(),
     PodDnsFailure(),
     PodCpuStress(),

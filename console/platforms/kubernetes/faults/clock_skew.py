@@ -18,7 +18,7 @@ from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
 from console.model.observation import PROXY_UNREACHABLE
 from console.model.platform import PlatformError
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
 from console.tikv.address import get_health_headers
@@ -39,7 +39,7 @@ class PodClockSkew(ChaosFault):
 
     object_kind: ClassVar[str] = "TimeChaos"
     ends_with_process: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CLOCK_SKEW].with_mechanism("Chaos Mesh TimeChaos: real-time clock offset")
+    spec = FAULTS[FaultType.CLOCK_SKEW].with_mechanism("Chaos Mesh TimeChaos: real-time clock offset")
 
     def build_manifest_spec(self, lab: KubeLab, target: InstanceFacts, injection: InjectionSpec) -> dict[str, Any]:
         offset_s = int(injection.params["offset"])

@@ -19,7 +19,7 @@ from console.faults.kind import (
     finish_despite_cancel,
 )
 from console.model.fault_catalogue import FAULTS
-from console.model.vocabulary import FaultWord
+from console.model.vocabulary import FaultType
 from console.observe.instance_facts import InstanceFacts
 from console.util.structs import replace
 
@@ -59,7 +59,7 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     interruptible: ClassVar[bool] = True
     outlives_instance: ClassVar[bool] = True  # recovery is verified on the replacement pod
     spec = replace(
-        FAULTS[FaultWord.STOP].with_mechanism(
+        FAULTS[FaultType.STOP].with_mechanism(
             "graceful pod deletion; its controller recreates it",
             about="The pod shuts down gracefully and is replaced; nothing to revert.",
         ),
