@@ -20,7 +20,7 @@ from console.model.application import (
     SqlRound,
     Verification,
 )
-from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
+from console.model.cluster import Cluster, SummaryCounters, TrafficSample, Workload
 from console.model.observation import Observation
 from console.model.sql_evidence import SqlMetric, scale_max_age
 from console.util.structs import replace
@@ -174,7 +174,7 @@ def _add_interval(load: Workload, report: ApplicationReport, t: float) -> Worklo
         counters = SummaryCounters(restarts=load.counters.restarts + 1)
         return Workload(counters=counters, last_summary=t, by_application=True)
     count = len(report.passed)
-    interval = Interval(
+    interval = TrafficSample(
         t=t,
         seconds=report.seconds,
         count=count,

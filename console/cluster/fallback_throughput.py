@@ -22,8 +22,8 @@ from console.impact.thresholds import MAX_INTERVALS
 from console.model.cluster import (
     MAX_UNREAD_LINES,
     Cluster,
-    Interval,
     StoreMetrics,
+    TrafficSample,
 )
 from console.model.component import Role
 from console.model.consistency import CheckPhase, CheckState, CheckTick
@@ -91,7 +91,7 @@ def _can_use_store_counters(cluster: Cluster, t: float) -> bool:
     return not (has_lost_client and has_tidb(cluster))
 
 
-def _measure_store_interval(cluster: Cluster, t: float) -> Interval | None:
+def _measure_store_interval(cluster: Cluster, t: float) -> TrafficSample | None:
     """Return the traffic of all stores since the previous interval, or None if it is too early to measure it."""
     load = cluster.workload
     previous_end = None
@@ -203,7 +203,7 @@ def _is_current(metrics: StoreMetrics, t: float) -> bool:
     return "grpc_n" in metrics.rates and t - metrics.at <= 2 * metrics.seconds
 
 
-def _sum_store_metrics(store_metrics: list[StoreMetrics], t: float, seconds: float) -> Interval:
+def _sum_store_metrics(store_metrics: list[StoreMetrics], t: float, seconds: float) -> TrafficSample:
     request_rate = sum(metrics.rates.get("grpc_n", 0.0) for metrics in store_metrics)
     spent_rate = sum(metrics.rates.get("grpc_s", 0.0) for metrics in store_metrics)
     error_rate = sum(metrics.rates.get("errors", 0.0) for metrics in store_metrics)
@@ -213,11 +213,11 @@ def _sum_store_metrics(store_metrics: list[StoreMetrics], t: float, seconds: flo
 
 def _build_interval(
     t: float, seconds: float, request_rate: float, error_rate: float, mean_us: float | None
-) -> Interval:
+) -> TrafficSample:
     error_rate = min(request_rate, max(0.0, error_rate))
     served_ops = max(0.0, request_rate - error_rate)
     count = round(served_ops * seconds)
-    return Interval(
+    return TrafficSample(
         t=t,
         seconds=seconds,
         count=count,

@@ -11,7 +11,7 @@ import msgspec
 
 from console.impact.sources import is_steady_traffic
 from console.impact.thresholds import MAX_INTERVALS
-from console.model.cluster import Cluster, Instance, Interval, SummaryCounters, Workload
+from console.model.cluster import Cluster, Instance, SummaryCounters, TrafficSample, Workload
 from console.model.component import Role
 from console.model.error_codes import read_error_codes
 from console.model.observation import Observation
@@ -94,7 +94,7 @@ def _is_plausible(tick: LoadTick) -> bool:
 def _add_tick(load: Workload, t: float, tick: LoadTick, rate: int) -> Workload:
     if load.counted_by != "client" or load.last_summary is None:
         load = switch_source(load, ThroughputSource.CLIENT)
-    interval = Interval(
+    interval = TrafficSample(
         t=t,
         seconds=tick.seconds,
         count=tick.count,

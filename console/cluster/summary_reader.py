@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.cluster import Interval, SummaryCounters, YcsbRow
+from console.model.cluster import SummaryCounters, TrafficSample, YcsbRow
 from console.tikv.ycsb_output import TOTAL_OPERATION, SummaryRow
 from console.util.structs import replace
 
@@ -21,7 +21,7 @@ class SummaryReader:
     the previous summary have appeared, or when the next summary begins.
     """
 
-    def __init__(self, counters: SummaryCounters, intervals: tuple[Interval, ...]) -> None:
+    def __init__(self, counters: SummaryCounters, intervals: tuple[TrafficSample, ...]) -> None:
         self.counters = counters
         self.intervals = intervals
         self._has_completed = False
@@ -89,7 +89,7 @@ class SummaryReader:
     def _append_interval(self, old_counters: SummaryCounters, total: SummaryRow, t: float, seconds: float) -> None:
         count = total.count - (old_counters.count or 0)
         spent_us = self.counters.spent_us - old_counters.spent_us
-        interval = Interval(
+        interval = TrafficSample(
             t=t,
             seconds=seconds,
             count=count,

@@ -20,7 +20,7 @@ from statistics import median
 from console.boundary.shapes import read_mapping
 from console.impact.reference_rates import measure_baseline_before
 from console.impact.thresholds import MAX_INTERVALS, MIN_BASELINE_INTERVALS
-from console.model.cluster import ClientErrorBurst, Cluster, Instance, Interval, Workload
+from console.model.cluster import ClientErrorBurst, Cluster, Instance, TrafficSample, Workload
 from console.model.component import Role
 from console.model.error_codes import ErrorCodes, read_error_codes, sum_error_codes
 from console.model.load_tool import ToolPhase
@@ -149,7 +149,7 @@ def _add_error_codes(load: Workload, codes: ErrorCodes) -> Workload:
     return replace(load, pending_errors=sum_error_codes([load.pending_errors, codes]))
 
 
-def _set_intervals(load: Workload, intervals: Sequence[Interval]) -> Workload:
+def _set_intervals(load: Workload, intervals: Sequence[TrafficSample]) -> Workload:
     """Set the workload's intervals, and assign the pending error codes to the latest one."""
     if not intervals:
         return load
@@ -214,7 +214,9 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     )
 
 
-def _drop_empty_reports(intervals: tuple[Interval, ...], after: float) -> tuple[tuple[Interval, ...], ErrorCodes]:
+def _drop_empty_reports(
+    intervals: tuple[TrafficSample, ...], after: float
+) -> tuple[tuple[TrafficSample, ...], ErrorCodes]:
     """Drop trailing empty reports that end after `after`.
 
     Return the remaining intervals and the dropped error codes.
@@ -232,14 +234,14 @@ def _drop_empty_reports(intervals: tuple[Interval, ...], after: float) -> tuple[
     return intervals[:kept_count], sum_error_codes(codes)
 
 
-def _find_previous_interval(load: Workload, intervals: Sequence[Interval]) -> Interval | None:
+def _find_previous_interval(load: Workload, intervals: Sequence[TrafficSample]) -> TrafficSample | None:
     """Return the latest interval of the running process, or None before its first report."""
     if not intervals or load.finished or load.last_summary is None:
         return None
     return intervals[-1]
 
 
-def _start_go_tpc_interval(load: Workload, previous: Interval | None, t: float, active_s: float) -> Interval:
+def _start_go_tpc_interval(load: Workload, previous: TrafficSample | None, t: float, active_s: float) -> TrafficSample:
     """Return an empty interval from the previous go-tpc report until `t`."""
     if previous is None:
         # go-tpc counts from its first completion, which can be just before the report.
@@ -252,14 +254,14 @@ def _start_go_tpc_interval(load: Workload, previous: Interval | None, t: float, 
     return _build_empty_interval(t, seconds, idle_s=seconds)
 
 
-def _start_elapsed_interval(previous: Interval | None, t: float, elapsed_s: float) -> Interval:
+def _start_elapsed_interval(previous: TrafficSample | None, t: float, elapsed_s: float) -> TrafficSample:
     """Return an empty interval that ends at `t`, and starts at the previous report or the tool's start."""
     seconds = elapsed_s if previous is None else min(t - previous.t, elapsed_s)
     return _build_empty_interval(t, min(_MAX_INTERVAL_S, max(seconds, 0.0)))
 
 
-def _build_empty_interval(t: float, seconds: float, idle_s: float = 0.0) -> Interval:
-    return Interval(t=t, seconds=seconds, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None, idle_s=idle_s)
+def _build_empty_interval(t: float, seconds: float, idle_s: float = 0.0) -> TrafficSample:
+    return TrafficSample(t=t, seconds=seconds, count=0, ops=0.0, mean_us=None, errors=0, p99_us=None, idle_s=idle_s)
 
 
 def _estimate_report_period(load: Workload) -> float:
@@ -267,7 +269,7 @@ def _estimate_report_period(load: Workload) -> float:
     return max(1.0, median(lengths)) if lengths else 1.0
 
 
-def _add_row(interval: Interval, row: IntervalRow) -> Interval:
+def _add_row(interval: TrafficSample, row: IntervalRow) -> TrafficSample:
     """Add a row's operations to an interval. A row without `active_s` covers the whole interval."""
     active_s = interval.seconds if row.active_s is None else row.active_s
     count = round(row.ops * active_s)
@@ -292,7 +294,7 @@ def _add_row(interval: Interval, row: IntervalRow) -> Interval:
     )
 
 
-def _combine_ops(interval: Interval, row: IntervalRow, seconds: float) -> float:
+def _combine_ops(interval: TrafficSample, row: IntervalRow, seconds: float) -> float:
     """Return an interval's ops/s after adding the row for another operation type.
 
     If the row states how long it covers, its rate is weighted by that duration.

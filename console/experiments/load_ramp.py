@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.cluster import Cluster, Interval, StoreMetrics
+from console.model.cluster import Cluster, StoreMetrics, TrafficSample
 from console.model.experiment import MeasuredLoad, Step
 from console.model.health.component_health import list_serving_stores
 from console.model.vocabulary import FaultType
@@ -166,7 +166,7 @@ class LoadMeter:
         errors_percent = 100 * errors / attempts if attempts else None
         return ClientMeasures(ops, latency_ms, errors_percent)
 
-    def _list_intervals(self, cluster: Cluster) -> list[Interval]:
+    def _list_intervals(self, cluster: Cluster) -> list[TrafficSample]:
         """Return the intervals that lie entirely within the measured period."""
         return [i for i in cluster.workload.intervals if i.seconds > 0 and i.t - i.seconds >= self._since]
 

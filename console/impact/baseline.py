@@ -12,7 +12,7 @@ from statistics import median
 from msgspec import Struct, field
 
 from console.model.application import Period
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.error_codes import ErrorCodes, count_errors
 from console.model.impact_periods import Source
 from console.util.structs import replace
@@ -83,7 +83,7 @@ class _BaselineLearner(Struct):
     def copy(self) -> _BaselineLearner:
         return replace(self, _samples=self._samples.copy())
 
-    def resume_history(self, samples: Sequence[Interval], faults: Sequence[Period]) -> None:
+    def resume_history(self, samples: Sequence[TrafficSample], faults: Sequence[Period]) -> None:
         """Restore the baseline if the samples from before a fault have been discarded.
 
         The oldest remaining samples then show the fault or the catch-up burst after it. The median of a longer
@@ -166,7 +166,7 @@ class _RatingState(Struct, frozen=True):
 
 
 def rate_samples(
-    samples: Sequence[Interval],
+    samples: Sequence[TrafficSample],
     source: Source,
     faults: Sequence[Period],
     fixed_baseline: Baseline | None = None,
@@ -198,7 +198,7 @@ def rate_samples(
 
 
 def _rate_chunk(
-    samples: Sequence[Interval],
+    samples: Sequence[TrafficSample],
     state: _RatingState,
     source: Source,
     fixed_baseline: Baseline | None,

@@ -8,14 +8,14 @@ from functools import lru_cache
 from operator import attrgetter
 from typing import Any, Generic, ParamSpec, TypeVar
 
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.reads import ReadRound
 
 CHUNK_SAMPLES = 32
 MAX_CACHED_CHUNKS = 256  # enough for the full history of the traffic and the probes
 P = ParamSpec("P")
 T = TypeVar("T")
-SampleT = TypeVar("SampleT", Interval, ReadRound)
+SampleT = TypeVar("SampleT", TrafficSample, ReadRound)
 
 
 class Memoized(Generic[P, T]):

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from console.model import traffic_source
 from console.model.application import PROBES_PER_S, ApplicationState, Period
-from console.model.cluster import Cluster, Interval
+from console.model.cluster import Cluster, TrafficSample
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap, merge_periods
 from console.model.incident import Incident
 from console.model.load_tool import ToolDowntime
@@ -47,7 +47,7 @@ class Measurement(Struct, frozen=True):
     """The samples and impact periods of one source."""
 
     source: Source
-    samples: Sequence[Interval]  # for charts; for read probes, the rate is the percentage of available regions
+    samples: Sequence[TrafficSample]  # for charts; for read probes, the rate is the percentage of available regions
     periods: tuple[ImpactPeriod, ...]
     span: Period  # from the first baseline to the last sample
     latest: RatedSample
@@ -212,7 +212,7 @@ def _measure_probes(rounds: Sequence[ReadRound], faults: FaultTimes) -> Measurem
     return Measurement(Source.PROBES, samples, tuple(periods), span, latest)
 
 
-def _rate_last_sample(samples: Sequence[Interval], source: Source, baseline: Baseline) -> RatedSample:
+def _rate_last_sample(samples: Sequence[TrafficSample], source: Source, baseline: Baseline) -> RatedSample:
     (run,) = rate_samples(samples[-1:], source, (), baseline)
     return run[0]
 
@@ -237,7 +237,7 @@ def _list_downtimes(cluster: Cluster) -> tuple[ToolDowntime, ...]:
 
 
 def _measure_application(
-    application: ApplicationState, intervals: Sequence[Interval], faults: FaultTimes
+    application: ApplicationState, intervals: Sequence[TrafficSample], faults: FaultTimes
 ) -> Measurement:
     # The console sets the probe rate. Only a burst of late responses after a stall can exceed it.
     peak_ops = max(interval.ops for interval in intervals)
@@ -251,7 +251,7 @@ def _measure_application(
 
 @Memoized
 def _measure_intervals(
-    intervals: Sequence[Interval],
+    intervals: Sequence[TrafficSample],
     source: Source,
     faults: FaultTimes,
     probe_stalls: Sequence[Period],
@@ -282,7 +282,7 @@ def _measure_intervals(
     return Measurement(source, samples, tuple(periods), span, latest)
 
 
-def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[Interval]) -> bool:
+def _is_seen_by_all_stores(period: ImpactPeriod, samples: Sequence[TrafficSample]) -> bool:
     """Return whether the period is a stall confirmed by a scrape of all stores.
 
     A store that was not scraped may have served requests.

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from console.model.application import Period
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.error_codes import ErrorCodes, count_errors, sum_error_codes
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, clip_periods, measure_overlap, merge_periods
 
@@ -127,7 +127,7 @@ def measure_service(impact: ClientImpact, window: Period, required_ops: float) -
     )
 
 
-def list_client_samples(impact: ClientImpact) -> Sequence[Interval]:
+def list_client_samples(impact: ClientImpact) -> Sequence[TrafficSample]:
     """Return the workload's own reports. Server counters and the consistency check are no substitute."""
     traffic = impact.traffic
     return traffic.samples if traffic is not None and traffic.source is Source.CLIENT else ()
@@ -138,7 +138,7 @@ def list_client_periods(impact: ClientImpact, window: Period) -> list[ImpactPeri
     return [each for each in impact.periods if each.source is Source.CLIENT and measure_overlap(each.span, window)]
 
 
-def list_unmeasured(samples: Sequence[Interval], window: Period) -> list[Period]:
+def list_unmeasured(samples: Sequence[TrafficSample], window: Period) -> list[Period]:
     """Return the parts of the window that no sample covers, and that are long enough to hide a stall."""
     gaps = []
     covered_until = -math.inf
@@ -169,7 +169,7 @@ def _find_longest(measured: Sequence[Period], possible: Sequence[Period], max_ga
     return Bounds(at_least_s, find_longest_s(merge_periods([*measured, *possible], max_gap_s)))
 
 
-def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required_ops: float) -> list[Period]:
+def _list_shortfalls(period: ImpactPeriod, samples: Sequence[TrafficSample], required_ops: float) -> list[Period]:
     """Return the intervals of a slowdown that are below `required_ops`, averaging neighbors to filter out noise."""
     inside = [sample for sample in samples if period.began < sample.t <= period.ended]
     shortfalls = []
@@ -180,7 +180,7 @@ def _list_shortfalls(period: ImpactPeriod, samples: Sequence[Interval], required
     return shortfalls
 
 
-def _list_errors(periods: Sequence[ImpactPeriod], samples: Sequence[Interval], window: Period) -> list[_Errors]:
+def _list_errors(periods: Sequence[ImpactPeriod], samples: Sequence[TrafficSample], window: Period) -> list[_Errors]:
     """Return the reports with more errors than the baseline, and the errors that crashed the tool, oldest first."""
     errors = []
     for period in periods:

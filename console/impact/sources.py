@@ -1,8 +1,8 @@
 """Converts the data of each source to samples. The time between samples counts as unmeasured.
 
-A sample is an `Interval`, which the fold already builds from load tools, the check and server counters. For the app and
-the probes, the console sets the request rate and knows exactly when requests were not served. Their samples therefore
-show only availability: `AVAILABLE_OPS` or zero.
+The fold already builds a `TrafficSample` from load tools, the check and server counters. For the app and the probes,
+the console sets the request rate and knows exactly when requests were not served. Their samples therefore show only
+availability: `AVAILABLE_OPS` or zero.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from itertools import chain, pairwise
 from statistics import median_low
 
 from console.model.application import ApplicationState, Period
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.impact_periods import clip_periods, merge_periods
 from console.model.reads import ReadRound
 from console.util.structs import replace
@@ -25,19 +25,19 @@ AVAILABLE_OPS = 100.0
 INSTANT_S = 0.001  # the duration of a sample that represents one failed probe
 
 
-def is_steady_traffic(intervals: Sequence[Interval]) -> bool:
+def is_steady_traffic(intervals: Sequence[TrafficSample]) -> bool:
     """Return whether the latest server-side samples have enough traffic to measure an outage."""
     recent = [interval.ops for interval in intervals if interval.t > intervals[-1].t - STEADY_S]
     return bool(recent) and median_low(recent) >= MIN_STEADY_OPS
 
 
-def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
+def convert_reports(intervals: Sequence[TrafficSample]) -> list[TrafficSample]:
     """Convert a client's reports to samples.
 
     Reports can arrive late and in bursts, so each is shifted earlier until it does not overlap the next. A report that
     starts with a long idle time is split into an idle sample and an active one.
     """
-    samples = list[Interval]()
+    samples = list[TrafficSample]()
     latest_end = intervals[-1].t
     for convert, chunk in reversed(list(memoize_by_chunk(_align_reports, intervals))):
         aligned, latest_end = convert(chunk, latest_end)
@@ -45,9 +45,9 @@ def convert_reports(intervals: Sequence[Interval]) -> list[Interval]:
     return samples[::-1]
 
 
-def _align_reports(intervals: Sequence[Interval], latest_end: float) -> tuple[list[Interval], float]:
+def _align_reports(intervals: Sequence[TrafficSample], latest_end: float) -> tuple[list[TrafficSample], float]:
     """Return samples that end by `latest_end`, newest first, and the time at which the oldest begins."""
-    samples = list[Interval]()
+    samples = list[TrafficSample]()
     for interval in reversed(intervals):
         overlaps_next = interval.t > latest_end + INSTANT_S
         sample = replace(interval, t=latest_end) if overlaps_next else interval
@@ -61,14 +61,14 @@ def _align_reports(intervals: Sequence[Interval], latest_end: float) -> tuple[li
     return samples, latest_end
 
 
-def convert_store_counters(intervals: Sequence[Interval]) -> list[Interval]:
+def convert_store_counters(intervals: Sequence[TrafficSample]) -> list[TrafficSample]:
     """Convert the stores' counters to samples, shifted earlier by the mean scrape delay."""
     lags = [interval.t - interval.scraped_at for interval in intervals if interval.scraped_at is not None]
     lag_s = sum(lags) / len(lags) if lags else 0.0
     return [replace(interval, t=interval.t - lag_s) for interval in intervals]
 
 
-def convert_application(application: ApplicationState) -> list[Interval]:
+def convert_application(application: ApplicationState) -> list[TrafficSample]:
     """Convert the app's probes to samples. A failure is recorded at the time its probe was sent."""
     if application.last_pass is None:
         return []
@@ -90,36 +90,36 @@ def convert_application(application: ApplicationState) -> list[Interval]:
     return samples
 
 
-def convert_read_probes(rounds: Sequence[ReadRound]) -> list[Interval]:
+def convert_read_probes(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
     """Convert the read probes to samples. A sample is unavailable if any probed region is unavailable."""
     waits = [Period(each.t - each.waited_s, each.t) for each in rounds if each.is_stall]
     return _convert_waits(rounds, waits)
 
 
-def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[Interval]:
+def convert_tso_probe(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
     """Convert the TSO probe results to samples. A sample is unavailable while PD issues no timestamps."""
     waits = [Period(each.t - (each.timestamp_waited_s or 0.0), each.t) for each in rounds if each.is_timestamp_stall]
     probed_rounds = [each for each in rounds if each.timestamp_waited_s is not None]
     return _convert_waits(probed_rounds, waits)
 
 
-def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[Interval]:
+def convert_read_latencies(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
     """Return one sample per round of read probes, with the percentage of available regions and the slowest read."""
     return list(chain.from_iterable(convert(chunk) for convert, chunk in memoize_by_chunk(_convert_rounds, rounds)))
 
 
-def _convert_rounds(rounds: Sequence[ReadRound]) -> list[Interval]:
-    samples = list[Interval]()
+def _convert_rounds(rounds: Sequence[ReadRound]) -> list[TrafficSample]:
+    samples = list[TrafficSample]()
     for each in rounds:
         slowest_ms = each.slowest_ms
         mean_us = None if slowest_ms is None else 1000 * slowest_ms
         samples.append(
-            Interval(each.t, each.seconds, len(each.served), each.serving_percent, mean_us, errors=0, p99_us=None)
+            TrafficSample(each.t, each.seconds, len(each.served), each.serving_percent, mean_us, errors=0, p99_us=None)
         )
     return samples
 
 
-def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list[Interval]:
+def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list[TrafficSample]:
     if not rounds:
         return []
     breaks = [(last, each) for last, each in pairwise(rounds) if each.t - last.t > MAX_MISSING_SAMPLES * each.seconds]
@@ -127,13 +127,13 @@ def _convert_waits(rounds: Sequence[ReadRound], waits: Sequence[Period]) -> list
     ends = [*(last.t for last, _ in breaks), rounds[-1].t]
     measured = map(Period, starts, ends)
     stalls = merge_periods(waits)
-    samples = list[Interval]()
+    samples = list[TrafficSample]()
     for span in merge_periods([*measured, *stalls]):
         samples += _build_availability(span, stalls)
     return samples
 
 
-def _build_availability(span: Period, stalls: Sequence[Period], cuts: Iterable[float] = ()) -> list[Interval]:
+def _build_availability(span: Period, stalls: Sequence[Period], cuts: Iterable[float] = ()) -> list[TrafficSample]:
     """Return samples that cover a span, split at the stall boundaries and at the given times."""
     stalls = clip_periods(stalls, span)
     times = {span.began, span.ended}
@@ -141,7 +141,7 @@ def _build_availability(span: Period, stalls: Sequence[Period], cuts: Iterable[f
         times.update((stall.began, stall.ended))
     times.update(t for t in cuts if span.began < t < span.ended)
 
-    samples = list[Interval]()
+    samples = list[TrafficSample]()
     for began, ended in pairwise(sorted(times)):
         while stalls and stalls[0].ended <= began:
             del stalls[0]
@@ -150,5 +150,5 @@ def _build_availability(span: Period, stalls: Sequence[Period], cuts: Iterable[f
     return samples
 
 
-def _build_sample(span: Period, ops: float) -> Interval:
-    return Interval(span.ended, span.seconds, round(ops * span.seconds), ops, mean_us=None, errors=0, p99_us=None)
+def _build_sample(span: Period, ops: float) -> TrafficSample:
+    return TrafficSample(span.ended, span.seconds, round(ops * span.seconds), ops, mean_us=None, errors=0, p99_us=None)

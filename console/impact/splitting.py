@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import fmean, median
 
 from console.model.application import Period
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.error_codes import count_errors, sum_error_codes
 from console.model.impact_periods import ImpactPeriod, Source, clip_periods
 from console.util.structs import replace
@@ -34,14 +34,14 @@ def split_period(period: ImpactPeriod, t: float, impact: ClientImpact) -> tuple[
     )
 
 
-def _list_samples(period: ImpactPeriod, impact: ClientImpact) -> list[Interval]:
+def _list_samples(period: ImpactPeriod, impact: ClientImpact) -> list[TrafficSample]:
     traffic = impact.traffic
     if traffic is None or traffic.source is not period.source:
         return []
     return [each for each in traffic.samples if period.began < each.t and each.t - each.seconds < period.ended]
 
 
-def _clip(period: ImpactPeriod, span: Period, samples: Sequence[Interval]) -> ImpactPeriod:
+def _clip(period: ImpactPeriod, span: Period, samples: Sequence[TrafficSample]) -> ImpactPeriod:
     part = replace(period, began=span.began, ended=span.ended, gaps=tuple(clip_periods(period.gaps, span)))
     inside = [each for each in samples if span.began <= each.t - each.seconds < each.t <= span.ended]
     if not inside or period.source is Source.APPLICATION:  # An app's periods measure availability, not probe rate.
@@ -51,6 +51,6 @@ def _clip(period: ImpactPeriod, span: Period, samples: Sequence[Interval]) -> Im
     return replace(part, mean_ops=mean_ops, latency_ms=median(latencies_ms) if latencies_ms else None)
 
 
-def _assign_errors(period: ImpactPeriod, errors: int, samples: Sequence[Interval]) -> ImpactPeriod:
+def _assign_errors(period: ImpactPeriod, errors: int, samples: Sequence[TrafficSample]) -> ImpactPeriod:
     error_codes = sum_error_codes((sample.error_codes for sample in samples), total=errors)
     return replace(period, errors=errors, error_codes=error_codes)

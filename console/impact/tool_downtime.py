@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.error_codes import count_errors
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source, measure_overlap
 from console.model.load_tool import ToolDowntime
@@ -18,7 +18,7 @@ from .thresholds import MIN_MISSED_S
 
 
 def add_downtimes(
-    periods: Sequence[ImpactPeriod], downtimes: Sequence[ToolDowntime], samples: Sequence[Interval], now: float
+    periods: Sequence[ImpactPeriod], downtimes: Sequence[ToolDowntime], samples: Sequence[TrafficSample], now: float
 ) -> list[ImpactPeriod]:
     """Add a period for each downtime, replacing the unmeasured time that it explains."""
     combined = list(periods)
@@ -33,7 +33,7 @@ def add_downtimes(
     return combined
 
 
-def _find_last_sample_until(samples: Sequence[Interval], t: float) -> Interval:
+def _find_last_sample_until(samples: Sequence[TrafficSample], t: float) -> TrafficSample:
     """Return the last sample at or before `t`, which must not precede the first sample."""
     for sample in reversed(samples):
         if sample.t <= t:
@@ -41,14 +41,14 @@ def _find_last_sample_until(samples: Sequence[Interval], t: float) -> Interval:
     raise ValueError(f"no sample at or before {t}")
 
 
-def _find_first_sample_after(samples: Sequence[Interval], t: float) -> Interval | None:
+def _find_first_sample_after(samples: Sequence[TrafficSample], t: float) -> TrafficSample | None:
     for sample in samples:
         if sample.t > t:
             return sample
     return None
 
 
-def _build_period(downtime: ToolDowntime, samples: Sequence[Interval], now: float) -> ImpactPeriod:
+def _build_period(downtime: ToolDowntime, samples: Sequence[TrafficSample], now: float) -> ImpactPeriod:
     before = _find_last_sample_until(samples, downtime.began)
     after = _find_first_sample_after(samples, downtime.began)
     # The report interrupted by the failure is lost. If it covered a long time, that time remains unknown.

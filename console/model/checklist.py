@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from .checks import CheckStatus
-from .cluster import Interval
+from .cluster import TrafficSample
 from .fault import Outcome
 from .impact_periods import ImpactPeriod, Source
 from .result_summary import ResultSummary
@@ -27,9 +27,11 @@ class ScenarioChart(Struct, frozen=True, kw_only=True):
     marks: tuple[tuple[float, str], ...]
 
     @property
-    def samples(self) -> list[Interval]:
+    def samples(self) -> list[TrafficSample]:
         return [
-            Interval(t=t, seconds=seconds, count=round(ops * seconds), ops=ops, mean_us=None, errors=0, p99_us=None)
+            TrafficSample(
+                t=t, seconds=seconds, count=round(ops * seconds), ops=ops, mean_us=None, errors=0, p99_us=None
+            )
             for t, seconds, ops in self.rates
         ]
 

@@ -277,7 +277,7 @@ class Regions(Struct, frozen=True):
     leaders: Mapping[str, int] = EMPTY_MAPPING  # store name -> number of regions it leads
 
 
-class Interval(Struct, frozen=True):
+class TrafficSample(Struct, frozen=True):
     """One sample of client traffic, from any source. It covers the `seconds` that end at `t`."""
 
     t: float
@@ -336,7 +336,7 @@ MAX_UNREAD_LINES = 20  # consecutive lines without a summary before the output c
 class Workload(Struct, frozen=True):
     """Client traffic, parsed from load generator output. Falls back to server-side counters if there is no client."""
 
-    intervals: tuple[Interval, ...] = ()
+    intervals: tuple[TrafficSample, ...] = ()
     counters: SummaryCounters = SummaryCounters()
     last_line: float | None = None  # time of the latest line of any kind
     last_summary: float | None = None  # time of the latest complete summary

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from console.util.formatting import format_quantity
 
-from .cluster import Cluster, Interval, Store, is_instance_source
+from .cluster import Cluster, Store, TrafficSample, is_instance_source
 from .component import Role
 from .health.cluster_level import count_well
 from .health.component_health import is_unable_to_lead, list_failing
@@ -197,7 +197,7 @@ class Measure(Struct, frozen=True):
         return f"{self.name} {measured} is {side} {format_quantity(bound.value, self.unit)}"
 
 
-def find_last_interval(cluster: Cluster) -> Interval | None:
+def find_last_interval(cluster: Cluster) -> TrafficSample | None:
     """Return the latest workload interval, or None if it is stale."""
     if find_traffic_source(cluster) is None or cluster.is_tool_down:
         return None

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from enum import StrEnum
 
 from console.impact.cluster_status import Impact
-from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
+from console.model.cluster import MAX_UNREAD_LINES, SourceHealth, TrafficSample
 from console.model.fault import Injection, InjectionState
 from console.model.impact_periods import ImpactType
 from console.model.impact_summary import ImpactSummary
@@ -67,7 +67,7 @@ _STATE_BY_TOOL_PHASE = {
 UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "req/s", LoadState.SQL: "QPS"}
 
 
-def find_last_interval(view: View) -> Interval | None:
+def find_last_interval(view: View) -> TrafficSample | None:
     """Return the last reporting interval, or None."""
     intervals = view.cluster.workload.intervals
     return intervals[-1] if intervals else None
@@ -114,7 +114,7 @@ def find_load_state(view: View) -> LoadState:
     return LoadState.ZERO if last.count == 0 else LoadState.FLOWS
 
 
-def _find_server_load_state(view: View, last: Interval) -> LoadState:
+def _find_server_load_state(view: View, last: TrafficSample) -> LoadState:
     """Return the workload state when the request rate comes from server metrics instead of a client."""
     if view.cluster.workload.by_sql:
         return LoadState.SQL

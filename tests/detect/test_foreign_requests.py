@@ -7,7 +7,7 @@ import pytest
 from console.detect.detectors.load import ForeignLoadDetector
 from console.detect.fusion import Fusion
 from console.detect.ledger import Ledger
-from console.model.cluster import Cluster, Interval, Store, StoreMetrics, Workload
+from console.model.cluster import Cluster, Store, StoreMetrics, TrafficSample, Workload
 from console.model.consistency import CheckPhase, CheckState, CheckTick
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import Symptom
@@ -25,7 +25,7 @@ def find_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = ran
     `outage`: the numbers of the scrapes during which tikv1 is paused.
     """
     detector, ledger = ForeignLoadDetector(), Ledger()
-    intervals: list[Interval] = []
+    intervals: list[TrafficSample] = []
     for number, (ops, requests) in enumerate((*(baseline,) * 12, *scrapes), 1):
         t = 5.0 * number
         intervals += [build_traffic(t=t - ago, ops=ops) for ago in (4, 3, 2, 1, 0)]

@@ -15,7 +15,7 @@ from console.experiments.parser import parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import DiagnosisSummary, RunState
 from console.experiments.validation import check_experiment
-from console.model.cluster import Cluster, Interval, Member, Probe, Regions, SourceHealth, Store, Workload
+from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
@@ -56,7 +56,7 @@ class FakeWorld:
     controls: list[str] = field(default_factory=list)
     blame: tuple[str, ...] = ("tikv1",)
     states: list[HypothesisState] = field(default_factory=list)
-    intervals: list[Interval] = field(default_factory=list)
+    intervals: list[TrafficSample] = field(default_factory=list)
 
     @property
     def hurt(self) -> bool:

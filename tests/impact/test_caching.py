@@ -10,12 +10,12 @@ import pytest
 from console.impact import baseline
 from console.impact.caching import CHUNK_SAMPLES, memoize_by_chunk
 from console.model.application import Period
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.impact_periods import Source
 from tests.support.builders import build_traffic
 
 
-def generate_samples(rng: random.Random, count: int) -> list[Interval]:
+def generate_samples(rng: random.Random, count: int) -> list[TrafficSample]:
     """Return noisy samples with stalls, slowdowns, bursts, errors and missing data."""
     samples, t, level = [], 0.0, 100
     seconds = rng.choice([1.0, 1.0, 5.0])

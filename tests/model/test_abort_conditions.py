@@ -14,13 +14,13 @@ from console.model.abort_conditions import (
     parse_condition,
     start_watch,
 )
-from console.model.cluster import Cluster, Interval, Member, Probe, Regions, SourceHealth, Store, Workload
+from console.model.cluster import Cluster, Member, Probe, Regions, SourceHealth, Store, TrafficSample, Workload
 from console.model.observation import Reach
 from console.util.structs import replace
 from tests.support.builders import build_pd_store, build_traffic
 
 
-def build_interval(t: float, ops: float, errors: int = 0, mean_us: float = 2000) -> Interval:
+def build_interval(t: float, ops: float, errors: int = 0, mean_us: float = 2000) -> TrafficSample:
     return build_traffic(t=t, ops=ops, mean_us=mean_us, errors=errors)
 
 

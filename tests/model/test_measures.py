@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 
 from console.impact.reference_rates import measure_baseline_ops
-from console.model.cluster import Cluster, Interval, Regions, Store, StoreMetrics, Workload
+from console.model.cluster import Cluster, Regions, Store, StoreMetrics, TrafficSample, Workload
 from console.model.experiment import Sample, SteadyStateLimits
 from console.model.measures import MEASURES_BY_NAME, SAMPLED_MEASURES, Bound, measure_cluster, measure_stores_p99_ms
 from tests.support.builders import build_pd_store, build_traffic
 
 
-def build_interval(t: float, ops: float, errors: int = 0, mean_us: float | None = 2000.0) -> Interval:
+def build_interval(t: float, ops: float, errors: int = 0, mean_us: float | None = 2000.0) -> TrafficSample:
     return build_traffic(t=t, ops=ops, mean_us=mean_us, errors=errors, p99_us=9000)
 
 
-def build_cluster(t: float, *intervals: Interval, finished: bool = False) -> Cluster:
+def build_cluster(t: float, *intervals: TrafficSample, finished: bool = False) -> Cluster:
     return Cluster(t=t, workload=Workload(intervals, finished=finished))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from console.experiments.criterion_metrics import RunMeasures
-from console.model.cluster import Interval, PdStore
+from console.model.cluster import PdStore, TrafficSample
 from console.model.experiment import Sample
 from console.storage.drill_attempts import Attempt
 from console.storage.tickets import IncidentSnapshot
@@ -18,10 +18,10 @@ def build_pd_store(store_id: int, address: str, **fields: Any) -> PdStore:
     return PdStore(store_id, address, **(defaults | fields))
 
 
-def build_traffic(*, t: float, ops: float, seconds: float = 1.0, **fields: Any) -> Interval:
+def build_traffic(*, t: float, ops: float, seconds: float = 1.0, **fields: Any) -> TrafficSample:
     """Build a sample of `ops` operations per second that ends at `t`. By default, it has no errors or latencies."""
     defaults = {"count": int(ops * seconds), "mean_us": None, "errors": 0, "p99_us": None}
-    return Interval(t=t, seconds=seconds, ops=ops, **(defaults | fields))
+    return TrafficSample(t=t, seconds=seconds, ops=ops, **(defaults | fields))
 
 
 def build_run_measures(samples: Sequence[Sample], **fields: Any) -> RunMeasures:

@@ -7,7 +7,7 @@ import math
 import time
 from dataclasses import dataclass
 
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Refusal, Revert
 from console.model.fault_record import FaultRecord, RecordedIncident
@@ -96,7 +96,7 @@ class MovingSession(FakeSession):
         )
         return self._add_fault(view, now, since) if self.fault is not None else view
 
-    def _build_intervals(self, now: float) -> tuple[Interval, ...]:
+    def _build_intervals(self, now: float) -> tuple[TrafficSample, ...]:
         out = []
         for t in range(int(now) - 180, int(now)):
             ops = 9800 * (1 + 0.09 * math.sin(t / 5) + 0.05 * math.sin(t * 2.3))

@@ -8,13 +8,13 @@ from console.model.cluster import (
     Cluster,
     Instance,
     InstanceStats,
-    Interval,
     Member,
     Probe,
     Regions,
     SourceHealth,
     Store,
     SummaryCounters,
+    TrafficSample,
     Workload,
 )
 from console.model.component import Role
@@ -142,7 +142,7 @@ def build_probes(name: str, reach: Reach = Reach.OK, since: float = 2.0) -> dict
 
 def build_intervals(
     until: float = NOW, level: float = 9800.0, dip_from: float | None = None, dip: float = 0.0, seconds: int = 120
-) -> tuple[Interval, ...]:
+) -> tuple[TrafficSample, ...]:
     out = []
     for t in range(int(until) - seconds, int(until)):
         ops = level * (1 + 0.09 * math.sin(t / 5) + 0.05 * math.sin(t * 2.3))

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.impact.measurement import list_fault_times, measure_impact
-from console.model.cluster import Cluster, Interval, Workload
+from console.model.cluster import Cluster, TrafficSample, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.impact_periods import ImpactPeriod, ImpactType, Source
 from console.model.incident import Incident
@@ -26,7 +26,7 @@ from tests.support.builders import build_traffic
 WIDTH = 100
 
 
-def build_intervals(values: list[float], start: int = 0) -> tuple[Interval, ...]:
+def build_intervals(values: list[float], start: int = 0) -> tuple[TrafficSample, ...]:
     return tuple(build_traffic(t=start + n + 1.0, ops=v, mean_us=800.0, p99_us=3000) for n, v in enumerate(values))
 
 

@@ -15,7 +15,7 @@ from console.impact.thresholds import (
     HIGH_LATENCY_RATIO,
     STALL_SHARE,
 )
-from console.model.cluster import Cluster, Instance, Interval, Workload
+from console.model.cluster import Cluster, Instance, TrafficSample, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.observation import name_engine_source
@@ -58,7 +58,7 @@ class _IntervalDetector(Detector):
                 self._evaluate_interval(interval, load, ledger)
 
     @abstractmethod
-    def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None: ...
+    def _evaluate_interval(self, interval: TrafficSample, load: Workload, ledger: Ledger) -> None: ...
 
 
 class ThroughputDetector(_IntervalDetector):
@@ -70,7 +70,7 @@ class ThroughputDetector(_IntervalDetector):
     raises = (Symptom.STALLED, Symptom.FALLEN)
     tuning = THROUGHPUT_TUNING
 
-    def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None:
+    def _evaluate_interval(self, interval: TrafficSample, load: Workload, ledger: Ledger) -> None:
         # The client's average since its own start provides a baseline from before the session.
         lifetime_ops = 0.0
         if load.counted_by == "client":
@@ -126,7 +126,7 @@ class ClientLatencyDetector(_IntervalDetector):
     raises = (Symptom.CLIENT_SLOW,)
     tuning = LATENCY_TUNING
 
-    def _evaluate_interval(self, interval: Interval, load: Workload, ledger: Ledger) -> None:
+    def _evaluate_interval(self, interval: TrafficSample, load: Workload, ledger: Ledger) -> None:
         if interval.mean_us is not None and interval.count >= MIN_OPS_PER_S * max(1.0, interval.seconds):
             self._series.add_value(interval.t, interval.mean_us / 1000)
             ledger.report_series(Symptom.CLIENT_SLOW, None, self._series, is_strong=not load.by_stores)
@@ -139,14 +139,14 @@ def is_load_off(cluster: Cluster) -> bool:
     return any(instance.role is Role.LOAD and instance.state in ENDED_STATES for instance in cluster.instances.values())
 
 
-def _estimate_onset(first_interval: Interval, baseline: float) -> float:
+def _estimate_onset(first_interval: TrafficSample, baseline: float) -> float:
     """Estimate when throughput dropped within the first low interval, assuming the baseline rate until then."""
     began = first_interval.t - first_interval.seconds
     normal_s = min(first_interval.seconds, first_interval.count / baseline)
     return max(0.0, began + normal_s)
 
 
-def find_newer_intervals(load: Workload, t: float) -> list[Interval]:
+def find_newer_intervals(load: Workload, t: float) -> list[TrafficSample]:
     """Return the intervals that ended after `t`, in order."""
     newer = []
     for interval in reversed(load.intervals):

@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.diagnose.rules import SURE_CONFIDENCE
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.observation import Observation
@@ -211,7 +211,7 @@ def run_sequence(seed: int) -> SequenceResult:
     )
 
 
-def _classify_fault(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> FaultClass:
+def _classify_fault(step: SequenceStep, first_fault_t: float, intervals: Sequence[TrafficSample]) -> FaultClass:
     if step.act in _EXPLICIT_ACTS:
         return FaultClass.EXPLICIT
     if _affects_clients(step, first_fault_t, intervals):
@@ -251,7 +251,7 @@ def _describe_incident(diagnosed: DiagnosedIncident) -> str:
     return f"{diagnosis.fault} {diagnosis.component} ({diagnosis.confidence:.2f}) from {diagnosed.incident.began:.1f}s"
 
 
-def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:
+def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[TrafficSample]) -> bool:
     """Return whether throughput or latency in the second half of the fault was worse than the baseline."""
     before = [i for i in intervals if i.t < first_fault_t]
     during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]

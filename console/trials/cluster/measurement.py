@@ -11,7 +11,7 @@ from console.impact.recovery import Bounds, find_longest_s, list_client_periods,
 from console.impact.thresholds import BASELINE_S, RECOVERED_SHARE, UNEXPLAINED_SHARE
 from console.impact.words import summarize_impact
 from console.model.application import Period
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.error_codes import sum_error_codes
 from console.model.impact_periods import ImpactType, clip_periods, measure_overlap
 from console.trials.checklist import CHART_LEAD_S
@@ -87,7 +87,7 @@ def add_rejoin(
     )
 
 
-def _find_expected_share(capacity: float, baseline: Sequence[Interval], final: Sequence[Interval]) -> float:
+def _find_expected_share(capacity: float, baseline: Sequence[TrafficSample], final: Sequence[TrafficSample]) -> float:
     """Return the fraction of the baseline throughput that the remaining servers should deliver.
 
     Saturation lowers the throughput by as much as it raises the latency. A drop at unchanged latency means that some
@@ -100,7 +100,7 @@ def _find_expected_share(capacity: float, baseline: Sequence[Interval], final: S
     return max(capacity, min(1.0, baseline_ms / final_ms))
 
 
-def _find_median_latency_ms(samples: Sequence[Interval]) -> float | None:
+def _find_median_latency_ms(samples: Sequence[TrafficSample]) -> float | None:
     latencies_ms = []
     for sample in samples:
         if sample.count and sample.percentile is not None:

@@ -9,7 +9,7 @@ from console.impact.lag import is_serving
 from console.impact.measurement import ClientImpact
 from console.impact.thresholds import CATCH_UP_S
 from console.impact.words import round_rate
-from console.model.cluster import Cluster, Interval
+from console.model.cluster import Cluster, TrafficSample
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.fault_record import align_periods
 from console.model.impact_periods import ImpactType, Source
@@ -172,7 +172,7 @@ class Throughput(Pane):
             return [self._build_load_hint()]
         return self._list_traffic_metrics(interval, load_state)
 
-    def _list_traffic_metrics(self, interval: Interval, load_state: LoadState) -> list[Line]:
+    def _list_traffic_metrics(self, interval: TrafficSample, load_state: LoadState) -> list[Line]:
         """Return the rate, its source, the failures and the latency."""
         if load_state in (LoadState.SERVED, LoadState.SQL, LoadState.ZERO):
             source_label = load_state.value
@@ -189,7 +189,7 @@ class Throughput(Pane):
         )  # With no requests, latency looks healthy.
         return [rate, line((source_label, "dim")), failed, latency]
 
-    def _build_rate(self, interval: Interval, unit: str) -> Line:
+    def _build_rate(self, interval: TrafficSample, unit: str) -> Line:
         """Return the latest rate, with the baseline if the two differ significantly."""
         status = build_cluster_status(self.view)
         impact = status.client_impact
@@ -209,7 +209,7 @@ class Throughput(Pane):
             return line(f"{word} at {rate} {unit}", (f", baseline {baseline_rate}", "dim"))
         return line((rate, "strong"), f" {unit}")
 
-    def _build_latency(self, interval: Interval) -> Line:
+    def _build_latency(self, interval: TrafficSample) -> Line:
         """Return the current latency measured by clients, falling back to the p99 reported by stores.
 
         go-ycsb's percentiles are not used, because they are cumulative since startup and would hide a fault.
@@ -235,7 +235,7 @@ class Throughput(Pane):
             parts.append(line(("latency ", "dim"), format_milliseconds(steady_ms)))
         return parts
 
-    def _sample_displayed_interval(self) -> Interval | None:
+    def _sample_displayed_interval(self) -> TrafficSample | None:
         """Return the last workload interval, with its rate rounded and its latency smoothed for display.
 
         This adds the latency to the smoothing history. Repeated calls are harmless, because each interval is added only
@@ -248,7 +248,7 @@ class Throughput(Pane):
         mean_ms = self._sample_displayed_latency_ms(interval)
         return replace(interval, ops=ops, mean_us=None if mean_ms is None else 1000 * mean_ms)
 
-    def _sample_displayed_latency_ms(self, interval: Interval) -> float | None:
+    def _sample_displayed_latency_ms(self, interval: TrafficSample) -> float | None:
         """Return the smoothed mean latency or, during a high-latency period, the value that the diagnosis shows."""
         mean_ms = read_mean_ms(interval)
         if mean_ms is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.impact_periods import ImpactPeriod, Source
 from console.ui.formatting import format_axis_number, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
@@ -28,7 +28,7 @@ POINT_LIFETIME_S = 12.0  # A point is extended until the next one, for at most t
 _GLYPH_BY_SIDES = {
     "lr": "─", "ud": "│", "ld": "╮", "rd": "╭", "lu": "╯", "ru": "╰", "d": "╷", "lud": "┤", "rud": "├", "lru": "┴",
 }  # fmt: skip
-IntervalMeasure = Callable[[Interval], float | None]
+IntervalMeasure = Callable[[TrafficSample], float | None]
 Points = Sequence[tuple[float, float]]  # (time, value) pairs, oldest first.
 Levels = Sequence[int | None]  # Each column's level (see `_Plot`), or None if data is missing.
 
@@ -93,18 +93,18 @@ def draw_throughput_line(measurement: Series, periods: Sequence[ImpactPeriod], n
     return merge_spans(cells)
 
 
-def read_ops(interval: Interval) -> float:
+def read_ops(interval: TrafficSample) -> float:
     """Return the operations per second of an interval."""
     return interval.ops
 
 
-def read_mean_ms(interval: Interval) -> float | None:
+def read_mean_ms(interval: TrafficSample) -> float | None:
     """Return the mean latency of an interval in milliseconds, or None."""
     return None if interval.mean_us is None else interval.mean_us / 1000
 
 
 def average_by_column(
-    intervals: Sequence[Interval], axis: TimeAxis, measure: IntervalMeasure = read_ops
+    intervals: Sequence[TrafficSample], axis: TimeAxis, measure: IntervalMeasure = read_ops
 ) -> list[float | None]:
     """Return the mean value of each column, or None where no interval covers it."""
     step_s = axis.step_s
@@ -165,7 +165,7 @@ def draw_chart(
     return _add_axes(cell_rows, label_by_level, axis_row)
 
 
-def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
+def draw_latencies(intervals: Sequence[TrafficSample], points: Points, axis: TimeAxis, rows: int) -> list[Line]:
     """Draw the mean latency as a curve, with `points` overlaid as a heavy line."""
     top_level = rows - 1
     values = average_by_column(intervals, axis, read_mean_ms)

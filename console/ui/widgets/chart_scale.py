@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
 from console.impact.thresholds import CATCH_UP_S, DEGRADED_SHARE
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.model.impact_periods import ImpactPeriod, Source
 from console.ui.formatting import round_to_two_digits
 
@@ -24,7 +24,7 @@ class Series(Protocol):
     @property
     def source(self) -> Source: ...
     @property
-    def samples(self) -> Sequence[Interval]: ...
+    def samples(self) -> Sequence[TrafficSample]: ...
     @property
     def periods(self) -> Sequence[ImpactPeriod]: ...
     @property

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.cluster import Interval
+from console.model.cluster import TrafficSample
 from console.ui.formatting import format_clock
 from console.ui.styled_text import Span
 
@@ -39,7 +39,7 @@ class TimeAxis(Struct, frozen=True):
 
 
 def scroll_time_axis(
-    intervals: Sequence[Interval], marks: Marks, now: float, columns: int, min_window_s: float = MIN_WINDOW_S
+    intervals: Sequence[TrafficSample], marks: Marks, now: float, columns: int, min_window_s: float = MIN_WINDOW_S
 ) -> TimeAxis:
     """Return a fixed-scale window that fills up from the start of the session and then scrolls.
 
@@ -52,7 +52,7 @@ def scroll_time_axis(
     return TimeAxis(first_column * step_s, (first_column + columns) * step_s, columns)
 
 
-def fit_time_axis(intervals: Sequence[Interval], marks: Marks, columns: int) -> TimeAxis:
+def fit_time_axis(intervals: Sequence[TrafficSample], marks: Marks, columns: int) -> TimeAxis:
     """Return the axis from the first interval to the last interval or mark."""
     began = intervals[0].t - intervals[0].seconds
     return TimeAxis(began, max(began + 1, intervals[-1].t, *(t for t, _ in marks)), columns)
