@@ -12,10 +12,8 @@ A cause has three end times. The first two are infinity while it is active.
 
 `Finding` and `Incident` are serialized, so their fields have fixed names:
 
-- `Finding.alone`: the finding is *strong*, which means that it can open an incident without other evidence.
 - `Finding.is_left_over`: it comes from a remainder.
 - `Finding.again`: the time at which its latest recurrence was seen.
-- `Incident.sure`: the incident is *confirmed*.
 """
 
 from __future__ import annotations
@@ -60,7 +58,7 @@ class Episode:
     @property
     def strength(self) -> EvidenceStrength:
         """The symptom's evidence strength, or HINT if the finding is weak."""
-        return self.row.strength if self.finding.alone else EvidenceStrength.HINT
+        return self.row.strength if self.finding.is_strong else EvidenceStrength.HINT
 
     @property
     def end(self) -> float:
@@ -161,7 +159,7 @@ class Cause:
         for episode in self.episodes:
             if episode.is_remainder and not includes_remainders:
                 continue
-            if episode.finding.alone:
+            if episode.finding.is_strong:
                 candidates.append(episode)
         earliest_onset = min(episode.finding.onset for episode in candidates if episode.is_own)
 
@@ -201,7 +199,7 @@ class Cause:
             return None
         recovered_at = self.evidence_end
         for episode in self.episodes:
-            if not episode.finding.alone:
+            if not episode.finding.is_strong:
                 continue
             if episode.finding.active:
                 return None
@@ -216,7 +214,7 @@ class Cause:
         """
         confirming_sources = set()
         for episode in self.episodes:
-            if not episode.finding.alone or episode.is_aftermath:
+            if not episode.finding.is_strong or episode.is_aftermath:
                 continue
             if episode.is_remainder and episode is not self.root:
                 continue
@@ -274,7 +272,7 @@ def _merge_episode(earlier_finding: Finding, episode: Episode) -> Finding:
         later_finding,
         onset=earlier_finding.onset,
         seen=earlier_finding.seen,
-        alone=earlier_finding.alone or later_finding.alone,
+        is_strong=earlier_finding.is_strong or later_finding.is_strong,
         times=times,
         again=last_seen_at,
         is_aftermath=earlier_finding.is_aftermath,

@@ -323,7 +323,7 @@ def _can_be_root(episode: Episode, t: float) -> bool:
     """
     finding = episode.finding
     if not episode.is_remainder or episode.strength is not EvidenceStrength.SHARED_EFFECT:
-        return finding.alone
+        return finding.is_strong
     return finding.symptom.has(Trait.STALL) and min(episode.end, t) - finding.onset > MOMENT_S
 
 

@@ -153,14 +153,14 @@ def _can_affect(cause: Cause, episode: Episode) -> bool:
         return episode.role in cause.roles
     if symptom_strength in DIRECT_OR_STRONGER:
         return False  # that component has its own problem
-    return any(each.finding.alone and each.finding.component == name for each in cause.episodes)
+    return any(each.finding.is_strong and each.finding.component == name for each in cause.episodes)
 
 
 def reject_too_mild(episode: Episode, cause: Cause, _t: float) -> Relation | None:
     """Keep failing SQL clients out of a cause that only delays a server by milliseconds."""
     if not episode.finding.symptom.has(Trait.SQL) or not cause.components or cause.is_reported:
         return None
-    findings = [each.finding for each in cause.episodes if each.finding.alone and each.finding.component]
+    findings = [each.finding for each in cause.episodes if each.finding.is_strong and each.finding.component]
     is_mild = all(each.symptom.has(Trait.DELAY) and (each.value or 0.0) < MAX_MILD_DELAY_MS for each in findings)
     return Relation.NO_MATCH if is_mild else None
 
@@ -190,7 +190,7 @@ def _was_seen_before(episode: Episode, root: Episode) -> bool:
     is_refusal = finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED)
     if is_refusal and episode.end > root.finding.onset:
         return False
-    slack_s = root.row.timing.slack_s if finding.alone else 0.0
+    slack_s = root.row.timing.slack_s if finding.is_strong else 0.0
     return finding.seen < root.finding.onset - slack_s
 
 
@@ -215,7 +215,7 @@ def join_while_active(episode: Episode, cause: Cause, _t: float) -> Relation | N
     is_simultaneous = timing.is_exact and finding.onset - cause.root.finding.onset <= timing.slack_s
     fits_cause = is_simultaneous or bool(episode.row.indicates & cause.kinds)
     is_direct_evidence = fits_cause and _is_direct_evidence(episode, cause)
-    is_starting = finding.symptom in STARTING_SYMPTOMS and finding.alone
+    is_starting = finding.symptom in STARTING_SYMPTOMS and finding.is_strong
     if is_direct_evidence or is_starting:
         return Relation.OWN
     return Relation.EFFECT

@@ -103,7 +103,7 @@ class Ledger:
             detail: The text for `{detail}` in the symptom's template. It is stored as `Finding.other`.
             fault: For a fact, the diagnosis that it establishes.
             signal: Overrides the symptom's default signal.
-            is_strong: Whether the finding can open an incident. It is stored as `Finding.alone`, and never reset.
+            is_strong: Whether the finding can open an incident. It is never reset.
             is_extreme: Whether it stays strong even on a busy host.
         """
         if component in self._departed_components:  # A removed store no longer affects the cluster.
@@ -124,8 +124,8 @@ class Ledger:
         key = signal.vantage, symptom, component
         onset = min(onset, self._t)
         is_new = key not in self.active
-        finding = Finding(*key, onset=onset, seen=self._t, text="", alone=False) if is_new else self.active[key]
-        has_become_strong = is_strong and not finding.alone
+        finding = Finding(*key, onset=onset, seen=self._t, text="", is_strong=False) if is_new else self.active[key]
+        has_become_strong = is_strong and not finding.is_strong
         if has_become_strong:
             finding = self._promote(finding, onset)
 
@@ -148,7 +148,7 @@ class Ledger:
         Its onset moves forward to `onset`, because the earlier, weak readings may have been noise.
         """
         seen_at = finding.seen if self._t - finding.seen <= MOMENT_S else self._t
-        return replace(finding, alone=True, onset=max(finding.onset, onset), seen=seen_at)
+        return replace(finding, is_strong=True, onset=max(finding.onset, onset), seen=seen_at)
 
     def report_series(
         self, symptom: Symptom, component: str | None, series: Baseline, *, is_strong: bool = True

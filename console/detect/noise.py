@@ -62,7 +62,7 @@ class Noise:
         self._outage_at: float = old_noise._outage_at if old_noise else -CATCH_UP_S
 
         for finding in active:
-            if not finding.alone:
+            if not finding.is_strong:
                 continue
             if finding.symptom.has(Trait.STALL):
                 self._stalled_at = cluster.t

@@ -176,7 +176,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
 
 def may_be_contention(incident: Incident, cluster: Cluster, component: str) -> bool:
     """Return whether the only evidence against a component is small delays on an overloaded host."""
-    findings = [f for f in list_findings(incident, component) if f.alone and f.component == component]
+    findings = [f for f in list_findings(incident, component) if f.is_strong and f.component == component]
     are_small_delays = all(f.symptom.has(Trait.DELAY) and (f.value or 0.0) < MAX_CONTENTION_MS for f in findings)
     return is_host_busy(cluster) and bool(findings) and are_small_delays
 
@@ -188,7 +188,7 @@ def _find_impact_mismatch(incident: Incident, cluster: Cluster, component: str) 
     """
     findings = list_findings(incident, component)
     own = [finding for finding in findings if finding.component == component]
-    deciding = [finding for finding in own if finding.alone] or own
+    deciding = [finding for finding in own if finding.is_strong] or own
     if not deciding or any(finding.symptom not in _MEASURED_DELAYS for finding in deciding):
         return ""
 
@@ -200,7 +200,7 @@ def _find_impact_mismatch(incident: Incident, cluster: Cluster, component: str) 
         return f"a {delay_ms:.0f}ms delay does not account for a stall"
 
     is_indirect = all(SYMPTOMS[finding.symptom].strength is EvidenceStrength.SHARED_EFFECT for finding in deciding)
-    is_minor = not impacts or (delay_ms < MAX_MINOR_DELAY_MS and not any(finding.alone for finding in impacts))
+    is_minor = not impacts or (delay_ms < MAX_MINOR_DELAY_MS and not any(finding.is_strong for finding in impacts))
     if is_minor and is_indirect and may_be_contention(incident, cluster, component):
         return f"the overloaded host accounts for a {delay_ms:.0f}ms delay"
     return ""
@@ -212,7 +212,7 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
     evidence.add_clue(finding.symptom, line)
     if is_silent_end(finding):
         evidence.add_clue(Clue.SILENT_END, line)
-    if not finding.alone and SYMPTOMS[finding.symptom].signal in _NOISY_SIGNALS:
+    if not finding.is_strong and SYMPTOMS[finding.symptom].signal in _NOISY_SIGNALS:
         evidence.weak.add(finding.symptom)
     if finding.symptom in _OUTAGE_SYMPTOMS and finding.times > 1:
         line = format_evidence(finding, began, f"it flapped {finding.times} times")

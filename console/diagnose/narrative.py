@@ -333,17 +333,17 @@ def _is_described_elsewhere(finding: Finding, headline_signature: Signature, *, 
 def _is_evidence(finding: Finding, incident: Incident, signature: Signature) -> bool:
     """Return whether a finding supports the diagnosis.
 
-    A fact, which the platform or PD reported directly, always does. So does a strong finding (`Finding.alone`: it could
+    A fact, which the platform or PD reported directly, always does. So does a strong finding (one that could
     open an incident without other evidence) in an incident that has facts. Otherwise, the signature's weight for the
     symptom decides. If it has none, only a strong finding counts.
     """
     if finding.is_fact:
         return True
-    if finding.alone and incident.facts:
+    if finding.is_strong and incident.facts:
         return True
     if finding.symptom in signature.weights:
         return signature.weights[finding.symptom] > 0
-    return finding.alone
+    return finding.is_strong
 
 
 def _list_strongest_per_signal(findings: Sequence[Finding], signature: Signature) -> list[Finding]:

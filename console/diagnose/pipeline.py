@@ -242,7 +242,7 @@ def affects_clients(incident: Incident) -> bool:
 def _build_span(incident: Incident, pd_members: set[str]) -> FaultSpan:
     """Return an incident's span for attributing client impact.
 
-    Its rank prefers incidents that are open or confirmed (not a `flicker`), and then those with a client symptom.
+    Its rank prefers incidents that are open or confirmed, and then those with a client symptom.
     """
     ended = math.inf if incident.ended is None else incident.ended
     rank = (not incident.flicker, affects_clients(incident))
@@ -254,4 +254,4 @@ def _build_span(incident: Incident, pd_members: set[str]) -> FaultSpan:
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:
     """Return what the ranking depends on, in a form that can be compared between two versions of an incident."""
     findings = (finding for finding in incident.findings if not finding.is_aftermath)
-    return incident.sure, {(finding.key, finding.times, finding.alone) for finding in findings}
+    return incident.sure, {(finding.key, finding.times, finding.is_strong) for finding in findings}

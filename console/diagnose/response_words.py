@@ -99,7 +99,7 @@ def _describe_pd_response(name: str, incident: Incident, cluster: Cluster, *, is
     leader_moved = findings.get(Symptom.LEADER_MOVED)
     successor = leader_moved.other if leader_moved else cluster.leader
 
-    if leader_lost is not None and leader_lost.alone:
+    if leader_lost is not None and leader_lost.is_strong:
         new_leader = None if successor == name else successor
         failover = _describe_failover(leader_lost, new_leader, cluster.t, is_tso_measured=is_tso_measured)
         return f"{name} was the PD leader. {failover}".rstrip()
@@ -142,7 +142,7 @@ def _find_replaced_pd_leader(names: list[str], incident: Incident) -> str | None
 def was_pd_leader(name: str, incident: Incident) -> bool:
     """Return whether PD lost its leader when this member failed."""
     leader_lost = _map_findings(incident, name).get(Symptom.LEADER_LOST)
-    return leader_lost is not None and leader_lost.alone
+    return leader_lost is not None and leader_lost.is_strong
 
 
 def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:

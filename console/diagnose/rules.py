@@ -105,7 +105,7 @@ def _find_evidence_cap(incident: Incident, *, may_be_contention: bool) -> float:
     """Return the highest confidence that the incident's strong findings justify."""
     if not incident.sure:
         return MAX_UNSURE_CONFIDENCE
-    strong = [finding for finding in incident.findings if finding.alone and not finding.is_aftermath]
+    strong = [finding for finding in incident.findings if finding.is_strong and not finding.is_aftermath]
     source_count = len({finding.vantage for finding in strong})
     if may_be_contention:
         return _CAP_BY_SOURCE_COUNT[min(source_count, 1)]
@@ -231,7 +231,7 @@ def _explain_by_facts(incident: Incident, evidence: Evidence) -> ScoredSignature
     else:
         fault = facts[-1].fault or FaultType.UNKNOWN
 
-    effects = [finding for finding in findings if finding.alone and not finding.is_fact]
+    effects = [finding for finding in findings if finding.is_strong and not finding.is_fact]
     effects.sort(key=lambda finding: SYMPTOMS[finding.symptom].strength)
     lines = tuple(format_evidence(f, incident.began, platform=evidence.platform) for f in (*reversed(facts), *effects))
     return ScoredSignature(load_signatures()[fault], evidence, 0.0, lines[:MAX_LINES])

@@ -33,7 +33,7 @@ def evaluate_severity(
         has_stall_symptom = any(finding.symptom.has(Trait.STALL) for finding in incident.findings)
         if has_stall_symptom or impact.source is Source.TIDB:
             return "critical"
-    if any(finding.alone and finding.symptom.has(Trait.CLIENT_IMPACT) for finding in incident.findings):
+    if any(finding.is_strong and finding.symptom.has(Trait.CLIENT_IMPACT) for finding in incident.findings):
         return "warning"
 
     # With no sign of client impact, a fault stays critical only if the impact could not be measured.
@@ -58,7 +58,7 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
     if is_stop_unsettled(incident, cluster.t):
         return True
 
-    strong_symptoms = {finding.symptom for finding in incident.findings if finding.alone}
+    strong_symptoms = {finding.symptom for finding in incident.findings if finding.is_strong}
     for symptom in strong_symptoms:
         is_mere_slowness = SYMPTOMS[symptom].strength is EvidenceStrength.SHARED_EFFECT and not symptom.has(Trait.STALL)
         if not is_mere_slowness or symptom.has(Trait.SQL):

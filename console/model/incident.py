@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from console.util.structs import replace
 
@@ -30,7 +30,7 @@ class Finding(Struct, frozen=True):
 
     `onset` is the estimated start and `seen` is the detection time, both on the session clock. `cleared` is None while
     the symptom is active. `component` is a service name, or None for a cluster-wide symptom such as low throughput.
-    `alone` is True if this finding is enough to open an incident.
+    `is_strong` is True if this finding is enough to open an incident.
     """
 
     vantage: Vantage
@@ -39,7 +39,7 @@ class Finding(Struct, frozen=True):
     onset: float
     seen: float
     text: str
-    alone: bool = True  # strong: enough to open an incident
+    is_strong: bool = field(default=True, name="alone")
     cleared: float | None = None
     value: float | None = None  # the latest metric value, or an exit code
     baseline: float | None = None  # the metric's value before the symptom
@@ -49,6 +49,11 @@ class Finding(Struct, frozen=True):
     again: float | None = None  # the time at which the latest occurrence was seen, if there was more than one
     is_aftermath: bool = False  # began after its cause had ended
     is_left_over: bool = False  # left over from a previous incident
+
+    @property
+    def alone(self) -> bool:
+        """The released name of `is_strong`, which `console.demo` exposes."""
+        return self.is_strong
 
     @property
     def key(self) -> tuple[Vantage, Symptom, str | None]:
@@ -80,8 +85,7 @@ class Incident(Struct, frozen=True):
     findings: tuple[Finding, ...]
     components: tuple[str, ...] = ()
     ended: float | None = None  # None if the incident is open
-    # True if the cause was reported directly, was seen by several sources, or persisted. See `flicker` for an incident
-    # that ends unconfirmed.
+    # True if the cause was reported directly, was seen by several sources, or persisted. See also `flicker`.
     sure: bool = True
     cause_ended: float | None = None
     restarted_before: tuple[str, ...] = ()  # earlier components in the same rolling restart, in order

@@ -164,7 +164,7 @@ def identify_cause(incident: Incident) -> tuple[str, str]:
     """
     own_findings = incident.facts or [f for f in incident.findings if not (f.is_left_over or f.is_aftermath)]
     located_findings = [f for f in own_findings if f.component in incident.components] or own_findings
-    strong = [finding for finding in located_findings if finding.alone or finding.symptom is Symptom.PD_LOST]
+    strong = [finding for finding in located_findings if finding.is_strong or finding.symptom is Symptom.PD_LOST]
     candidates = [finding.symptom for finding in strong or located_findings]
     first = min(candidates, key=_SYMPTOM_ORDER.__getitem__, default=None)
     symptom = "" if first is None else _TICKET_SYMPTOMS.get(first, first).value

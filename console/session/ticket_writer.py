@@ -239,7 +239,7 @@ class TicketWriter:
         incident = diagnosed.incident
         if incident.ended is not None:
             return True
-        strong_symptoms = {finding.symptom for finding in incident.findings if finding.alone}
+        strong_symptoms = {finding.symptom for finding in incident.findings if finding.is_strong}
         if strong_symptoms == {Symptom.MEMORY_LIMITED}:
             return False
         wait_s = SETTLE_S if incident.components else LOCATE_S

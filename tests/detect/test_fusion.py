@@ -179,7 +179,7 @@ def test_repeated_cpu_waits_under_same_load_are_one_incident() -> None:
 
 def test_stale_connection_error_opens_no_new_incident() -> None:
     pause, cut = build(Symptom.PAUSED, "tikv2", 10, 30), build(Symptom.PEERS_LOST, "tikv0", 150, 200)
-    complaint = build(Symptom.CLIENT_NO_CONNECTION, "tikv2", 170, 190, alone=False)
+    complaint = build(Symptom.CLIENT_NO_CONNECTION, "tikv2", 170, 190, is_strong=False)
     assert [i.components for i in fuse(pause, cut, complaint)] == [("tikv2",), ("tikv0",)]
 
 
@@ -197,9 +197,9 @@ def test_single_signal_is_confirmed_after_per_symptom_delay(symptom: Symptom, se
     assert [i.sure for i in fuse(build(symptom, "tikv1", 10, 10 + seconds))] == [is_sure]
 
 
-@pytest.mark.parametrize(("alone", "is_sure"), [(True, True), (False, False)])
-def test_second_signal_confirms_unless_it_is_noise(alone: bool, is_sure: bool) -> None:
-    felt = build(Symptom.CLIENT_SLOW, None, 10, 13, alone=alone)
+@pytest.mark.parametrize(("is_strong", "is_sure"), [(True, True), (False, False)])
+def test_second_signal_confirms_unless_it_is_noise(is_strong: bool, is_sure: bool) -> None:
+    felt = build(Symptom.CLIENT_SLOW, None, 10, 13, is_strong=is_strong)
     assert [i.sure for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), felt)] == [is_sure]
 
 

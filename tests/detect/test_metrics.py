@@ -29,7 +29,9 @@ def list_findings(*clusters: Cluster) -> set[tuple[Symptom, str | None]]:
     detector, ledger = MetricsDetector(), Ledger()
     for cluster in (*(scrape_appends(5.0 * n, {}) for n in range(6)), *clusters):
         run_detector(detector, ledger, cluster)
-    return {(symptom, component) for _, symptom, component in ledger.active if ledger.find(symptom, component).alone}
+    return {
+        (symptom, component) for _, symptom, component in ledger.active if ledger.find(symptom, component).is_strong
+    }
 
 
 def test_slow_appends_on_one_store_indicate_slow_disk() -> None:

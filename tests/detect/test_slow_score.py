@@ -53,7 +53,7 @@ def test_rising_score_opens_a_slow_disk_finding_and_falling_ends_it() -> None:
     rising = [report_scores(t=0, tikv1=1), report_scores(t=10, tikv1=8), report_scores(t=20, tikv1=64)]
     finding = evaluate_scores(*rising)
     assert finding is not None
-    assert finding.alone
+    assert finding.is_strong
     falling = [report_scores(t=30, tikv1=61), report_scores(t=40, tikv1=58), report_scores(t=50, tikv1=55)]
     assert evaluate_scores(*rising, *falling) is None
 
@@ -71,30 +71,30 @@ def test_scores_rising_on_all_stores_are_ignored() -> None:
     assert evaluate_scores(report_scores(t=0, tikv1=1), report_scores(t=10, tikv0=8, tikv1=9, tikv2=16)) is None
 
 
-@pytest.mark.parametrize(("before", "alone"), [(1, True), (82, False)])
-def test_already_high_score_needs_confirmation(before: int, alone: bool) -> None:
+@pytest.mark.parametrize(("before", "is_strong"), [(1, True), (82, False)])
+def test_already_high_score_needs_confirmation(before: int, is_strong: bool) -> None:
     clusters = [report_scores(t=10.0 * n, tikv1=before, appends_per_s=0) for n in range(5)]
     finding = evaluate_scores(*clusters, report_scores(t=50, tikv1=97, appends_per_s=0))
     assert finding is not None
-    assert finding.alone is alone
+    assert finding.is_strong is is_strong
 
 
-@pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
-def test_score_with_stale_metrics_needs_confirmation_on_busy_host(pressure: float, alone: bool) -> None:
+@pytest.mark.parametrize(("pressure", "is_strong"), [(5.0, True), (95.0, False)])
+def test_score_with_stale_metrics_needs_confirmation_on_busy_host(pressure: float, is_strong: bool) -> None:
     before, later = report_scores(t=10, tikv1=1, appends_per_s=70), report_scores(t=30, tikv1=85)
     stores = {name: replace(s, metrics=before.stores[name].metrics) for name, s in later.stores.items()}
     finding = evaluate_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))
     assert finding is not None
-    assert finding.alone is alone
+    assert finding.is_strong is is_strong
 
 
-@pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
-def test_score_before_first_scrape_needs_confirmation_on_busy_host(pressure: float, alone: bool) -> None:
+@pytest.mark.parametrize(("pressure", "is_strong"), [(5.0, True), (95.0, False)])
+def test_score_before_first_scrape_needs_confirmation_on_busy_host(pressure: float, is_strong: bool) -> None:
     finding = evaluate_scores(
         report_scores(t=0, tikv1=1), replace(report_scores(t=10, tikv1=8), observer=Observer(pressure=pressure))
     )
     assert finding is not None
-    assert finding.alone is alone
+    assert finding.is_strong is is_strong
 
 
 def report_link_scores(t: float, scores: dict[int, dict[int, int]], *more: Observation) -> Cluster:
@@ -117,7 +117,7 @@ def test_link_score_needs_confirmation_if_store_has_link_metrics() -> None:
     link_metrics = Observation(10, "tikv1", "metrics", {"net_n/0": 100.0})
     cluster = report_link_scores(10, {0: {1: 16}, 1: {}, 2: {1: 8}}, link_metrics)
     run_detector(detector, ledger, cluster)
-    assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].alone
+    assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].is_strong
 
 
 def test_high_link_scores_identify_affected_store() -> None:

@@ -219,7 +219,7 @@ def test_small_delays_on_an_overloaded_host_count_as_one_source(
 ) -> None:
     findings = (
         Finding(Vantage.PROBE, symptom, "tikv1", 10.0, 11.0, "", value=value),
-        Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", alone=False),
+        Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", is_strong=False),
         Finding(Vantage.PD, Symptom.NETWORK_SCORE, "tikv1", 10.0, 12.0, ""),
     )
     cluster = Cluster(t=40.0, observer=Observer(pressure=pressure))
@@ -245,7 +245,7 @@ def test_delay_is_a_cause_only_if_it_matches_the_client_impact(
 ) -> None:
     findings = [Finding(Vantage.PROBE, symptom, "tikv1", 10.0, 11.0, "", value=delay_ms)]
     if symptom is Symptom.SLOW:
-        findings.append(Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", alone=False))
+        findings.append(Finding(Vantage.PROBE, Symptom.LONG_TAIL, "tikv1", 10.0, 11.0, "", is_strong=False))
     if impact is not None:
         findings.append(Finding(Vantage.WORKLOAD, impact, component=None, onset=10.0, seen=11.0, text=""))
     incident = Incident("i1", 10.0, 11.0, tuple(findings), ("tikv1",))

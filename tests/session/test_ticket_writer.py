@@ -111,7 +111,7 @@ def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIn
         ),
         (build_finding(Symptom.FALLEN), build_finding(Symptom.CPU_LIMITED, fault=FaultType.CPU), "throttled"),
         (build_finding(Symptom.FALLEN), build_finding(Symptom.DELAYED), "slow"),
-        (build_finding(Symptom.HEARTBEAT_LATE), build_finding(Symptom.PD_LOST, alone=False), "pd-lost"),
+        (build_finding(Symptom.HEARTBEAT_LATE), build_finding(Symptom.PD_LOST, is_strong=False), "pd-lost"),
         (build_finding(Symptom.REFUSED, is_left_over=True), build_finding(Symptom.FAR), "far"),
     ],
 )

@@ -52,7 +52,7 @@ INCIDENT = Incident(
             FAULT_AT,
             FAULT_AT + 2.1,
             "ops/s fell from 9,800 to 6,100",
-            alone=False,
+            is_strong=False,
         ),
         Finding(
             Vantage.PD, Symptom.DISCONNECTED, "tikv1", FAULT_AT, FAULT_AT + 17.2, "PD reports tikv1 as Disconnected"

@@ -14,7 +14,7 @@ class FakeKillSwitch:
     def __init__(self) -> None:
         self.pulls = 0
         self.reverting = False
-        self.pulled, self.alone = threading.Event(), threading.Event()
+        self.pulled, self.is_strong = threading.Event(), threading.Event()
 
     def pull(self) -> None:
         self.pulls += 1
@@ -32,7 +32,7 @@ async def wait_for(happened: threading.Event) -> bool:
 
 async def test_kill_switch_runs_on_the_loop_and_only_once_at_a_time() -> None:
     switch = FakeKillSwitch()
-    path = KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=2)
+    path = KillPath(switch.pull, switch.is_done, switch.is_strong.set, timeout_s=2)
     path.pull_switch()
     assert await wait_for(switch.pulled)
     path.pull_switch()
@@ -41,21 +41,21 @@ async def test_kill_switch_runs_on_the_loop_and_only_once_at_a_time() -> None:
         if thread.name == "kill switch":
             await asyncio.to_thread(thread.join, 20)
     assert switch.pulls == 1
-    assert not switch.alone.is_set()
+    assert not switch.is_strong.is_set()
 
 
 async def test_kill_switch_bypasses_a_stuck_loop() -> None:
     switch = FakeKillSwitch()
-    KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=0.01).pull_switch()
-    assert switch.alone.wait(20), "the event loop is blocked here"
+    KillPath(switch.pull, switch.is_done, switch.is_strong.set, timeout_s=0.01).pull_switch()
+    assert switch.is_strong.wait(20), "the event loop is blocked here"
     assert switch.pulls == 0
 
 
 async def test_kill_switch_bypasses_loop_that_hangs_later() -> None:
     switch = FakeKillSwitch()
-    KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=0.2).pull_switch()
+    KillPath(switch.pull, switch.is_done, switch.is_strong.set, timeout_s=0.2).pull_switch()
     assert await wait_for(switch.pulled)
-    assert switch.alone.wait(20)
+    assert switch.is_strong.wait(20)
 
 
 async def test_kill_switch_reverts_despite_a_failure() -> None:
@@ -64,5 +64,5 @@ async def test_kill_switch_reverts_despite_a_failure() -> None:
     def raise_error() -> None:
         raise KeyError("no screen")
 
-    KillPath(raise_error, switch.is_done, switch.alone.set, timeout_s=10).pull_switch()
-    assert await wait_for(switch.alone)
+    KillPath(raise_error, switch.is_done, switch.is_strong.set, timeout_s=10).pull_switch()
+    assert await wait_for(switch.is_strong)

@@ -123,7 +123,7 @@ class PdLeaderDetector(Detector):
         """Check for leader loss and leader changes."""
         _evaluate_leader_loss(cluster, ledger)
         for finding in ledger.active.values():
-            if finding.alone and finding.component in cluster.members:
+            if finding.is_strong and finding.component in cluster.members:
                 self._failed_at[finding.component] = cluster.t
             if finding.symptom is Symptom.LEADER_LOST and cluster.t - finding.onset > MAX_FAILOVER_S:
                 self._lacked_quorum_at = cluster.t

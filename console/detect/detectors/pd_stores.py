@@ -74,7 +74,7 @@ def _find_failure_onset(name: str, ledger: Ledger) -> float:
 
     Leaders that moved away before this time did not move because of the failure.
     """
-    findings = (f for f in ledger.active.values() if f.component == name and f.alone)
+    findings = (f for f in ledger.active.values() if f.component == name and f.is_strong)
     onsets = (f.onset for f in findings if SYMPTOMS[f.symptom].indicates in (Kind.OUTAGE, Kind.PEER_LINK))
     return min(onsets, default=-math.inf)
 

@@ -60,7 +60,7 @@ def is_sql_incident(incident: Incident, cluster: Cluster) -> bool:
     """Return whether SQL clients are failing, and no server is known to be down."""
     if incident.facts or not (cluster.sql.samples or cluster.sql.rounds):
         return False
-    symptoms = {finding.symptom for finding in incident.findings if finding.alone}
+    symptoms = {finding.symptom for finding in incident.findings if finding.is_strong}
     has_lost_traffic = not incident.components and not symptoms.isdisjoint((Symptom.STALLED, Symptom.FALLEN))
     return has_lost_traffic or any(symptom.has(Trait.SQL) for symptom in symptoms)
 
@@ -74,7 +74,7 @@ def explain_sql_incident(incident: Incident, cluster: Cluster) -> SqlExplanation
         del hops[Layer.STORES]
     facts = _Facts(
         cluster=cluster,
-        symptoms=frozenset(finding.symptom for finding in incident.findings if finding.alone and finding.active),
+        symptoms=frozenset(finding.symptom for finding in incident.findings if finding.is_strong and finding.active),
         rates=rates or _NO_RATES,
         hops=hops,
         inspection=inspection if inspection is not None and inspection.t >= incident.began else SqlInspection(),
