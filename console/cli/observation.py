@@ -91,7 +91,9 @@ async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_
                 return False
             complete_at = view.now
         have_detectors_run = view.now - complete_at >= DETECTION_S
-        return have_detectors_run and all(incident.sure or incident.ended is not None for incident in view.incidents)
+        return have_detectors_run and all(
+            incident.is_confirmed or incident.ended is not None for incident in view.incidents
+        )
 
     await session.wait_until(is_evaluated, timeout_s)
 

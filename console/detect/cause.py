@@ -236,7 +236,7 @@ class Cause:
             findings=self._merge_findings(),
             components=tuple(sorted(self.components)),
             ended=identity.recovered_at,
-            sure=identity.is_confirmed,
+            is_confirmed=identity.is_confirmed,
             cause_ended=None if end == math.inf else end,
             restarted_before=identity.restarted_before,
             domain=find_failed_domain(self.root.domains, self.components),

@@ -253,7 +253,7 @@ class Fusion:
     def _find_previous_incident(self, own_id: str, onset: float) -> Incident | None:
         """Return the newest other confirmed incident that began before `onset`."""
         for incident in reversed(self._incidents.values()):
-            if incident.id != own_id and incident.sure and incident.began < onset:
+            if incident.id != own_id and incident.is_confirmed and incident.began < onset:
                 return incident
         return None
 

@@ -50,7 +50,7 @@ def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bo
     )
     return (
         incident.ended is None,
-        incident.sure,
+        incident.is_confirmed,
         incident.cause_ended is None,
         has_client_impact,
         SEVERITIES.index(diagnosis.severity),
@@ -71,7 +71,7 @@ def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: Diagnose
 
 def _is_suspicion(diagnosed_incident: DiagnosedIncident) -> bool:
     """Return whether an incident is unconfirmed, or is both undiagnosed and harmless."""
-    if not diagnosed_incident.incident.sure:
+    if not diagnosed_incident.incident.is_confirmed:
         return True
     diagnosis = diagnosed_incident.diagnosis
     return diagnosis.fault == FaultType.UNKNOWN and diagnosis.severity == "info"
@@ -254,4 +254,4 @@ def _build_span(incident: Incident, pd_members: set[str]) -> FaultSpan:
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:
     """Return what the ranking depends on, in a form that can be compared between two versions of an incident."""
     findings = (finding for finding in incident.findings if not finding.is_aftermath)
-    return incident.sure, {(finding.key, finding.times, finding.is_strong) for finding in findings}
+    return incident.is_confirmed, {(finding.key, finding.times, finding.is_strong) for finding in findings}

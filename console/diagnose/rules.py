@@ -103,7 +103,7 @@ def calibrate_confidence(probability: float, incident: Incident, *, is_settled: 
 
 def _find_evidence_cap(incident: Incident, *, may_be_contention: bool) -> float:
     """Return the highest confidence that the incident's strong findings justify."""
-    if not incident.sure:
+    if not incident.is_confirmed:
         return MAX_UNSURE_CONFIDENCE
     strong = [finding for finding in incident.findings if finding.is_strong and not finding.is_aftermath]
     source_count = len({finding.vantage for finding in strong})

@@ -50,7 +50,7 @@ def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Clust
     This covers an unconfirmed symptom, a stop that may be a restart, extra load with no client impact, and unexplained
     slowness on a busy host.
     """
-    if not incident.sure:
+    if not incident.is_confirmed:
         return True
     has_client_symptom = any(finding.symptom.has(Trait.CLIENT_IMPACT) for finding in incident.findings)
     if best_hypothesis.fault in LOAD_FAULTS and not has_client_symptom:

@@ -82,8 +82,10 @@ class BaselinePhase:
         deadline = self._context.now() + MAX_SETTLING_S
         samples = self._state.samples
         while samples and samples[-1].deviating and self._context.now() < deadline:
-            is_sure = any(incident.sure and incident.ended is None for incident in self._context.list_incidents())
-            if is_sure or not await self._wait_for(POLL_S):
+            is_confirmed = any(
+                incident.is_confirmed and incident.ended is None for incident in self._context.list_incidents()
+            )
+            if is_confirmed or not await self._wait_for(POLL_S):
                 return
 
     async def _wait_for_steady_rate(self, first_index: int) -> int:

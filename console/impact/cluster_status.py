@@ -144,7 +144,7 @@ def build_cluster_status(view: View) -> ClusterStatus:
 
     lost_components = set()
     for name, component_status in unhealthy_components.items():
-        is_confirmed_lost = component_status.is_lost and component_status.is_sure
+        is_confirmed_lost = component_status.is_lost and component_status.is_confirmed
         if is_confirmed_lost or is_unable_to_lead(view.cluster, name):
             lost_components.add(name)
 
@@ -191,7 +191,7 @@ def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) ->
                 statuses[health.name] = observed_status
     unhealthy_components = dict(statuses)
     # Later entries take precedence: ongoing causes over cleared ones, and confirmed causes over suspected ones.
-    for cause in sorted(causes, key=lambda each: (not each.is_over, each.incident.sure)):
+    for cause in sorted(causes, key=lambda each: (not each.is_over, each.incident.is_confirmed)):
         diagnosis = cause.diagnosis
         for name in cause.incident.components or diagnosis.component.split(","):
             if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
@@ -199,8 +199,8 @@ def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) ->
             component_status = _choose_status(cause, name, statuses.get(name))
             if diagnosis.fault in _GRACEFUL_SHUTDOWNS and component_status.is_lost and _is_running(cluster, name):
                 component_status = STOPPING
-            if not cause.incident.sure:
-                component_status = replace(component_status, is_sure=False)
+            if not cause.incident.is_confirmed:
+                component_status = replace(component_status, is_confirmed=False)
             unhealthy_components[name] = component_status
     return unhealthy_components
 
@@ -327,7 +327,7 @@ def _name_domain(state: State, causes: Sequence[OpenCause], unhealthy: Mapping[s
     present = {name: status for name, status in unhealthy.items() if not status.is_over}
     for cause in causes:
         domain = cause.incident.domain
-        if domain is None or not cause.incident.sure or cause.is_over:
+        if domain is None or not cause.incident.is_confirmed or cause.is_over:
             continue
         if domain.servers >= present.keys():
             is_down = all(name in present and present[name].is_lost for name in domain.servers)
@@ -343,7 +343,7 @@ def _name_loss(statuses: Iterable[ComponentStatus]) -> str:
 def _evaluate_servers(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> State | None:
     """Return the state for the worst server status, such as `2 stores down`, or None if all servers are healthy."""
     present = {name: status for name, status in unhealthy_components.items() if not status.is_over}
-    confirmed_names = {name for name, status in present.items() if status.is_sure}
+    confirmed_names = {name for name, status in present.items() if status.is_confirmed}
     lost = {name: present[name] for name in confirmed_names if present[name].is_lost}
     return (
         _summarize_lost_servers(cluster, lost)

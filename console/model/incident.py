@@ -86,10 +86,15 @@ class Incident(Struct, frozen=True):
     components: tuple[str, ...] = ()
     ended: float | None = None  # None if the incident is open
     # True if the cause was reported directly, was seen by several sources, or persisted. See also `flicker`.
-    sure: bool = True
+    is_confirmed: bool = field(default=True, name="sure")
     cause_ended: float | None = None
     restarted_before: tuple[str, ...] = ()  # earlier components in the same rolling restart, in order
     domain: Domain | None = None  # the zone or host in which most or all servers are affected
+
+    @property
+    def sure(self) -> bool:
+        """The released name of `is_confirmed`, which `console.demo` exposes."""
+        return self.is_confirmed
 
     @property
     def facts(self) -> list[Finding]:
@@ -99,7 +104,7 @@ class Incident(Struct, frozen=True):
     @property
     def flicker(self) -> bool:
         """Whether the incident ended without being confirmed."""
-        return self.ended is not None and not self.sure
+        return self.ended is not None and not self.is_confirmed
 
     @property
     def began_before_session(self) -> bool:

@@ -135,7 +135,7 @@ class IncidentChanges:
         """Return at most one change per incident."""
         changes = []
         for incident in incidents:
-            state = (len(incident.find_detection_times()), incident.ended is not None, incident.sure)
+            state = (len(incident.find_detection_times()), incident.ended is not None, incident.is_confirmed)
             before = self._last_states.get(incident.id)
             self._last_states[incident.id] = state
             if before != state:

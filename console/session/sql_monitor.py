@@ -89,7 +89,7 @@ class SqlMonitor:
 
     def _has_incident(self) -> bool:
         pipeline = self._resources.pipeline
-        active = (each for each in pipeline.detection.incidents if each.cause_ended is None and each.sure)
+        active = (each for each in pipeline.detection.incidents if each.cause_ended is None and each.is_confirmed)
         return any(is_sql_incident(incident, pipeline.cluster) for incident in active)
 
     async def _find_endpoint(self) -> str:

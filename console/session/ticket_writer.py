@@ -221,7 +221,7 @@ class TicketWriter:
         diagnosis = diagnosed.diagnosis
         before = self._written.get(incident.id)
         if before is None:
-            is_confirmed = incident.sure
+            is_confirmed = incident.is_confirmed
             return is_confirmed and diagnosis.severity != "info"
         if before.has_incident_ended and self._ticket_book.incidents[before.ticket_id][-1] != incident.id:
             return False  # a later occurrence has taken over its ticket
@@ -382,7 +382,7 @@ class TicketWriter:
         incidents = [each.incident for each in self._diagnosed()]
         # Without an incident, ORANGE only means that there is no load.
         is_healthy = evaluate_level(self._resources.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
-        if not is_healthy or any(incident.ended is None and incident.sure for incident in incidents):
+        if not is_healthy or any(incident.ended is None and incident.is_confirmed for incident in incidents):
             return
         db = self._resources.database
         now = self._resources.clock.wall()

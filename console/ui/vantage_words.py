@@ -126,7 +126,7 @@ def choose_status_tone(component_status: ComponentStatus) -> str:
     if component_status.is_over:
         return "info"
     is_cut = component_status.link_state in (LinkState.CUT, LinkState.UNUSED)
-    return "bad" if is_cut and component_status.is_sure else "warn"
+    return "bad" if is_cut and component_status.is_confirmed else "warn"
 
 
 def choose_status_glyph(component_status: ComponentStatus) -> Span:

@@ -201,7 +201,7 @@ def test_constant_delay_is_detected_as_latency_on_busy_host(seed: int) -> None:
     assert detection.incidents == ()
     (found,) = feed_all(detection, delay_store(stream, chance, start=75, end=90, delay_ms=100))
     assert found.components == ("tikv1",)
-    assert found.sure
+    assert found.is_confirmed
     assert Symptom.DELAYED in {f.symptom for f in found.findings}
 
 
@@ -228,7 +228,7 @@ def test_slow_responses_with_low_rtt_stay_unconfirmed_on_busy_host(seed: int) ->
             detection,
             delay_store(stream, chance, start=second, end=second + 1, delay_ms=chance.choice((0, 60, 150, 300))),
         )
-    assert not any(i.sure for i in detection.incidents)
+    assert not any(i.is_confirmed for i in detection.incidents)
 
 
 @pytest.mark.thorough
@@ -244,27 +244,29 @@ def test_latency_incident_ends_even_if_host_gets_busier(seed: int) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("pressure", "mean_us", "sure"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)])
+@pytest.mark.parametrize(
+    ("pressure", "mean_us", "is_confirmed"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)]
+)
 def test_busy_host_raises_client_latency_threshold(
-    well: tuple[Detection, Stream], pressure: float, mean_us: int, sure: bool
+    well: tuple[Detection, Stream], pressure: float, mean_us: int, is_confirmed: bool
 ) -> None:
     detection, stream = well
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
     stream.mean_us = mean_us
-    assert [i.sure for i in feed_all(detection, stream.run(40, 70))] == [True] * sure
+    assert [i.is_confirmed for i in feed_all(detection, stream.run(40, 70))] == [True] * is_confirmed
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("pressure", "shares", "sure"),
+    ("pressure", "shares", "is_confirmed"),
     [(5, (0.45,), True), (90, (0.45,), False), (90, (0.1,), True), (90, (0.45, 0.1), True)],
 )
 def test_halved_throughput_is_tolerated_on_busy_host(
-    well: tuple[Detection, Stream], pressure: float, shares: tuple[float, ...], sure: bool
+    well: tuple[Detection, Stream], pressure: float, shares: tuple[float, ...], is_confirmed: bool
 ) -> None:
     detection, stream = well
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
     for step, share in enumerate((*shares, 1.0)):
         stream.ops = int(share * BASELINE_OPS)
         feed_all(detection, stream.run(40 + 20 * step, 60 + 20 * step))
-    assert [i.sure for i in detection.incidents] == [True] * sure
+    assert [i.is_confirmed for i in detection.incidents] == [True] * is_confirmed

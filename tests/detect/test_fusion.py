@@ -184,7 +184,7 @@ def test_stale_connection_error_opens_no_new_incident() -> None:
 
 
 @pytest.mark.parametrize(
-    ("symptom", "seconds", "is_sure"),
+    ("symptom", "seconds", "is_confirmed"),
     [
         (Symptom.CPU_WAITS, 5, False),
         (Symptom.CPU_WAITS, 10, True),
@@ -193,14 +193,14 @@ def test_stale_connection_error_opens_no_new_incident() -> None:
         (Symptom.PAUSED, 1, True),
     ],
 )
-def test_single_signal_is_confirmed_after_per_symptom_delay(symptom: Symptom, seconds: int, is_sure: bool) -> None:
-    assert [i.sure for i in fuse(build(symptom, "tikv1", 10, 10 + seconds))] == [is_sure]
+def test_single_signal_is_confirmed_after_per_symptom_delay(symptom: Symptom, seconds: int, is_confirmed: bool) -> None:
+    assert [i.is_confirmed for i in fuse(build(symptom, "tikv1", 10, 10 + seconds))] == [is_confirmed]
 
 
-@pytest.mark.parametrize(("is_strong", "is_sure"), [(True, True), (False, False)])
-def test_second_signal_confirms_unless_it_is_noise(is_strong: bool, is_sure: bool) -> None:
+@pytest.mark.parametrize(("is_strong", "is_confirmed"), [(True, True), (False, False)])
+def test_second_signal_confirms_unless_it_is_noise(is_strong: bool, is_confirmed: bool) -> None:
     felt = build(Symptom.CLIENT_SLOW, None, 10, 13, is_strong=is_strong)
-    assert [i.sure for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), felt)] == [is_sure]
+    assert [i.is_confirmed for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), felt)] == [is_confirmed]
 
 
 def test_rolling_restart_incidents_list_earlier_restarts() -> None:

@@ -21,19 +21,19 @@ def build_kill(cause_ended: float | None = None, ended: float | None = None) -> 
     return DiagnosedIncident(incident, Diagnosis("kill", "tikv1", 0.98, "", (), "", severity="critical"))
 
 
-def build_other(fault: str, *, sure: bool, severity: str = "info") -> DiagnosedIncident:
-    incident = Incident("i2", 5.0, 5.0, (), ("pd1",), sure=sure)
+def build_other(fault: str, *, is_confirmed: bool, severity: str = "info") -> DiagnosedIncident:
+    incident = Incident("i2", 5.0, 5.0, (), ("pd1",), is_confirmed=is_confirmed)
     return DiagnosedIncident(incident, Diagnosis(fault, "pd1", 0.1, "", (), "", severity=severity))
 
 
 @pytest.mark.parametrize(
     ("other", "while_open", "afterwards"),
     [
-        (build_other("unknown", sure=False), False, False),
-        (build_other("unknown", sure=True), False, False),
-        (build_other("latency", sure=False), False, True),
-        (build_other("latency", sure=True), True, True),
-        (build_other("unknown", sure=True, severity="critical"), True, True),
+        (build_other("unknown", is_confirmed=False), False, False),
+        (build_other("unknown", is_confirmed=True), False, False),
+        (build_other("latency", is_confirmed=False), False, True),
+        (build_other("latency", is_confirmed=True), True, True),
+        (build_other("unknown", is_confirmed=True, severity="critical"), True, True),
     ],
     ids=["nameless", "nameless and harmless", "named", "sure", "harmful"],
 )
@@ -46,19 +46,19 @@ def test_only_confirmed_known_or_critical_fault_displaces_open_incident(
 
 
 def test_recovering_confirmed_incident_outranks_unconfirmed_one() -> None:
-    assert rank_incident(build_kill(9.0)) > rank_incident(build_other("latency", sure=False))
+    assert rank_incident(build_kill(9.0)) > rank_incident(build_other("latency", is_confirmed=False))
 
 
 def test_suspected_incident_is_diagnosed_only_once_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
-    pipeline: Any = SimpleNamespace(diagnosed=(build_kill(9.0, 12.0), build_other("unknown", sure=False)))
+    pipeline: Any = SimpleNamespace(diagnosed=(build_kill(9.0, 12.0), build_other("unknown", is_confirmed=False)))
     diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0), streaming=False)
     policy = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, AsyncMock(), Path())
     policy.follow_incidents(13.0)
     diagnoser.answer_by_rules.reset_mock()
     assert policy.follow_incidents(14.0) == []
     diagnoser.answer_by_rules.assert_not_called()
-    firm = build_other("latency", sure=True)
+    firm = build_other("latency", is_confirmed=True)
     pipeline.diagnosed = (pipeline.diagnosed[0], firm)
     assert policy.follow_incidents(15.0) == [firm]
     diagnoser.answer_by_rules.assert_called_once_with(firm)

@@ -128,12 +128,12 @@ async def test_unsteady_cluster_gets_no_injection() -> None:
     assert world.calls == []
 
 
-@pytest.mark.parametrize(("is_sure", "status"), [(False, Status.CONFIRMED), (True, Status.FAILED)])
-async def test_baseline_waits_only_for_unconfirmed_incident(is_sure: bool, status: Status) -> None:
+@pytest.mark.parametrize(("is_confirmed", "status"), [(False, Status.CONFIRMED), (True, Status.FAILED)])
+async def test_baseline_waits_only_for_unconfirmed_incident(is_confirmed: bool, status: Status) -> None:
     class DoubtedWorld(FakeWorld):
         def list_incidents(self) -> Sequence[Incident]:
             silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", 0.0, 0.0, "silent")
-            early = Incident("i0", 0.0, 0.0, (silence,), ("tikv0",), sure=is_sure)
+            early = Incident("i0", 0.0, 0.0, (silence,), ("tikv0",), is_confirmed=is_confirmed)
             return [early] if self.t < 30 else super().list_incidents()
 
     run = await run_experiment(DoubtedWorld())

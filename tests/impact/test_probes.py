@@ -63,7 +63,7 @@ class UnheardClient:
 def check_stall(act: str, seed: int) -> None:
     run = UnheardClient(seed)
     true_s = run.stage(act, f"tikv{seed % 3}", after_s=11 + 0.37 * seed)
-    (diagnosed,) = (j for j in run.pipeline.diagnosed if j.incident.sure)
+    (diagnosed,) = (j for j in run.pipeline.diagnosed if j.incident.is_confirmed)
     narrative = diagnosed.diagnosis.narrative
     assert abs(diagnosed.diagnosis.stalled_s - true_s) <= MAX_ERROR_S, narrative
     assert (" stalled for " in narrative) == (true_s > 0)

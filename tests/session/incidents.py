@@ -11,7 +11,7 @@ WALL_OFFSET = 10_000.0
 
 
 def build_diagnosed_incident(
-    id_: str = "i1", severity: str = "critical", *, sure: bool = True, over: float | None = None
+    id_: str = "i1", severity: str = "critical", *, is_confirmed: bool = True, over: float | None = None
 ) -> DiagnosedIncident:
     findings = (
         Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 100.0, 100.0, "refuses connections"),
@@ -21,5 +21,14 @@ def build_diagnosed_incident(
         "kill", "tikv1", 0.9, "it was killed", (Hypothesis("kill", "tikv1", 0.9),), "start it", severity=severity
     )
     return DiagnosedIncident(
-        Incident(id_, began=100.0, opened=100.0, findings=findings, components=("tikv1",), ended=over, sure=sure), said
+        Incident(
+            id_,
+            began=100.0,
+            opened=100.0,
+            findings=findings,
+            components=("tikv1",),
+            ended=over,
+            is_confirmed=is_confirmed,
+        ),
+        said,
     )

@@ -144,7 +144,7 @@ async def test_the_same_fault_before_the_recovery_reopens_its_ticket(world: Tick
 def build_unlocated_incident(id_: str, began: float, ended: float | None = None) -> DiagnosedIncident:
     stalled = Finding(Vantage.WORKLOAD, Symptom.STALLED, "", began, began, "no requests complete")
     unknown = Diagnosis("unknown", "cluster", 0.3, "clients stall", (), "", severity="critical")
-    return DiagnosedIncident(Incident(id_, began, began, (stalled,), (), ended, sure=True), unknown)
+    return DiagnosedIncident(Incident(id_, began, began, (stalled,), (), ended, is_confirmed=True), unknown)
 
 
 async def test_incidents_with_an_unknown_component_never_share_a_ticket(world: TicketSession) -> None:
@@ -183,9 +183,9 @@ async def test_ticket_timestamps_narrative_and_clears_action_when_over(world: Ti
 
 async def test_minor_incident_gets_no_ticket(world: TicketSession) -> None:
     world.seen = [
-        build_diagnosed_incident("a", sure=False),
+        build_diagnosed_incident("a", is_confirmed=False),
         build_diagnosed_incident("b", "info"),
-        build_diagnosed_incident("c", sure=False, over=101.0),
+        build_diagnosed_incident("c", is_confirmed=False, over=101.0),
     ]
     assert await world.update_tickets() == ()
 
@@ -194,7 +194,7 @@ async def test_incident_confirmed_without_event_gets_ticket(
     world: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ticket_writer, "BEAT_S", 0.01)
-    world.seen = [build_diagnosed_incident(sure=False)]
+    world.seen = [build_diagnosed_incident(is_confirmed=False)]
     task = asyncio.create_task(world.writer.run())
     await asyncio.sleep(0.05)
     world.seen = [build_diagnosed_incident()]

@@ -232,7 +232,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
 async def test_diagnosis_of_a_false_alarm_is_withdrawn() -> None:
     view = fakes.build_diagnosed()
     assert "withdrawn" not in await read_pane(view, "#diagnosis")
-    nothing = tuple(replace(i, ended=NOW, sure=False) for i in view.incidents)
+    nothing = tuple(replace(i, ended=NOW, is_confirmed=False) for i in view.incidents)
     assert "withdrawn: false alarm" in await read_pane(replace(view, incidents=nothing), "#diagnosis")
 
 

@@ -419,7 +419,7 @@ async def search_records(request: AdviceRequest) -> list[Fact]:
 
 async def suggest_next(request: AdviceRequest) -> list[Fact]:
     """Suggest how to fix an open incident. If there is none, suggest an experiment to run next."""
-    if request.cluster_view is not None and any(i.ended is None and i.sure for i in request.view.incidents):
+    if request.cluster_view is not None and any(i.ended is None and i.is_confirmed for i in request.view.incidents):
         return describe_repair(request)
     return await suggest_experiment(request)
 

@@ -37,7 +37,7 @@ def _find_incident(request: AdviceRequest) -> _Subject | None:
     if request.sources.in_drill:
         return None
     view = request.view
-    diagnosed_incidents = [i for i in view.incidents if i.sure and i.id in view.verdicts]
+    diagnosed_incidents = [i for i in view.incidents if i.is_confirmed and i.id in view.verdicts]
     if not diagnosed_incidents:
         return None
 

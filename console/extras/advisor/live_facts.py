@@ -32,7 +32,7 @@ _INJECTING_ACTIONS = {"inject", "experiments", "confirm"}
 
 
 def _list_open(view: View) -> list[Incident]:
-    return [i for i in view.incidents if i.ended is None and i.sure]
+    return [i for i in view.incidents if i.ended is None and i.is_confirmed]
 
 
 def describe_open_incidents(request: AdviceRequest) -> list[Fact]:
@@ -54,7 +54,7 @@ def describe_open_incidents(request: AdviceRequest) -> list[Fact]:
         return facts + [_explain_incident(incident, view) for incident in shown_incidents]
 
     facts = facts or describe_cluster_state(request)
-    ended_incidents = [i for i in view.incidents if i.ended is not None and i.sure]
+    ended_incidents = [i for i in view.incidents if i.ended is not None and i.is_confirmed]
     if ended_incidents:
         facts.append(_explain_incident(ended_incidents[-1], view))
     return facts
@@ -99,7 +99,7 @@ def describe_latest_incident(request: AdviceRequest) -> list[Fact]:
     """Return the latest incident without the recommended action."""
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill")]
-    confirmed_incidents = [i for i in request.view.incidents if i.sure]
+    confirmed_incidents = [i for i in request.view.incidents if i.is_confirmed]
     candidates = _list_open(request.view) or confirmed_incidents
     if not candidates:
         return []

@@ -166,7 +166,7 @@ def _find_best_match(question: Question, view: View | None) -> tuple[Match | Non
 
 
 def _has_incident(view: View) -> bool:
-    return any(i.ended is None and i.sure for i in view.incidents)
+    return any(i.ended is None and i.is_confirmed for i in view.incidents)
 
 
 def _stays_with_ticket(match: Match | None) -> bool:

@@ -77,7 +77,7 @@ class _Stage(Struct, frozen=True):
         alarms = []
         for diagnosed in self.session.diagnosed:
             diagnosis = diagnosed.diagnosis
-            if diagnosed.incident.sure and SEVERITIES.index(diagnosis.severity) >= min_severity:
+            if diagnosed.incident.is_confirmed and SEVERITIES.index(diagnosis.severity) >= min_severity:
                 alarms.append(f"{diagnosis.fault} of {diagnosis.component}")
         return alarms
 

@@ -80,7 +80,7 @@ def _has_client_impact(incident: Incident) -> bool:
 
 def list_open(incidents: Sequence[Incident]) -> list[Incident]:
     """Return the open, confirmed incidents. Only these affect the health level."""
-    return [incident for incident in incidents if incident.ended is None and incident.sure]
+    return [incident for incident in incidents if incident.ended is None and incident.is_confirmed]
 
 
 def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[HealthProblem]:

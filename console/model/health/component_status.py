@@ -39,7 +39,7 @@ class ComponentStatus(Struct, frozen=True):
     detail: str = ""
     links: Links = Links.NONE  # the links that `link_state` applies to
     link_state: LinkState = LinkState.WELL
-    is_sure: bool = True
+    is_confirmed: bool = True
     is_over: bool = False  # the cause has cleared, but the component is still recovering
 
     @property
@@ -63,7 +63,7 @@ SILENT = build_down_status("silent")
 STOPPING = ComponentStatus("stopping")  # shutting down, but may still be serving
 CUT_OFF = ComponentStatus("isolated", "from all", Links.ALL, LinkState.CUT)
 IMPAIRED = ComponentStatus("impaired")
-UNSEEN = ComponentStatus("no symptom", "now", is_sure=False)  # the fault is active, but its symptoms have cleared
+UNSEEN = ComponentStatus("no symptom", "now", is_confirmed=False)  # the fault is active, but its symptoms have cleared
 RECOVERING = ComponentStatus("recovering", is_over=True)
 # Joining and leaving are not problems, so they are treated like a cleared cause.
 JOINING = ComponentStatus("joining", is_over=True)

@@ -284,7 +284,7 @@ def _attribute_incidents(
 
     for each in diagnosed:
         incident = each.incident
-        is_confirmed = incident.sure
+        is_confirmed = incident.is_confirmed
         # A consistency violation is not a server failure; the check that found it reports it.
         if incident.id in attributed_ids or not is_confirmed or incident.component == CHECKED_COMPONENT:
             continue

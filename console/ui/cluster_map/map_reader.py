@@ -406,7 +406,7 @@ class MapReader:
 
 def _name_status(status: ComponentStatus) -> Span:
     """Return the styled status word, with a question mark if the status is unconfirmed."""
-    word = status.word if status.is_sure or status is UNSEEN else f"{status.word}?"
+    word = status.word if status.is_confirmed or status is UNSEEN else f"{status.word}?"
     return word, choose_status_tone(status)
 
 
@@ -416,7 +416,7 @@ def _describe_leaders(count: int | None) -> str:
 
 def _rank_status(component_status: ComponentStatus) -> tuple[bool, bool, int]:
     """Return a sort key that puts the most severe status first: ongoing, then confirmed, then the worst link state."""
-    return component_status.is_over, not component_status.is_sure, component_status.link_state.value
+    return component_status.is_over, not component_status.is_confirmed, component_status.link_state.value
 
 
 def _group_stores(cluster: Cluster, stores: Sequence[str], zones: Mapping[str, str]) -> Mapping[str, list[str]]:

@@ -165,7 +165,7 @@ def _is_dim(cell: Span) -> bool:
 
 def format_server_name(name: str, status: ComponentStatus | None, *, is_selected: bool, is_injected: bool) -> Line:
     """Style a server name. Only failures are highlighted. The selection is shown by a pointer and an underline."""
-    if status is not None and status.is_sure and not status.is_over:
+    if status is not None and status.is_confirmed and not status.is_over:
         style = "chip-bad" if choose_status_tone(status) == "bad" else "chip-warn"
     else:
         style = "selected" if is_selected else "t"

@@ -368,7 +368,7 @@ def _style_sentences(sentences: Sequence[str], first_style: str = "t") -> tuple[
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
     """Return a row with the headlines of other ongoing incidents. Only the most severe incident is shown in full."""
-    confirmed = [each for each in build_cluster_status(view).causes if each.incident.sure]
+    confirmed = [each for each in build_cluster_status(view).causes if each.incident.is_confirmed]
     others = [each for each in confirmed if not each.is_over and each.incident.id != run.incident]
     if not others:
         return []

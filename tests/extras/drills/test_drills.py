@@ -104,7 +104,7 @@ def test_drill_can_be_solved_from_the_observations(name: str) -> None:
 
 def _answer_as_explained(session: Session, drill: Drill) -> str:
     """Answer with the console's own explanation; a client that only sends more load does not count as a fault."""
-    asked = [j for j in session.diagnosed if j.incident.sure and not _is_load_increase(j)]
+    asked = [j for j in session.diagnosed if j.incident.is_confirmed and not _is_load_increase(j)]
     if not asked:
         return NO_FAULT
     if "rolling restart" in asked[-1].diagnosis.narrative and all(j.diagnosis.severity == "info" for j in asked):

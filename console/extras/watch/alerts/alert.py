@@ -175,7 +175,7 @@ class IncidentAlerts:
         """
         since = self._observable_since
         began_later = since is not None and incident.began > since + PRESENT_AT_START_S
-        if began_later or not incident.sure or incident.ended is not None:
+        if began_later or not incident.is_confirmed or incident.ended is not None:
             return
         for key, earlier_alert in self._earlier_alerts.items():
             if earlier_alert.component == incident.component:
@@ -236,7 +236,7 @@ def _choose_phase(last_alert: LastAlert | None, diagnosed: DiagnosedIncident, no
     diagnosis = diagnosed.diagnosis
     if last_alert is None:
         is_due = now - incident.opened >= MIN_DURATION_S or diagnosis.severity == "critical"
-        is_serious = incident.sure and incident.ended is None and diagnosis.severity != "info"
+        is_serious = incident.is_confirmed and incident.ended is None and diagnosis.severity != "info"
         return Phase.BEGAN if is_serious and is_due else None
     if incident.ended is not None:
         return Phase.OVER

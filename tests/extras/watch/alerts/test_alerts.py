@@ -26,10 +26,10 @@ from console.util.structs import replace
 
 
 def build_diagnosed_incident(
-    severity: str = "critical", fault: str = "kill", over: float | None = None, *, sure: bool = True
+    severity: str = "critical", fault: str = "kill", over: float | None = None, *, is_confirmed: bool = True
 ) -> DiagnosedIncident:
     finding = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 10.0, 10.2, "refused")
-    incident = Incident("i1", 10.0, 10.2, (finding,), ("tikv1",), ended=over, sure=sure)
+    incident = Incident("i1", 10.0, 10.2, (finding,), ("tikv1",), ended=over, is_confirmed=is_confirmed)
     said = Diagnosis(fault, "tikv1", 0.9, "tikv1 was killed.", (), "start it", severity=severity)
     return DiagnosedIncident(incident, said)
 
@@ -57,7 +57,7 @@ def test_incident_alerts_once_for_its_start_change_and_end() -> None:
 @pytest.mark.parametrize(
     ("j", "now"),
     [
-        (build_diagnosed_incident(sure=False), 100.0),
+        (build_diagnosed_incident(is_confirmed=False), 100.0),
         (build_diagnosed_incident("info"), 100.0),
         (build_diagnosed_incident("warning"), 12.0),
         (build_diagnosed_incident(over=11.0), 100.0),
@@ -80,7 +80,7 @@ def test_merged_incident_resolves_its_alert_once() -> None:
 
 def test_merged_incident_without_open_alert_sends_nothing() -> None:
     unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
-    unsent.collect_due_alerts([build_diagnosed_incident(sure=False)], 11.0, 0.0)
+    unsent.collect_due_alerts([build_diagnosed_incident(is_confirmed=False)], 11.0, 0.0)
     for over in (None, 12.0):
         ended.collect_due_alerts([build_diagnosed_incident(over=over)], 13.0, 0.0)
     assert unsent.collect_due_alerts([], 14.0, 0.0) == ended.collect_due_alerts([], 14.0, 0.0) == []
@@ -163,7 +163,7 @@ async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
         severity = ("critical", "info", "warning")[n % 3]
         for look in range(12):
             over = 1.0 + n * 1440 + 100 if look > 9 else None
-            j = build_diagnosed_incident(severity, sure=n % 2 == 0)
+            j = build_diagnosed_incident(severity, is_confirmed=n % 2 == 0)
             incident = replace(j.incident, id=f"i{n}", opened=n * 1440.0, ended=over)
             for alert in alerts.collect_due_alerts(
                 [replace(j, incident=incident)], n * 1440 + look * 10.0, time.time()
