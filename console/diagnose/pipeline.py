@@ -245,7 +245,7 @@ def _build_span(incident: Incident, pd_members: set[str]) -> FaultSpan:
     Its rank prefers incidents that are open or confirmed, and then those with a client symptom.
     """
     ended = math.inf if incident.ended is None else incident.ended
-    rank = (not incident.flicker, affects_clients(incident))
+    rank = (not incident.is_transient, affects_clients(incident))
     return FaultSpan(
         incident.id, incident.began, ended, rank, affects_pd=not pd_members.isdisjoint(incident.components)
     )

@@ -69,7 +69,7 @@ def _describe_diagnosis(record: FaultRecord) -> str:
         return ""
     if record.detected is None or record.before:
         return ""
-    is_wrong = record.diagnosis.fault != FaultType.UNKNOWN and not record.incidents[0].incident.flicker
+    is_wrong = record.diagnosis.fault != FaultType.UNKNOWN and not record.incidents[0].incident.is_transient
     return "misdiagnosed" if is_wrong else "undiagnosed"
 
 

@@ -96,7 +96,7 @@ def list_fault_times(incidents: Iterable[Incident], injected: Iterable[Period] =
     """Return the periods in which any incident or injected fault was active. Ongoing periods end at infinity."""
     spans = []
     for incident in incidents:
-        if not incident.flicker:
+        if not incident.is_transient:
             ended = math.inf if incident.ended is None else incident.ended
             spans.append(Period(incident.began, ended))
     return tuple(merge_periods([*spans, *injected]))

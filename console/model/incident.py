@@ -85,7 +85,7 @@ class Incident(Struct, frozen=True):
     findings: tuple[Finding, ...]
     components: tuple[str, ...] = ()
     ended: float | None = None  # None if the incident is open
-    # True if the cause was reported directly, was seen by several sources, or persisted. See also `flicker`.
+    # True if the cause was reported directly, was seen by several sources, or persisted. See also `is_transient`.
     is_confirmed: bool = field(default=True, name="sure")
     cause_ended: float | None = None
     restarted_before: tuple[str, ...] = ()  # earlier components in the same rolling restart, in order
@@ -102,9 +102,14 @@ class Incident(Struct, frozen=True):
         return [f for f in self.findings if f.fault is not None]
 
     @property
-    def flicker(self) -> bool:
+    def is_transient(self) -> bool:
         """Whether the incident ended without being confirmed."""
         return self.ended is not None and not self.is_confirmed
+
+    @property
+    def flicker(self) -> bool:
+        """The released name of `is_transient`, which `console.demo` exposes."""
+        return self.is_transient
 
     @property
     def began_before_session(self) -> bool:

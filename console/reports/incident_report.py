@@ -139,7 +139,7 @@ def _find_candidates(
 ) -> list[DiagnosedIncident]:
     candidates = []
     for diagnosed in diagnosed_incidents:
-        if diagnosed.incident.flicker:
+        if diagnosed.incident.is_transient:
             continue
         if WHOLE_CLUSTER in components or set(diagnosed.incident.components) & set(components):
             candidates.append(diagnosed)

@@ -74,7 +74,7 @@ def test_brief_unconfirmed_timeout_is_transient(well: tuple[Detection, Stream]) 
     feed_all(detection, stream.run(40, 41.75))
     del stream.broken["tikv1", "status"]
     found = feed_all(detection, stream.run(41.75, 55))
-    assert all(i.flicker for i in found), [f.text for i in found for f in i.findings]
+    assert all(i.is_transient for i in found), [f.text for i in found for f in i.findings]
     assert evaluate_level(detection.cluster, found) is Level.GREEN
 
 
@@ -139,7 +139,7 @@ def test_no_component_is_blamed_when_all_are_late(well: tuple[Detection, Stream]
         if slow:
             stream.broken = {(n, "status"): late for n in STORES} | {(n, "ping"): late for n in MEMBERS}
         feed_all(detection, stream.run(second, second + 1))
-    assert [i.components for i in detection.incidents if not i.flicker and i.components] == []
+    assert [i.components for i in detection.incidents if not i.is_transient and i.components] == []
 
 
 def delay_store(

@@ -60,7 +60,7 @@ def test_retransmissions_to_one_process_are_a_lossy_link(well: tuple[Detection, 
     )
     assert [i.components for i in lossy] == [("tikv1",)]
     assert Symptom.RESENDS in list_symptoms(lossy, "tikv1")
-    assert not lossy[0].flicker, "a kernel counter is reliable evidence"
+    assert not lossy[0].is_transient, "a kernel counter is reliable evidence"
 
 
 def test_network_latency_is_distinguished_from_a_slow_process(well: tuple[Detection, Stream]) -> None:

@@ -31,7 +31,7 @@ def test_zone_fault_is_one_incident(kind: str, zone: str, blind: bool) -> None:
         assert build_cluster_status(during).state.summary == f"zone {zone} {condition}"
 
     (record,) = after.fault_records
-    (incident,) = [each for each in after.incidents if not each.flicker]
+    (incident,) = [each for each in after.incidents if not each.is_transient]
     assert (record.title, record.diagnosis.fault, len(incident.components)) == (f"{kind} zone:{zone}", kind, 3)
     assert record.healthy is not None
     assert after.diagnosis.score.describe_outcome() == f"{kind} on zone:{zone}, as diagnosed"
@@ -47,5 +47,5 @@ def test_zone_partition_is_diagnosed_despite_a_pd_failover(zone: str) -> None:
 @pytest.mark.thorough
 def test_simultaneous_faults_in_different_zones_stay_separate() -> None:
     view = play("kill tikv0", "kill pd1", 15, stores=6, zones=3)[-1]
-    assert sorted(each.component for each in view.incidents if not each.flicker) == ["pd1", "tikv0"]
+    assert sorted(each.component for each in view.incidents if not each.is_transient) == ["pd1", "tikv0"]
     assert all(each.domain is None for each in view.incidents)

@@ -32,7 +32,7 @@ def list_own_incidents(
     own = list[DiagnosedIncident]()
     for each in diagnosed:
         incident = each.incident
-        if incident.flicker or is_response(incident):
+        if incident.is_transient or is_response(incident):
             continue
         if not incident.components and _has_later_fault(fault, faults, incident):
             continue

@@ -80,7 +80,7 @@ def _add_incidents(record: FaultRecord, own: Sequence[DiagnosedIncident]) -> Fau
 
     is_misdiagnosed = False
     if best is not None:
-        is_misdiagnosed = best.incident.flicker or not is_named(best.diagnosis, record.kind)
+        is_misdiagnosed = best.incident.is_transient or not is_named(best.diagnosis, record.kind)
 
     return replace(
         _add_detection_times(record, own),
@@ -119,7 +119,7 @@ def _rank_incident(diagnosed: DiagnosedIncident, kind: str) -> tuple[bool, bool,
     incident = diagnosed.incident
     diagnosis = diagnosed.diagnosis
     has_cause = diagnosis.fault != FaultType.UNKNOWN
-    return not incident.flicker, is_named(diagnosis, kind), has_cause, incident.ended is None, diagnosis.confidence
+    return not incident.is_transient, is_named(diagnosis, kind), has_cause, incident.ended is None, diagnosis.confidence
 
 
 def is_named(diagnosis: Diagnosis, kind: str) -> bool:

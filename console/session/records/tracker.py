@@ -331,7 +331,7 @@ def _keep_shown_incidents(
     to a later fault, keeps the state in which it was last displayed.
     """
     shown = {} if before is None else {each.incident.id: each for each in before.incidents}
-    unconfirmed = [each for each in diagnosed if each.incident.flicker and each.incident.id in shown]
+    unconfirmed = [each for each in diagnosed if each.incident.is_transient and each.incident.id in shown]
     incidents = list[DiagnosedIncident]()
     for each in (*own, *unconfirmed):
         if each.incident.id not in reassigned_ids:

@@ -29,13 +29,13 @@ def build_report(
 ) -> dict[str, Any]:
     """Return the JSON object described in docs/reference/recording-format.md, with times on the recording's clock."""
     pipeline = evaluate_record(record, blind=blind, without=without, passed=passed)
-    incidents = [_build_incident(each) for each in pipeline.diagnosed if not each.incident.flicker]
+    incidents = [_build_incident(each) for each in pipeline.diagnosed if not each.incident.is_transient]
     report: dict[str, Any] = {
         "record": 1,
         "duration_s": round(record.duration, 3),
         "mode": "data-plane" if blind else "host-aware",
         "incidents": incidents,
-        "flickers": [_build_incident(each) for each in pipeline.diagnosed if each.incident.flicker],
+        "flickers": [_build_incident(each) for each in pipeline.diagnosed if each.incident.is_transient],
         "throughput": _summarize_throughput(pipeline.cluster.workload),
         "periods": [period.to_data() for period in pipeline.list_impact_periods()],
     }

@@ -180,7 +180,7 @@ def play_sequence(seed: int) -> tuple[list[SequenceStep], _Run]:
 def run_sequence(seed: int) -> SequenceResult:
     """Run and score one sequence. The result depends only on the seed."""
     steps, run = play_sequence(seed)
-    unmatched = [diagnosed for diagnosed in run.pipeline.diagnosed if not diagnosed.incident.flicker]
+    unmatched = [diagnosed for diagnosed in run.pipeline.diagnosed if not diagnosed.incident.is_transient]
     injected = Counter[FaultClass]()
     correct = Counter[FaultClass]()
     mistakes = []

@@ -201,7 +201,7 @@ class DiagnosisView(Pane):
         """Return the model's status, and a note if the incident was a false alarm."""
         rows = [] if run.author == RULES_AUTHOR else [*self._build_status_lines(run, columns), EMPTY_LINE]
         has_stalled = diagnosis is not None and bool(diagnosis.stalled_s)
-        if not has_stalled and any(each.flicker for each in self.view.incidents if each.id == run.incident):
+        if not has_stalled and any(each.is_transient for each in self.view.incidents if each.id == run.incident):
             rows.append(line(("withdrawn: false alarm, no action needed", "warn")))
         return rows
 

@@ -54,7 +54,7 @@ _STATE_CELLS: dict[TicketState, Span] = {
 }
 _SEVERITY_STYLES = {"critical": "bad", "warning": "warn"}
 MAX_COLUMN_WIDTH = 20
-FLICKER_KEY = "flickers"
+TRANSIENT_KEY = "flickers"
 NO_TICKET = "no ticket: withdrawn and info-level incidents do not create one"
 
 
@@ -175,16 +175,16 @@ def build_incident_cells(
     return values
 
 
-def build_flicker_cells(flickers: Sequence[Incident]) -> dict[str, Cell]:
+def build_transient_cells(transients: Sequence[Incident]) -> dict[str, Cell]:
     """Return the cells of one row that summarizes all withdrawn incidents, which ended without being confirmed."""
-    components = ", ".join(sorted({i.component for i in flickers}))
+    components = ", ".join(sorted({i.component for i in transients}))
     return {
         "state": ("· ended", "faint"),
-        "id": (f"{len(flickers)} alarms", "dim"),
+        "id": (f"{len(transients)} alarms", "dim"),
         "component": (components, "dim"),
         "diagnosis": ("withdrawn", "dim"),
-        "began": (format_clock(min(i.began for i in flickers)), "dim"),
-        "ended": (format_clock(max(i.ended or i.began for i in flickers)), "dim"),
+        "began": (format_clock(min(i.began for i in transients)), "dim"),
+        "ended": (format_clock(max(i.ended or i.began for i in transients)), "dim"),
     }
 
 
@@ -230,7 +230,7 @@ class IncidentList(Listing):
         return line(("Incidents", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
-        confirmed = [i for i in self.view.incidents if not i.flicker]
+        confirmed = [i for i in self.view.incidents if not i.is_transient]
         open_count = sum(i.ended is None for i in confirmed)
         ticket_text = f", {pluralize(len(self.tickets), 'ticket')}" if self.tickets else ""
         return line((f"{pluralize(len(confirmed), 'incident')}, {open_count} open{ticket_text}", "dim"))
@@ -246,9 +246,9 @@ class IncidentList(Listing):
         if not newest_first:
             self._shows_detection_times = False
             return [Row(line(("No incidents.", "dim")))]
-        cells_by_key = {i.id: self._build_cells(i) for i in newest_first if not i.flicker}
-        if flickers := [i for i in newest_first if i.flicker]:
-            cells_by_key[FLICKER_KEY] = build_flicker_cells(flickers)
+        cells_by_key = {i.id: self._build_cells(i) for i in newest_first if not i.is_transient}
+        if transients := [i for i in newest_first if i.is_transient]:
+            cells_by_key[TRANSIENT_KEY] = build_transient_cells(transients)
         table = _fit_incident_table(self.view.cluster, list(cells_by_key.values()), columns)
         self._shows_detection_times = any(column.key == Vantage.PD for column in table.columns)
         shown_rows = [Row(table.build_row(cells), key) for key, cells in cells_by_key.items()]
@@ -364,8 +364,8 @@ class IncidentsScreen(LoadedScreen):
             return
         listing = self.query_one(IncidentList)
         key = listing.cursor
-        if key == FLICKER_KEY:
-            selected = tuple(incident for incident in self.view.incidents if incident.flicker)
+        if key == TRANSIENT_KEY:
+            selected = tuple(incident for incident in self.view.incidents if incident.is_transient)
         else:
             selected = tuple(incident for incident in self.view.incidents if incident.id == key)
         self.query_one(Findings).show_incidents(selected, listing.find_ticket(key), self.view)
